@@ -1,8 +1,12 @@
-"""The lab's command line: `python -m tests.lab run SCENARIO.yaml [--output json] [--keep]` and `repeat N SCENARIO.yaml...`,
-`soak --minutes N --seed S`, `fences --runs N`. `run --untimed` judges no duration: for a machine that does other things as well.
+"""The lab's command line.
 
-Progress goes to standard error, the result to standard output, last. Exit: 0 ok, 1 an expectation failed, 64 a bad file or wrong usage, 70
-the lab itself failed, 130 interrupted.
+    python -m tests.lab run SCENARIO.yaml [--output json] [--keep] [--untimed]
+    python -m tests.lab repeat N SCENARIO.yaml...
+    python -m tests.lab soak --minutes N --seed S
+    python -m tests.lab fences --runs N
+
+`--untimed` does not check durations, for use on a busy machine. Progress goes to standard error, and the result to standard output. The
+exit code is 0 for success, 1 if an expectation failed, 64 for an invalid file or usage, 70 if the lab failed, and 130 if interrupted.
 """
 
 from __future__ import annotations
@@ -39,33 +43,35 @@ class _Parser(argparse.ArgumentParser):
 
 def main() -> int:
     parser = _Parser(prog="python -m tests.lab", description=__doc__.splitlines()[0] if __doc__ else None)
-    words = parser.add_subparsers(dest="word", required=True)
+    words = parser.add_subparsers(dest="command", required=True)
     once = words.add_parser("run", help="run one scenario")
     once.add_argument("file", type=Path)
     once.add_argument("--output", choices=("text", "json"), default="text")
-    once.add_argument("--untimed", action="store_true", help="judge no duration but that of two primaries")
+    once.add_argument("--untimed", action="store_true", help="check no duration except that of a split brain")
     once.add_argument("--keep", action="store_true", help="leave the lab up afterwards until Ctrl-C")
-    once.add_argument("--logs", type=Path, help="copy all logs to this folder at the end")
-    often = words.add_parser("repeat", help="run scenarios several times; each run and the medians")
+    once.add_argument("--logs", type=Path, help="copy all logs to this directory at the end")
+    often = words.add_parser("repeat", help="run scenarios several times, and report each run and the medians")
     often.add_argument("times", type=int)
     often.add_argument("files", type=Path, nargs="+")
     often.add_argument("--output", choices=("text", "json"), default="text")
-    long = words.add_parser("soak", help="random faults under a write load, drawn from a seed")
+    long = words.add_parser("soak", help="inject random faults under a write load")
     long.add_argument("--minutes", type=float, required=True)
     long.add_argument("--seed", type=int, default=1)
     long.add_argument("--output", choices=("text", "json"), default="text")
-    long.add_argument("--logs", type=Path, help="keep every log here, also when nothing is found")
-    long.add_argument("--with-frozen-hosts", action="store_true", help="half the rounds stop a whole host for longer than its lease")
-    blows = words.add_parser("fences", help="how late the watchdog fences on a busy host")
+    long.add_argument("--logs", type=Path, help="keep every log here, even if the test passes")
+    long.add_argument(
+        "--with-frozen-hosts", action="store_true", help="in half of the rounds, freeze a whole host for longer than its lease"
+    )
+    blows = words.add_parser("fences", help="measure the watchdog's fencing latency on a busy host")
     blows.add_argument("--runs", type=int, default=20)
     blows.add_argument("--output", choices=("text", "json"), default="text")
     arguments = parser.parse_args()
     needs.use_cache()
-    for number in (signal.SIGTERM, signal.SIGINT):  # a shell starts what runs in its background with SIGINT ignored
+    for number in (signal.SIGTERM, signal.SIGINT):  # a shell starts background jobs with SIGINT ignored
         signal.signal(number, _interrupt)
     try:
         with share_of_the_processor():
-            return {"run": run_once, "repeat": repeat, "soak": run_soak, "fences": run_fences}[arguments.word](arguments)
+            return {"run": run_once, "repeat": repeat, "soak": run_soak, "fences": run_fences}[arguments.command](arguments)
     except scenario.BadScenario as error:
         print(error, file=sys.stderr)
         return EX_USAGE
@@ -88,7 +94,7 @@ def progress(line: str) -> None:
 
 
 def run_once(arguments: argparse.Namespace) -> int:
-    """One scenario; its exit code."""
+    """Run one scenario and return the exit code."""
     read = scenario.load(arguments.file)
     keep = threading.Event() if arguments.keep else None
     outcome = running.run(read, arguments.file.stem, progress, keep, arguments.logs, untimed=arguments.untimed)
@@ -98,7 +104,7 @@ def run_once(arguments: argparse.Namespace) -> int:
 
 
 def in_words(outcome: running.Outcome) -> str:
-    """For a person: the timeline, then the figures."""
+    """Format the timeline and then the figures as text."""
     lines = [f"{entry['at_s']:9.3f}  {entry['what']}" for entry in outcome.timeline]
     figures = {key: value for key, value in outcome.as_json().items() if key not in {"timeline", "failed", "outages_s"}}
     lines += ["", *(f"{key:<21}{value}" for key, value in figures.items())]
@@ -108,7 +114,7 @@ def in_words(outcome: running.Outcome) -> str:
 
 
 def repeat(arguments: argparse.Namespace) -> int:
-    """Each scenario several times; prints each run, all about one that fails, and for each scenario the medians."""
+    """Run each scenario several times. Print a line for each run, the details of a failed run, and the medians of each scenario."""
     rows: list[dict[str, object]] = []
     worst = EX_OK
     for file in arguments.files:
@@ -128,7 +134,7 @@ def repeat(arguments: argparse.Namespace) -> int:
 
 
 def run_soak(arguments: argparse.Namespace) -> int:
-    """Rounds of random faults; 1 when they found something."""
+    """Run the soak test. Return 1 if it found a violation."""
     report = soak.run(arguments.minutes * 60, arguments.seed, progress, arguments.logs, frozen_hosts=arguments.with_frozen_hosts)
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(asdict(report)) if arguments.output == "json" else soak.in_words(report), flush=True)
@@ -136,7 +142,7 @@ def run_soak(arguments: argparse.Namespace) -> int:
 
 
 def run_fences(arguments: argparse.Namespace) -> int:
-    """Fences of a busy host; 1 when one was late."""
+    """Measure the fencing latency on a busy host. Return 1 if a fence was late."""
     done = fences.run(arguments.runs, progress)
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(asdict(done)) if arguments.output == "json" else fences.in_words(done), flush=True)

@@ -1,4 +1,4 @@
-"""A real Prometheus with the rules that are shipped, on the observer's host: which critical alerts people get, and when."""
+"""Runs a real Prometheus with the shipped rules on the observer's host, and records when each critical alert fires."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from tests.lab.wire import now_ns
 
 PART = "Prometheus"
 PERIOD = "5s"
-"""Of scrapes and of the rules."""
+"""The scrape interval and the rule evaluation interval."""
 LOOK_S = 0.5
 URL = "http://127.0.0.1:9090/api/v1/alerts"
 RULES = ROOT / "alerts" / "quorate.rules.yml"
 
 
 class Alerting:
-    """`targets`: the agents' addresses with their ports."""
+    """Records the alerts that Prometheus fires. `targets` are the agents' addresses, with ports."""
 
     def __init__(self, host: Host, folder: Path, observer: Observer, targets: Sequence[str]) -> None:
         self._host = host
@@ -29,12 +29,12 @@ class Alerting:
         self._observer = observer
         self._targets = targets
         self._over = threading.Event()
-        self._thread = threading.Thread(target=self._listen, daemon=True, name="hears Prometheus")
+        self._thread = threading.Thread(target=self._listen, daemon=True, name="Prometheus poller")
         self.fired: dict[str, int] = {}
-        """By the name of each critical alert: when it was first seen to fire."""
+        """The time at which each critical alert was first seen firing, by alert name."""
 
     def start(self) -> None:
-        """Scrape from now on."""
+        """Start Prometheus and begin polling its alerts."""
         part = needs.PARTS[PART]
         if (binary := part.find()) is None:
             raise LabFailed(f"{part.left_out}; {part.how}")
@@ -51,7 +51,7 @@ class Alerting:
         self._thread.start()
 
     def stop(self) -> None:
-        """Hear no more."""
+        """Stop polling."""
         self._over.set()
         if self._thread.is_alive():
             self._thread.join(10.0)
@@ -65,6 +65,6 @@ class Alerting:
 
 
 def critical_alerts(said: Mapping[str, Mapping[str, Sequence[Mapping[str, object]]]]) -> list[str]:
-    """Their names, out of what Prometheus answers."""
+    """Return the names of the firing critical alerts in a response from Prometheus."""
     labels = [alert["labels"] for alert in said["data"]["alerts"] if alert["state"] == "firing"]
     return [str(each["alertname"]) for each in labels if isinstance(each, dict) and each.get("severity") == "critical"]

@@ -1,7 +1,7 @@
-"""Cgroups of a host of the lab: one freezes all of it at once, in one memory runs short, one is its part of the processors.
+"""The cgroups of a lab host: one to freeze it, one to limit its memory, and one for its CPU share.
 
-Each is a child of the cgroup that the lab is in, so that what bounds the lab bounds its hosts. The names carry the lab's pid; what a killed
-lab left is removed by the next one.
+Each is a child of the lab's own cgroup, so the lab's limits also apply to its hosts. The names contain the lab's pid, which lets the next
+lab remove those that a killed lab left behind.
 """
 
 from __future__ import annotations
@@ -15,28 +15,28 @@ from pathlib import Path
 PREFIX = "q-lab-"
 SETTLE_S = 2.0
 ROUNDS = 20
-"""What is being forked while a list of processes is read stands in the next one."""
+"""A process that is forked while the process list is read only appears in the next pass."""
 
 KINDS = (("cgroup2", ""), ("cgroup", "memory"), ("cgroup", "cpu"))
-"""Type of the file system, and controller."""
+"""Pairs of file system type and controller."""
 
 Processes = Callable[[], Iterable[int]]
 
 
 class Freezer:
-    """All processes of a host, stopped and let go in one step. Version 2: what is frozen can still be killed."""
+    """A version 2 cgroup that freezes and thaws all processes of a host at once. Frozen processes can still be killed."""
 
     def __init__(self, group: Path) -> None:
         self._group = group
 
     @classmethod
     def of(cls, host: str) -> Freezer | None:
-        """The one of this host; None: this machine has none, or does not let us."""
+        """Create the freezer for `host`, or return None if this machine does not support or permit one."""
         group = _make("cgroup2", "", host)
         return cls(group) if group is not None and (group / "cgroup.freeze").exists() else None
 
     def freeze(self, processes: Processes) -> None:
-        """Returns when nothing of it runs any more."""
+        """Freeze the processes, and wait until all of them have stopped."""
         _fill(self._group, processes)
         (self._group / "cgroup.freeze").write_text("1", encoding="ascii")
         deadline_s = time.monotonic() + SETTLE_S
@@ -44,14 +44,14 @@ class Freezer:
             time.sleep(0.001)
 
     def thaw(self) -> None:
-        """Everything goes on."""
+        """Resume the processes."""
         (self._group / "cgroup.freeze").write_text("0", encoding="ascii")
 
 
 class Memory:
-    """The memory of all processes of a host together, and its limit. Version 1, which needs no rights handed down.
+    """A cgroup that accounts for and limits the memory of all processes of a host. It uses version 1, which needs no delegation.
 
-    What a process had before it came in is not counted: so a host comes in before anything runs on it.
+    Memory that a process allocated before it joined is not counted, so a host must join before anything runs on it.
     """
 
     def __init__(self, group: Path) -> None:
@@ -59,13 +59,13 @@ class Memory:
 
     @classmethod
     def of(cls, host: str) -> Memory | None:
-        """The one of this host; None: this machine has none, or does not let us."""
+        """Create the memory cgroup for `host`, or return None if this machine does not support or permit one."""
         group = _make("cgroup", "memory", host)
         return None if group is None else cls(group)
 
     @property
     def usage_file(self) -> Path:
-        """What is used, in bytes."""
+        """The file that reports the memory usage in bytes."""
         return self._group / "memory.usage_in_bytes"
 
     @property
@@ -73,45 +73,45 @@ class Memory:
         return int(self.usage_file.read_text(encoding="ascii"))
 
     def take_in(self, processes: Processes) -> None:
-        """All of them, and from now on their children."""
+        """Move the processes into this cgroup. Their future children inherit it."""
         _fill(self._group, processes)
 
     def limit(self, limit_bytes: int | None) -> None:
-        """From now on the host has no more than this; None: no limit of its own."""
+        """Set the host's memory limit, or remove it if `limit_bytes` is None."""
         (self._group / "memory.limit_in_bytes").write_text(str(-1 if limit_bytes is None else limit_bytes), encoding="ascii")
 
 
 class Share:
-    """A host's part of the processors: what is busy on it takes them from itself, not from its neighbours. Version 1."""
+    """A version 1 cgroup for a host's CPU share, so that a busy host starves itself instead of the other hosts."""
 
     def __init__(self, group: Path) -> None:
         self._group = group
 
     @classmethod
     def of(cls, host: str) -> Share | None:
-        """The one of this host; None: this machine has none, or does not let us."""
+        """Create the CPU cgroup for `host`, or return None if this machine does not support or permit one."""
         group = _make("cgroup", "cpu", host)
         return None if group is None else cls(group)
 
     def take_in(self, processes: Processes) -> None:
-        """All of them, and from now on their children."""
+        """Move the processes into this cgroup. Their future children inherit it."""
         _fill(self._group, processes)
 
 
 def for_systemd(name: str) -> Path | None:
-    """A cgroup of version 2 in which a host's systemd can build its own tree; None if this machine does not allow one."""
+    """Create a version 2 cgroup in which a host's systemd can build its own tree. Return None if this machine does not permit one."""
     return _make("cgroup2", "", name)
 
 
 def remove(pid: int) -> None:
-    """Remove the cgroups of the lab with this pid; those that somebody is still in stay."""
+    """Remove the cgroups of the lab with this pid, except those that still contain processes."""
     for place in _places():
         for group in place.glob(f"{PREFIX}{pid}-*"):
             _remove_tree(group)
 
 
 def sweep() -> None:
-    """What labs that were killed left; also inside of what they left of priority.py's."""
+    """Remove the cgroups that killed labs left behind, including those nested in the cgroups that priority.py creates."""
     for place in _places():
         for group in (*place.glob(f"{PREFIX}*/{PREFIX}*-*"), *place.glob(f"{PREFIX}*-*")):
             pid = group.name.removeprefix(PREFIX).split("-")[0]
@@ -142,7 +142,7 @@ def _make(kind: str, controller: str, host: str) -> Path | None:
 
 
 def _place(kind: str, controller: str) -> Path | None:
-    """The cgroup of this process in the hierarchy of this kind; None: there is no such hierarchy."""
+    """Return the cgroup of this process in the given hierarchy, or None if the hierarchy does not exist."""
     mount = _mount(kind, controller)
     if mount is None:
         return None
@@ -163,13 +163,13 @@ def _mount(kind: str, controller: str) -> Path | None:
 
 
 def _fill(group: Path, processes: Processes) -> None:
-    """Every process of the host, until a list of them has nobody new."""
+    """Move all processes of the host into `group`, and repeat until no new process appears."""
     inside: set[int] = set()
     for _ in range(ROUNDS):
         fresh = set(processes()) - inside
         if not fresh:
             return
         for pid in fresh:
-            with contextlib.suppress(OSError):  # it has just ended
+            with contextlib.suppress(OSError):  # the process has just exited
                 (group / "cgroup.procs").write_text(str(pid), encoding="ascii")
         inside |= fresh

@@ -1,15 +1,17 @@
-"""The client's host: one process that writes, keeps a ledger of what was acknowledged, and looks who takes writes.
+"""The lab's Postgres client. It writes rows, keeps a ledger of the acknowledged ones, and samples which members accept writes.
 
-    python -m tests.lab.client PLAN.json        # until its standard input ends; or without one (a unit) until it is killed
+    python -m tests.lab.client PLAN.json        # runs until its standard input is closed or, as a unit, until it is killed
 
-One process with one loop, so that neither pytest's scheduling nor another interpreter's lock is in the figures; it says itself when it was
-late (`blind`). Everything it learns is in files at once, so that killing it loses nothing. Times are CLOCK_BOOTTIME in nanoseconds.
+It is one process with one event loop, so that neither pytest's scheduling nor another interpreter's lock distorts the figures. It records
+its own delays (`blind_s`). Everything is flushed to files at once, so killing it loses nothing. Times are CLOCK_BOOTTIME in nanoseconds.
 
-- Writer: one attempt at a time, each with a new id, each `every_s`; 200 ms to connect, 200 ms for the statement, a new connection after any
-  error. Acknowledged = the commit was answered without error and without warning. `ledger`: `ID SENT ACKNOWLEDGED` a line.
-- Sampler: each `sample_s` all members side by side, on their own addresses: not in recovery, and a row of its own was written with
-  synchronous_commit = local, so that who takes a write counts though no standby confirms it. No answer = not writable.
-  `samples`: `took MEMBER SENT ANSWERED`, `ended MEMBER AT` when it takes no more, `late NANOSECONDS AT` for a round that began late.
+- The writer makes one attempt every `every_s`, each with a new ID. It allows 200 ms to connect and 200 ms for the statement, and
+  reconnects after any error. A write is acknowledged if the commit returns without an error or warning. Each line of the file `ledger` is
+  `ID SENT ACKNOWLEDGED`.
+- The sampler probes all members in parallel every `sample_s`, at their own addresses. A member is writable if it is not in recovery and
+  commits a row with synchronous_commit = local, which needs no standby. A member that does not respond is not writable. The lines of the
+  file `samples` are `took MEMBER SENT ANSWERED` for an accepted write, `ended MEMBER AT` when the member stops accepting writes, and
+  `late NANOSECONDS AT` for a round that started late.
 """
 
 from __future__ import annotations
@@ -31,14 +33,18 @@ from tests.lab.wire import Stage, Wire, now_ns
 SAMPLE_SQL = "SELECT lab_take()"
 TOOK = b"t"
 LATE_NS = 20_000_000
-"""What is noted; how late is too late is for the measures to judge."""
+"""A longer delay is recorded. measures.py decides which delays count."""
 ACKNOWLEDGED = "acknowledged"
 NICE = -10
 
 
 @dataclass(frozen=True)
 class Plan:
-    """What to do. `targets`: conninfos of the writer, tried in turn; none: no writer. `members`: conninfos of the sampler by name."""
+    """The client's configuration.
+
+    `targets` are the connection strings that the writer tries in turn; without any, there is no writer. `members` are the sampler's
+    connection strings by member name.
+    """
 
     folder: str
     targets: Sequence[str] = ()
@@ -46,11 +52,11 @@ class Plan:
     every_s: float = 0.02
     sample_s: float = 0.02
     wait_for: int = 0
-    """Standbys that must have a write before the writer calls it acknowledged, where it is the client that asks for that."""
+    """The number of standbys that must have a write before it counts as acknowledged, for engines whose client requests that."""
 
 
 class Writer:
-    """One attempt at a time."""
+    """Inserts rows, one attempt at a time."""
 
     def __init__(self, plan: Plan, ledger: TextIO, notes: TextIO) -> None:
         self.wire = Wire()
@@ -67,7 +73,7 @@ class Writer:
         return self.wire.deadline_ns if self.wire.is_busy else self._next_ns
 
     def tick(self) -> None:
-        """Begin the next attempt if it is time."""
+        """Start the next attempt if it is due."""
         if self.wire.is_busy or now_ns() < self._next_ns:
             return
         began_ns = now_ns()
@@ -78,7 +84,7 @@ class Writer:
             self.ended()
 
     def ended(self) -> None:
-        """Note how the attempt ended."""
+        """Record the result of the attempt."""
         if self.wire.failure:
             self._target = (self._target + 1) % len(self._plan.targets)
             self._note(self.wire.failure)
@@ -87,7 +93,7 @@ class Writer:
             self._note(ACKNOWLEDGED)
 
     def _note(self, sentence: str) -> None:
-        """Each sentence once in an outage, however often two of them take turns."""
+        """Record each distinct message once per outage, even if several messages alternate."""
         if sentence == ACKNOWLEDGED and ACKNOWLEDGED not in self._said:
             self._said.clear()
         elif sentence != ACKNOWLEDGED:
@@ -98,14 +104,14 @@ class Writer:
 
 
 class Sampler:
-    """Rounds at fixed times; who has not answered the last question yet is not asked another."""
+    """Probes all members at a fixed interval. A member is skipped while its previous probe is pending."""
 
     def __init__(self, plan: Plan, samples: TextIO) -> None:
         self.wires = {name: Wire() for name in plan.members}
         self._plan = plan
         self._samples = samples
         self._takes = dict.fromkeys(plan.members, False)
-        samples.writelines(f"ended {name} {now_ns()}\n" for name in plan.members)  # a sampler whose host lost power could not say so
+        samples.writelines(f"ended {name} {now_ns()}\n" for name in plan.members)  # close the spans that were open when the host lost power
         self._next_ns = now_ns()
 
     @property
@@ -113,7 +119,7 @@ class Sampler:
         return min([self._next_ns, *(wire.deadline_ns for wire in self.wires.values() if wire.is_busy)])
 
     def tick(self) -> None:
-        """Begin a round if it is time."""
+        """Start a round of probes if one is due."""
         now = now_ns()
         if now < self._next_ns:
             return
@@ -127,7 +133,7 @@ class Sampler:
                     self.ended(name)
 
     def ended(self, name: str) -> None:
-        """Note what a member answered."""
+        """Record the result of a member's probe."""
         wire = self.wires[name]
         if wire.answer == TOOK:
             self._takes[name] = True
@@ -138,7 +144,7 @@ class Sampler:
 
 
 class Client:
-    """The loop over writer and sampler."""
+    """The event loop that drives the writer and the sampler."""
 
     def __init__(self, plan: Plan) -> None:
         folder = Path(plan.folder)
@@ -152,7 +158,7 @@ class Client:
         self.is_over = True
 
     def run(self, hand: int | None) -> None:
-        """Until `hand` (a descriptor) ends or SIGTERM comes."""
+        """Run until `control_fd` reaches end of file or SIGTERM arrives."""
         while not self.is_over:
             self._tick()
             ready = self._wait(hand)
@@ -196,7 +202,7 @@ def _is_due(wire: Wire, ready: set[int]) -> bool:
 def main() -> int:
     plan = Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))
     os.nice(NICE)
-    if plan.targets:  # not where it is one of a host's own units
+    if plan.targets:  # a local sampler on a member gets no real-time priority
         be_punctual()
     client = Client(plan)
     signal.signal(signal.SIGTERM, client.stop)

@@ -1,4 +1,4 @@
-"""What several ways of installing begin with."""
+"""Fixtures that the installation tests share."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def namespaces() -> None:
 
 @pytest.fixture(scope="session")
 def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The Debian package, for the Python versions of the lab's hosts only."""
+    """Build the Debian package, for the Python versions of the lab's hosts only."""
     pythons = " ".join(DEBIAN_PYTHONS)
     folder = tmp_path_factory.mktemp("package")
     command = [sys.executable, "-m", "config.debian.build", "--pythons", pythons, "--compression", "none", "--output", str(folder)]

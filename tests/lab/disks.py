@@ -1,6 +1,6 @@
-"""Small file systems that a step can fill, in a mount namespace of the lab's own: nobody else sees them, and they go with the lab.
+"""Small file systems that a step can fill. They are in the lab's private mount namespace, and disappear with the lab.
 
-The hosts inherit them, and a host that dies finds its disk as it was. They live in memory: what is filled here is nobody's disk.
+The hosts inherit them, so a host finds its disk unchanged after a crash. They are in memory, so no real disk is filled.
 """
 
 from __future__ import annotations
@@ -21,25 +21,25 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def own_mounts() -> None:
-    """From now on this thread, and what it starts, has a mount namespace of its own. Raises OSError."""
+    """Move this thread, and the processes that it starts, into a new mount namespace. Raise OSError on failure."""
     _checked(LIBC.unshare(CLONE_NEWNS), "a mount namespace of its own")
     _checked(LIBC.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None), "private mounts")
 
 
 def mount_small(folder: Path, size_bytes: int, mode: int) -> None:
-    """An empty file system of this size at `folder`. Raises OSError."""
+    """Mount an empty tmpfs of the given size at `directory`. Raise OSError on failure."""
     folder.mkdir(parents=True, exist_ok=True)
     options = f"size={size_bytes},mode={mode:o}".encode()
     _checked(LIBC.mount(b"q-lab", os.fsencode(folder), b"tmpfs", 0, options), f"mounting {folder}")
 
 
 def unmount(folder: Path) -> None:
-    """Take it away; nothing if there is none."""
+    """Unmount `directory` if it is mounted."""
     LIBC.umount2(os.fsencode(folder), MNT_DETACH)
 
 
 def fill(folder: Path) -> int:
-    """Leave not a byte free; how many were. What is freed afterwards is free."""
+    """Fill the file system completely, and return the number of bytes written. Space that is freed later stays free."""
     taken = 0
     with (folder / BALLAST).open("ab", buffering=0) as ballast:
         for piece in (b"\0" * CHUNK, b"\0" * 4096):
@@ -50,7 +50,7 @@ def fill(folder: Path) -> int:
 
 
 def empty(folder: Path) -> None:
-    """Undo it."""
+    """Free the space that `fill` used."""
     (folder / BALLAST).unlink(missing_ok=True)
 
 

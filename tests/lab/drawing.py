@@ -1,8 +1,8 @@
-"""What a soak does to a group, drawn from a seed. Pure: the same seed gives the same rounds, whatever happens in between.
+"""Generates the random rounds of the soak test. The same seed always gives the same rounds, whatever happens during the test.
 
-A round is one fault or two that overlap, a time to bear them, and then all is healed. What the promises of quorate excuse (a whole host
-that stands still for longer than its lease) is drawn only where it is asked for. The wall clock is not moved here: the scenario clock_step
-does it.
+A round injects one fault, or two overlapping ones, holds them for a while, and then heals everything. A host that is frozen for longer than
+its lease is outside quorate's guarantees, so such "excused" rounds are generated only on request. The wall clock is not moved here; the
+scenario clock_step covers that.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SECOND_AFTER_S = 3.0
 HOLD_S = (1.0, 10.0)
 SHORT_FREEZE_S = (0.3, 1.2)
 LONG_FREEZE_S = (3.0, 12.0)
-"""The lease of a soak is 2 s: a stop of the whole host is short, or it is excused."""
+"""The soak test uses a 2 s lease. A freeze of the whole host is either shorter than that, or excused."""
 POINTS = (
     *(("standby", f"PromoteService/{step}") for step in ("set_sync_names", "place_history", "promote", "seal")),
     ("standby", "StopReceiving/stop_receiving"),
@@ -27,14 +27,14 @@ POINTS = (
     ("leader", "RejoinService/rewind"),
 )
 MEMBER = ("leader", "leader", "standby")
-"""The leader twice as often: it is the one that matters."""
+"""The leader is chosen twice as often, because its faults matter most."""
 
 Written = dict[str, object]
 
 
 @dataclass(frozen=True)
 class Round:
-    """`steps`: their times count from the round's begin. `hold_s`: from its begin until all is healed."""
+    """One round of the soak test. The times of `steps` count from its start, and everything is healed after `hold_s`."""
 
     number: int
     steps: tuple[Step, ...]
@@ -43,18 +43,18 @@ class Round:
 
     @property
     def kinds(self) -> tuple[str, ...]:
-        """For the report's counts."""
+        """The types of its faults, which the report counts."""
         return tuple(step.fault.value if step.fault is not None else "switchover" for step in self.steps)
 
     @property
     def name(self) -> str:
-        """For people."""
+        """A description for the log."""
         return "; ".join(f"{step.name} at {step.at:.1f} s" if step.at else step.name for step in self.steps)
 
 
 def draw(seed: int, number: int, *, frozen_hosts: bool = False) -> Round:
-    """The round of this number."""
-    chance = random.Random(f"{seed}/{number}")  # noqa: S311 (nothing secret)
+    """Return the round with this number for this seed."""
+    chance = random.Random(f"{seed}/{number}")  # noqa: S311 (not used for security)
     if frozen_hosts and chance.random() < 0.5:
         return _frozen_host(number, chance, LONG_FREEZE_S, is_excused=True)
     if chance.random() < 1 / (len(KINDS) + 1):
@@ -148,4 +148,4 @@ KINDS: Mapping[str, Callable[[random.Random], list[Written]]] = {
     "consul_down": _consul_down,
     "switchover": _just(command="switchover main"),
 }
-"""What one fault of a round may be."""
+"""The faults that a round can inject, each with the function that generates its steps."""

@@ -1,4 +1,4 @@
-"""What a step does: one function per fault, and a command as an operator gives it."""
+"""Executes the steps of a scenario. There is one function for each fault, one for quorate commands and one for scripts."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ LOOPS_PER_CORE = 2
 
 
 class CannotBeDone(LabFailed):
-    """The step has nobody to be done to, as things stand."""
+    """There is currently no host to which the step could be applied."""
 
 
 def do(lab: Lab, step: Step) -> str:
-    """Do it now; one sentence for the timeline. LabFailed when it cannot be done."""
+    """Execute the step and return a message for the timeline. Raise LabFailed if it cannot be executed."""
     if step.shell is not None:
         return _shell(lab, step)
     if step.fault is None:
@@ -31,7 +31,7 @@ def do(lab: Lab, step: Step) -> str:
 
 
 def _hosts(lab: Lab, step: Step) -> list[LabHost]:
-    """The hosts of the step that are up and not frozen as a whole; the client runs none of what faults are about."""
+    """Return the step's hosts that are up and not frozen. The client's host is excluded, because it runs nothing that faults affect."""
     return [lab.hosts[name] for name in lab.select(step.host) if name != CLIENT and lab.hosts[name].can_act]
 
 
@@ -40,7 +40,7 @@ def _said(what: str, hosts: list[LabHost]) -> str:
 
 
 def _on_each(what: str, action: Callable[[LabHost, Step], str | None]) -> Callable[[Lab, Step], str]:
-    """`action` may say more about what it did."""
+    """Return a fault function that applies `action` to each of the step's hosts. `action` may return a detail for the message."""
 
     def act(lab: Lab, step: Step) -> str:
         hosts = _hosts(lab, step)
@@ -150,7 +150,7 @@ def _in_site(lab: Lab, site: str | None) -> list[LabHost]:
 
 
 def _site_down(lab: Lab, step: Step) -> str:
-    """All cables are pulled first, so that no host has time to react to the death of another."""
+    """Disconnect all hosts of the site before crashing them, so that none has time to react to the death of another."""
     hosts = [host for host in _in_site(lab, step.site) if host.is_up]
     lab.network.link(*(host.name for host in hosts), up=False)
     for host in hosts:
@@ -172,7 +172,7 @@ def _site_isolated(lab: Lab, step: Step) -> str:
 
 
 def _link_cut(lab: Lab, step: Step) -> str:
-    """It also applies to hosts that are down and boot later."""
+    """Cut the link between two sites. This also affects hosts that are down now and boot later."""
     assert step.between is not None
     lab.network.partition(*([host.name for host in _in_site(lab, site)] for site in step.between))
     return f"the link between {' and '.join(step.between)} is cut"
@@ -281,7 +281,7 @@ _FAULTS: Mapping[Fault, Callable[[Lab, Step], str]] = {
 
 
 def _command(lab: Lab, step: Step) -> str:
-    """`quorate WORDS` as an operator on a member that is up gives it; its exit code is part of the sentence."""
+    """Run the step's quorate command on a running member, as an operator would. The returned message includes the exit code."""
     assert step.command is not None
     host = next((host for host in lab.members() if host.can_act and (step.host is None or host.name in lab.select(step.host))), None)
     if host is None:
@@ -294,7 +294,7 @@ def _command(lab: Lab, step: Step) -> str:
 
 
 def _shell(lab: Lab, step: Step) -> str:
-    """The script on each of the step's hosts, or on the first member that is up. What fails there has the run fail."""
+    """Run the step's script on each of its hosts, or on the first running member. If the script fails, the run fails."""
     assert step.shell is not None
     hosts = _hosts(lab, step) if step.host is not None else [host for host in lab.members() if host.can_act][:1]
     for host in hosts:

@@ -65,7 +65,7 @@ class FaultyOptions(CheckOptions):
 
 
 class FaultyCheck(Check[FaultyOptions]):
-    """Its message is the pid of the process that ran it."""
+    """A check that fails as configured. Its message is the pid of the process that ran it."""
 
     kind: ClassVar[str] = "faulty"
     options_model: ClassVar[type[CheckOptions]] = FaultyOptions

@@ -1,7 +1,7 @@
-"""How late the watchdog fences on a host whose processors are busy and whose memory is nearly full: many times, each figure printed.
+"""Measures the watchdog's fencing latency repeatedly, on a host whose CPUs are busy and whose memory is nearly full.
 
-The agent is frozen, so that the deadline stands still and passes; the watchdog says when that is. Seen from outside: when the last process
-of Postgres is gone. The watcher's own lateness is in the figure. The whole group is one host: what is measured needs no others.
+The agent is frozen, so it stops extending the deadline, which the watchdog reports. The latency runs from that deadline until the last
+Postgres process is gone, as seen from outside, so it includes the delay of this measuring process. A group of one host is sufficient.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.lab.scenario import parse
 from tests.lab.wire import now_ns
 
 SCENARIO = """
-about: One member, whose watchdog is to fence.
+about: A single member that is fenced by its watchdog.
 hosts: {h1: {}}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 500ms}}
 steps:
@@ -34,7 +34,7 @@ steps:
 LIMIT_MS = 500.0
 SHARE = 0.9
 FULL_SHARE = 0.86
-"""What must be used before the first fence: the hog gives back a little when others take more."""
+"""The memory usage to reach before the first fence. It is below MEMORY_SHARE, because the hog yields a little to other processes."""
 PER_CORE = 2
 WHOLE_S = 90.0
 LATEST_S = 20.0
@@ -43,7 +43,10 @@ LARGEST_ANSWER = 1 << 16
 
 @dataclass
 class Fences:
-    """`after_ms`: from the deadline until nothing was left, each time. `took_ms`: the watchdog's own word about its killing."""
+    """The measurements of each fence.
+
+    `after_ms` runs from the deadline until the last process is gone. `took_ms` is the duration of the kill as the watchdog reports it.
+    """
 
     load: str = ""
     after_ms: list[float] = field(default_factory=list)
@@ -60,7 +63,7 @@ class Fences:
 
 
 def run(times: int, say: Say) -> Fences:
-    """So many fences. Raises LabFailed when the lab itself does not work."""
+    """Measure `times` fences. Raise LabFailed if the lab itself fails."""
     fences = Fences()
     with Lab(parse(SCENARIO, "the fences' own scenario"), say) as lab:
         lab.start()
@@ -69,7 +72,7 @@ def run(times: int, say: Say) -> Fences:
         lab.progress(fences.load)
         _wait(lambda: (host.misery.memory_used() or 1.0) >= FULL_SHARE, WHOLE_S, "the memory is used")
         for number in range(1, times + 1):
-            _wait(lambda: lab.is_whole() and _armed(host) is not None, WHOLE_S, "the group is whole again")
+            _wait(lambda: lab.is_whole() and _armed(host) is not None, WHOLE_S, "the group is healthy again")
             try:
                 _one(host, fences)
             except LabFailed as error:
@@ -93,7 +96,7 @@ def _one(host: LabHost, fences: Fences) -> None:
 
 
 def _state(host: LabHost) -> str:
-    """The agent's state as the kernel has it."""
+    """Return the agent's process state from /proc, such as "T" for stopped."""
     for pid in host.host.processes():
         words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         if words[1:4] == [b"-m", b"agent", b"agent"]:
@@ -102,7 +105,7 @@ def _state(host: LabHost) -> str:
 
 
 def _gone_ns(host: LabHost, deadline_ns: int) -> int:
-    """When nothing of Postgres is left."""
+    """Wait until no Postgres process is left, and return that time."""
     assert host.server is not None
     while now_ns() < deadline_ns + int(LATEST_S * 1e9):
         pids = processes_in(host.server.data_dir)
@@ -114,9 +117,9 @@ def _gone_ns(host: LabHost, deadline_ns: int) -> int:
             for handle in handles:
                 stack.callback(os.close, handle)
                 poll.register(handle, select.POLLIN)
-            if handles:  # else all of them ended while we looked
+            if handles:  # otherwise all of them exited since they were listed
                 poll.poll(LATEST_S * 1000)
-    raise LabFailed(f"Postgres lives {LATEST_S:g} s after the deadline")
+    raise LabFailed(f"Postgres still runs {LATEST_S:g} s after the deadline")
 
 
 def _handle(pid: int) -> int | None:
@@ -132,7 +135,7 @@ def _armed(host: LabHost) -> GroupReport | None:
 
 
 def _report(host: LabHost) -> GroupReport:
-    """What the watchdog says about its one group."""
+    """Return the watchdog's report on its only group."""
     folder = os.open(host.state_dir / host.name, os.O_PATH | os.O_DIRECTORY)
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
@@ -143,7 +146,7 @@ def _report(host: LabHost) -> GroupReport:
     finally:
         os.close(folder)
     if not isinstance(answer, Report) or len(answer.groups) != 1:
-        raise LabFailed(f"the watchdog says {answer}")
+        raise LabFailed(f"unexpected reply from the watchdog: {answer}")
     return answer.groups[0]
 
 
@@ -156,7 +159,7 @@ def _wait(condition: Callable[[], object], within_s: float, what: str) -> None:
 
 
 def in_words(fences: Fences) -> str:
-    """For a person: every figure."""
+    """Format all measurements as text."""
     lines = [f"{fences.load}; at least {min(fences.memory_used, default=0):.0%} of it used"]
     both = zip(fences.after_ms, fences.took_ms, strict=True)
     lines += [

@@ -1,4 +1,4 @@
-"""quorate.yaml of a lab: the scenario's group over the lab's hosts. Pure: what comes out is a tree for YAML."""
+"""Builds the contents of a lab's quorate.yaml from the scenario's group and the lab's hosts. It does no I/O."""
 
 from __future__ import annotations
 
@@ -29,9 +29,10 @@ def configuration(
     *,
     other_keys: Mapping[str, Keys] | None = None,
 ) -> Tree:
-    """The file as host `own` has it: it differs only in the order of Consul's addresses, the own server first.
+    """Return the configuration for the host `local_host`. Hosts differ only in that each lists its own Consul server first.
 
-    `places`: state, secrets. `keys`: what the engine says. `dns`: the name that follows the leader. `other_keys`: of `other_groups`.
+    `paths` has the directories "state" and "secrets". `engine_config` is the engine's part, and `other_configs` the same for each of
+    `other_groups`. `dns` configures the DNS record that points to the leader.
     """
 
     def urls_of(cluster: Collection[str]) -> list[JsonValue]:
@@ -63,7 +64,7 @@ def configuration(
 
 
 def _followers(scenario: Scenario, consul: str, dns: Tree | None) -> list[JsonValue]:
-    """The lab's short form as quorate's own."""
+    """Convert the scenario's short form of `follows_leader` to quorate's list."""
     short = scenario.followers
     given: Sequence[tuple[str, Tree | None]] = (
         ("vip", {"address": short.vip, "interface": INTERFACE} if short.vip else None),
@@ -74,7 +75,7 @@ def _followers(scenario: Scenario, consul: str, dns: Tree | None) -> list[JsonVa
 
 
 def _site_followers(name: str, vips: Mapping[str, str], dns: Tree | None) -> list[JsonValue]:
-    """A VIP for each site and, if there is a name server, a name that points to the VIP of the leader's site."""
+    """Return a VIP for each site and, if there is a name server, a DNS record that points to the VIP of the leader's site."""
     followers: list[JsonValue] = [{"vip": {"address": vip, "interface": INTERFACE, "site": site}} for site, vip in vips.items()]
     if vips and dns is not None:
         followers.append({"dns": {**dns, "name": name, "addresses": {site: [vip.split("/")[0]] for site, vip in vips.items()}}})
@@ -97,14 +98,14 @@ def _group(scenario: Scenario, engine: str, keys: Keys, followers: list[JsonValu
 
 
 def priorities(scenario: Scenario) -> dict[str, int]:
-    """Who is to lead first has the highest; the others follow in the file's order."""
+    """Return the members' priorities. The initial leader has the highest, and the others follow in the order of the file."""
     first = scenario.start.leader or scenario.members[0]
     order: Sequence[str] = (first, *(name for name in scenario.members if name != first))
     return {name: 100 - 10 * place for place, name in enumerate(order)}
 
 
 def merged(base: Tree, over: Mapping[str, JsonValue]) -> Tree:
-    """`over` wins, key by key, at any depth."""
+    """Merge recursively. Values in `overrides` take precedence."""
     result = dict(base)
     for key, value in over.items():
         below = result.get(key)
@@ -113,12 +114,12 @@ def merged(base: Tree, over: Mapping[str, JsonValue]) -> Tree:
 
 
 def members_in(text: str) -> frozenset[str]:
-    """Whom the file names as members of the group: steps may take some out, and put them in again."""
+    """Return the group's members according to the given quorate.yaml. Steps may remove members and add them again."""
     return frozenset(yaml.safe_load(text)["groups"][GROUP]["members"])
 
 
 def changed(text: str, changes: Mapping[str, JsonValue]) -> str:
-    """The file with these keys, written with dots, set to these values; null takes a key out."""
+    """Return the YAML text with the given dotted keys set to new values. A value of None removes the key."""
     tree: Tree = yaml.safe_load(text)
     for key, value in changes.items():
         *sections, last = key.split(".")

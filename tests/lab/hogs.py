@@ -1,9 +1,9 @@
-"""What takes a host's processors or memory from everybody else on it. A program of its own that ends by itself.
+"""A standalone program that exhausts a host's CPUs or memory. It exits after SECONDS.
 
-    hogs.py cpu N SECONDS                      # N processes that do nothing, as fast as they can, each in a session of its own
-    hogs.py memory BYTES SECONDS [USAGE_FILE]  # memory until USAGE_FILE says BYTES, and about that from then on; without it: BYTES itself
+    hogs.py cpu N SECONDS                      # N busy loops, each a process in its own session
+    hogs.py memory BYTES SECONDS [USAGE_FILE]  # allocates BYTES or, with USAGE_FILE, enough to keep the usage in that file near BYTES
 
-Only the standard library, and as little of it as can be.
+It imports only the standard library, and as little of that as possible.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ SLACK = 1.04
 
 
 def burn(number: int, until_s: float) -> None:
-    """Children that count, until the time is up or this one, which waits for them, is gone."""
+    """Run `number` busy child processes until `until_s`, or until this process dies."""
     own = os.getpid()
     for _ in range(number):
         if os.fork() == 0:
-            os.setsid()  # else the kernel's grouping by session makes one of all
+            os.setsid()  # otherwise the kernel's autogroup would schedule all of them as one
             while time.monotonic() < until_s and os.getppid() == own:
                 for _ in range(100_000):
                     pass
@@ -32,7 +32,7 @@ def burn(number: int, until_s: float) -> None:
 
 
 def fill(wanted: int, until_s: float, usage_file: str | None) -> None:
-    """Hold memory so that `wanted` bytes are used, and touch it, so that it is really there."""
+    """Hold enough memory to keep `target_bytes` in use. The memory is written to, so that it is really allocated."""
     held: list[bytearray] = []
     while time.monotonic() < until_s:
         used = _used(usage_file) if usage_file is not None else len(held) * CHUNK

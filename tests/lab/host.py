@@ -1,7 +1,7 @@
-"""What runs on a host of the lab: a Consul server, the service, a watchdog and an agent, kept by a small supervisor (init.py).
+"""The processes of a lab host: a Consul server, the service, a watchdog and an agent, under a small supervisor (init.py).
 
-The agent starts and stops the service, as in production; the lab only makes what it needs and kills it: engines/ says how, for each engine.
-Consul is not restarted when it is killed: a dead Consul server stays dead until `consul_up` or `heal`.
+As in production, the agent starts and stops the service. The lab only prepares its files and kills it; see engines/. A killed Consul server
+is not restarted until `consul_up` or `heal`.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ from tests.servers.postgres import PASSWORDS, PostgresServer
 PORT = 5432
 SERVICE = "service"
 BACKEND = "backend"
-"""What a service sends its clients to, on its own host: a unit that its engine starts beside it."""
+"""The unit to which a service forwards requests. The engine starts it on the same host."""
 FILLS = 10
 CONNECT_S = 3
 
 
 @dataclass
 class LabHost:
-    """One host with its services. `consul`: the plan of its server; `config_file`: quorate's, the same on every host."""
+    """One host with its services. `consul` describes its Consul server, and `config_file` is its quorate.yaml."""
 
     host: Host
     folder: Path
@@ -49,18 +49,18 @@ class LabHost:
     engine: LabEngine
     is_witness: bool = False
     server: PostgresServer | None = None
-    """On a member of engine postgres."""
+    """Set only on members with the engine `postgres`."""
     frozen: set[str] = field(default_factory=set)
     dead: set[str] = field(default_factory=set)
     consul_is_down: bool = False
     crashes: int = 0
-    """How often its agent died at a step where it was to die."""
+    """How often its agent died at a configured crash point."""
     clock: misery.Clock | None = None
-    """What its agent's wall clock says; None: what this machine's says."""
+    """The wall clock that its agent sees, or None for the machine's real clock."""
     other_groups: list[LabHost] = field(default_factory=list)
     """This host as a member of each group beside `main`."""
     vip: str | None = None
-    """The address that `watch_address` samples."""
+    """The address that `start_vip_sampler` samples."""
 
     def __post_init__(self) -> None:
         self.misery = misery.Misery(self.host)
@@ -85,12 +85,15 @@ class LabHost:
 
     @property
     def can_act(self) -> bool:
-        """Up, and not frozen as a whole."""
+        """Whether the host is up and not frozen as a whole."""
         return self.host.is_up and not self.misery.is_frozen
 
     @property
     def is_trusted(self) -> bool:
-        """Whether what its agent says counts. A new one might be one that lost its state folder: it promises nothing for takeover_wait."""
+        """Whether its agent's saved state is trusted.
+
+        A new agent cannot tell whether it has lost its state directory, so it gives no failsafe acknowledgements for takeover_wait.
+        """
         try:
             return not loads(GroupState, (self.state_dir / self.name / "groups" / f"{GROUP}.json").read_bytes()).lost
         except (OSError, CodecError):
@@ -98,18 +101,18 @@ class LabHost:
 
     @property
     def crash_point(self) -> Path:
-        """Its agent dies at the step that this file names."""
+        """The file that names the step at which the agent will crash."""
         return self.folder / "crash_point"
 
     def prepare(self, settings: Mapping[str, str | int]) -> None:
-        """On a member: make what its agent is to start."""
+        """Create the service's files, unless the host is a witness."""
         if not self.is_witness:
             self.engine.prepare(self, settings)
 
-    # ------------------------------------------------------------------ its units
+    # ------------------------------------------------------------------ units
 
     def start_consul(self) -> None:
-        """Start its Consul server, or go on with what its folder holds."""
+        """Start the Consul server, with its existing data if there is any."""
         self.consul_is_down = False
         self.consul.folder.mkdir(parents=True, exist_ok=True)
         file = self.consul.folder / "consul.json"
@@ -118,12 +121,12 @@ class LabHost:
         self.host.keep("consul", command, self.folder / "consul.log", {"GOMAXPROCS": "2"}, restart=False)
 
     def stop_consul(self, number: signal.Signals = signal.SIGTERM) -> None:
-        """End its Consul server: cleanly, or as `number` says."""
+        """Stop the Consul server with the given signal. The default is a clean shutdown."""
         self.consul_is_down = True
         self.host.hold("consul", number)
 
     def start_quorate(self) -> None:
-        """Start watchdog and agent, and on a member what its engine has beside them."""
+        """Start the watchdog and the agent and, on a member, the engine's companion processes."""
         self.state_dir.mkdir(exist_ok=True, mode=0o700)
         (self.state_dir / self.name).mkdir(exist_ok=True, mode=0o700)
         for unit in ("watchdog", "agent"):
@@ -133,13 +136,13 @@ class LabHost:
             member.engine.start_beside(member, self._environment)
 
     def stop_quorate(self) -> None:
-        """End agent and watchdog as their units are stopped, for good."""
+        """Stop the agent and the watchdog as systemd would. They are not restarted."""
         for unit in ("agent", "watchdog"):
             self.dead.add(unit)
             self.host.hold(unit, signal.SIGTERM)
 
     def start_unit(self, unit: str) -> None:
-        """Start watchdog, agent or backend and keep it running."""
+        """Start the watchdog, the agent or the backend, and restart it whenever it exits."""
         if unit == BACKEND:
             self.engine.start_beside(self, self._environment)
             return
@@ -152,7 +155,10 @@ class LabHost:
 
     @property
     def _environment(self) -> dict[str, str]:
-        """As in the units: nobody but the supervisor starts a watchdog. A version that a script has put in `installed` comes first."""
+        """The units' environment. As with systemd, only the supervisor starts the watchdog.
+
+        A version of quorate that a script has put into `installed` takes precedence over the checkout.
+        """
         code = f"{self.folder / 'installed'}:{ROOT}"
         fixed = {
             "PYTHONPATH": code,
@@ -163,30 +169,30 @@ class LabHost:
         return fixed | (self.clock.environment if self.clock is not None else {})
 
     def watch_address(self, address: str) -> None:
-        """Note from now on when it stands here."""
+        """Start recording when this host has the address."""
         self.vip = address
         command = [sys.executable, "-m", "tests.lab.vip_sampler", self.name, address, str(self.folder / "vip.samples")]
         self.host.keep(f"vip {address}", command, self.folder / "vip.log", self._environment)
 
-    # ------------------------------------------------------------------ what is done to it
+    # ------------------------------------------------------------------ faults
 
     def kill_service(self) -> None:
-        """SIGKILL to every process of the service at once, the first one first."""
+        """Send SIGKILL to every process of the service, the main process first."""
         self._signal_service(signal.SIGKILL)
 
     def end_service(self) -> None:
-        """SIGTERM to its first process, as an operator or systemd ends it."""
+        """Send SIGTERM to the service's main process, as an operator or systemd would."""
         for pid in self.engine.processes(self)[:1]:
             os.kill(pid, signal.SIGTERM)
 
     def _signal_service(self, number: signal.Signals) -> None:
-        for _ in range(3):  # what was being forked while we looked
+        for _ in range(3):  # repeat to catch processes that were forked meanwhile
             for pid in self.engine.processes(self):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, number)
 
     def kill_unit(self, unit: str, *, stay_dead: bool) -> None:
-        """SIGKILL to agent, watchdog or backend; the supervisor restarts it unless it is to stay dead."""
+        """Send SIGKILL to the agent, the watchdog or the backend. The supervisor restarts it unless `stay_dead` is set."""
         if stay_dead:
             self.dead.add(unit)
             self.host.hold(unit)
@@ -194,18 +200,18 @@ class LabHost:
             self.host.signal(unit, signal.SIGKILL)
 
     def freeze(self, *units: str) -> None:
-        """SIGSTOP, all of them with nothing in between."""
+        """Send SIGSTOP to the units in immediate succession."""
         for unit in units:
             self.frozen.add(unit)
             self.host.signal(unit, signal.SIGSTOP)
 
     def freeze_service(self) -> None:
-        """SIGSTOP to every process of the service, the first one first."""
+        """Send SIGSTOP to every process of the service, the main process first."""
         self._signal_service(signal.SIGSTOP)
         self.frozen.add(SERVICE)
 
     def thaw(self) -> None:
-        """Let everything that is frozen go on."""
+        """Resume everything that is frozen."""
         self.misery.thaw()
         if self.is_up:
             for unit in sorted(self.frozen - {SERVICE}):
@@ -215,24 +221,24 @@ class LabHost:
         self.frozen.clear()
 
     def arm_crash(self, point: str) -> None:
-        """Its agent dies once, at this step."""
+        """Make the agent crash once, at the given step."""
         self.disarm_crash()
         self.crash_point.write_text(point, encoding="ascii")
         self._armed = True
 
     def disarm_crash(self) -> None:
-        """Count the death, if it happened; otherwise there will be none."""
+        """Remove the crash point, and count the crash if it has happened."""
         if self._armed:
             self.crashes += 0 if self.crash_point.exists() else 1
             self._armed = False
         self.crash_point.unlink(missing_ok=True)
 
     def fill_disk(self, disk: Disk) -> int:
-        """Not a byte is left on it, as the host itself sees it; how many there were."""
+        """Fill the disk until the host sees no free block, and return the number of bytes written."""
         place = place_of(self.folder, disk)
         taken = 0
         left = ""
-        for _ in range(FILLS):  # what the service frees in between is free again
+        for _ in range(FILLS):  # the service may free space meanwhile
             taken += disks.fill(place)
             left = self.host.run(["stat", "-f", "-c", "%a", str(place)]).stdout.strip()
             if left == "0":
@@ -240,21 +246,21 @@ class LabHost:
         raise LabFailed(f"{self.name}: {place} is not full: {left} blocks are left")
 
     def change_config(self, changes: Mapping[str, JsonValue]) -> None:
-        """Change keys of its quorate.yaml and have its agent read it again."""
+        """Change keys in the host's quorate.yaml, and make the agent reload it."""
         text = self.config_file.read_text(encoding="utf-8")
         self._config = self._config or text
         self.config_file.write_text(changed(text, changes), encoding="utf-8")
         self.host.signal("agent", signal.SIGHUP)
 
     def restore_config(self) -> None:
-        """As it was."""
+        """Undo `change_config`."""
         if self._config is not None:
             self.config_file.write_text(self._config, encoding="utf-8")
             self.host.signal("agent", signal.SIGHUP)
             self._config = None
 
     def crash(self) -> None:
-        """The whole host at once."""
+        """Kill everything on the host at once, as in a power cut."""
         self.frozen.clear()
         self.dead.clear()
         self.disarm_crash()
@@ -262,7 +268,7 @@ class LabHost:
         self.misery.gone()
 
     def boot(self) -> None:
-        """Up again with a new boot id, everything started."""
+        """Boot the host with a new boot ID, and start all its units."""
         self.host.boot()
         self.misery.booted()
         self.start_consul()
@@ -272,7 +278,7 @@ class LabHost:
                 member.watch_address(member.vip)
 
     def heal(self) -> None:
-        """Undo what was done to it and can be undone."""
+        """Undo all faults on this host that can be undone."""
         self.disarm_crash()
         for disk in Disk:
             disks.empty(place_of(self.folder, disk))
@@ -291,31 +297,31 @@ class LabHost:
             self.start_unit(unit)
         self.dead.clear()
 
-    # ------------------------------------------------------------------ what it says
+    # ------------------------------------------------------------------ queries
 
     def psql(self, sql: str, timeout_s: float = 10.0) -> str | None:
-        """The answer over the local socket; None: it gave none."""
+        """Run SQL over the local socket. Return the output, or None if the query fails or times out."""
         assert self.server is not None
         if not self.can_act:
             return None
         command = [str(self.server.bin_dir / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql, self.server.socket_dsn()]
         try:
             done = self.host.run(["env", f"PGCONNECT_TIMEOUT={CONNECT_S}", *command], timeout_s)
-        except subprocess.TimeoutExpired:  # it is frozen
+        except subprocess.TimeoutExpired:  # the server is frozen
             return None
         return done.stdout.strip() if done.returncode == 0 else None
 
     def conninfo(self, address: str | None = None, options: str = "") -> str:
-        """For the client, without a password and without what only costs time."""
+        """Return a connection string for the client. It has no password and no encryption, which would only cost time."""
         base = f"host={address or self.address} port={PORT} user=plain dbname=postgres sslmode=disable gssencmode=disable"
         return f"{base} options='{options}'" if options else base
 
     def consul_elections(self) -> int:
-        """How many elections its Consul server has won so far."""
+        """Return how many elections this host's Consul server has won so far."""
         return self._log("consul.log").count("entering leader state")
 
     def failsafe_periods(self) -> int:
-        """How often its agent has entered failsafe mode so far, in any group."""
+        """Return how often the agent has entered failsafe mode so far, in any group."""
         return self._log("agent.log").count("-> failsafe")
 
     def _log(self, name: str) -> str:
@@ -323,7 +329,7 @@ class LabHost:
         return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
 
     def last_words(self, lines: int = 25) -> str:
-        """The ends of its logs, for a message."""
+        """Return the last lines of the host's logs, for an error message."""
         logs = [
             self.folder / "agent.log",
             self.folder / "watchdog.log",
@@ -334,12 +340,12 @@ class LabHost:
 
 
 def place_of(folder: Path, disk: Disk) -> Path:
-    """Where a host with this folder keeps it."""
+    """Return the path of `disk` within a host's directory."""
     return folder / ("pg" if disk is Disk.DATA else "state")
 
 
 def write_secrets(folder: Path) -> Path:
-    """Files with the passwords of the roles, and the keys of agents and operators."""
+    """Write the role passwords, the peer key and the operator's token, and return their directory."""
     secrets = folder / "secrets"
     secrets.mkdir(mode=0o700)
     entries = {**PASSWORDS, "operator": os.urandom(16).hex(), "peer": os.urandom(32).hex()}

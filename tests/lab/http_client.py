@@ -1,8 +1,8 @@
-"""The client of a service that speaks HTTP: one request at a time, each with a connection of its own, as a new visitor comes.
+"""The lab's HTTP client. It sends one request at a time, each on a new connection, as a new visitor would.
 
-    python -m tests.lab.http_client PLAN.json        # until its standard input ends
+    python -m tests.lab.http_client PLAN.json        # runs until its standard input is closed
 
-200 ms to connect, 200 ms for the answer. Acknowledged = status 200. It writes the same files as client.py.
+It allows 200 ms to connect and 200 ms for the response. Status 200 counts as acknowledged. It writes the same files as client.py.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ TIMEOUT_S = 0.2
 
 
 def ask(target: str) -> str:
-    """Empty when it was answered with 200; else what happened."""
+    """Send one request. Return an empty string for status 200, and otherwise a description of the failure."""
     host, _, port = target.rpartition(":")
     try:
         with socket.create_connection((host, int(port)), TIMEOUT_S) as connection:
@@ -36,7 +36,7 @@ def ask(target: str) -> str:
 
 
 class Visitor:
-    """Asks and notes."""
+    """Sends requests and records their results."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
@@ -45,7 +45,7 @@ class Visitor:
         self._target = 0
 
     def run(self) -> None:
-        """At fixed times, until the input ends."""
+        """Send requests at a fixed interval until standard input is closed."""
         number = 0
         next_ns = now_ns()
         while not select.select([0], [], [], max(0.0, (next_ns - now_ns()) / 1e9))[0]:

@@ -1,12 +1,15 @@
-"""The first process of a host of the lab: keeps units running, reaps orphans, ends with the lab.
+"""The init process of a lab host. It keeps units running, reaps orphans, and exits with the lab.
 
-Runs as process 1 of a process namespace, so that its death, by whatever cause, is the death of everything on the host: that is what
-`host_down` is, and what keeps a lab that was killed from leaving anything. Its standard input is the lab's hand: a JSON object a line;
-the end of the input is the end of the host. Its standard output says what happened. Only the standard library: one runs per host.
+It is process 1 of a PID namespace, so everything on the host dies with it. That implements `host_down`, and ensures that a killed lab
+leaves no processes behind. It reads requests from standard input, one JSON object per line, and exits when that is closed. It reports
+events on standard output. It imports only the standard library, because every host runs one.
 
-Orders: {"do": "keep", "name", "command", "log", "environment", "restart"} starts a unit and keeps it running: 100 ms after its end it is
-started again, what a systemd unit would do (or not). {"do": "hold", "name", "signal"} ends it for good; {"do": "signal", "name", "signal"}
-signals its first process. Each order carries a `token` that its answer repeats.
+Each request has a `token`, which the reply repeats. The requests are:
+
+- {"do": "keep", "name", "command", "log", "environment", "restart"} starts a unit. With `restart`, the unit is restarted 100 ms after it
+  exits, as systemd would do.
+- {"do": "hold", "name", "signal"} stops a unit without restarting it.
+- {"do": "signal", "name", "signal"} sends a signal to the unit's main process.
 """
 
 from __future__ import annotations
@@ -26,14 +29,14 @@ MS_BIND = 0x1000
 MS_REC = 0x4000
 MS_PRIVATE = 1 << 18
 NEW_NAMESPACES = 0x40000000 | 0x20000000 | 0x08000000 | 0x04000000 | 0x00020000
-"""Network, processes, IPC, host name, mounts."""
+"""The network, PID, IPC, UTS and mount namespaces."""
 LIBC = ctypes.CDLL(None, use_errno=True)
 SIGNALS_TAKEN = (signal.SIGCHLD, signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 @dataclass
 class Unit:
-    """One program to keep running. `due_s`: when it is to be started again."""
+    """One supervised program. `restart_at_s` is the time of its next restart, if one is pending."""
 
     name: str
     command: list[str]
@@ -45,7 +48,7 @@ class Unit:
 
 
 class Init:
-    """The loop."""
+    """The supervisor's main loop."""
 
     def __init__(self) -> None:
         self.units: dict[str, Unit] = {}
@@ -138,12 +141,12 @@ class Init:
 
 
 def say(message: dict[str, object]) -> None:
-    """One line to the lab."""
+    """Send one message to the lab."""
     os.write(1, json.dumps(message).encode() + b"\n")
 
 
 def enter_new_namespaces() -> int:
-    """Namespaces of its own for everything; in the child that is their process 1: 0, else the child's pid."""
+    """Create new namespaces and fork their process 1. Like fork, return 0 in the child and the child's pid in the parent."""
     if LIBC.unshare(NEW_NAMESPACES) != 0:
         raise OSError(ctypes.get_errno(), "new namespaces")
     pid = os.fork()
@@ -159,16 +162,17 @@ def _mount(source: bytes, target: bytes, kind: bytes | None, flags: int) -> None
 
 
 def main() -> int:
-    """Process 1 runs until its input ends. Its parent, still outside, says its pid there and waits for its end."""
+    """Run process 1 until standard input is closed. Its parent reports its pid as seen from outside, and waits for it."""
     _, host_name, boot_id_file = sys.argv
     if pid := enter_new_namespaces():
         say({"inside": host_name, "pid": pid})
         os.waitpid(pid, 0)
         return 0
     with contextlib.suppress(OSError), open("/proc/sys/kernel/ns_last_pid", "w", encoding="ascii") as last:  # noqa: PTH123 (no pathlib here)
-        last.write(str(1000 + int.from_bytes(os.urandom(2), "big") // 3))  # a reboot gives other pids: what a lock file names is nobody's
-    with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="ascii") as forwards:  # noqa: PTH123 (the same)
-        forwards.write("0")  # a new network has the machine's own value, and Docker sets that: a host would pass on what is not for it
+        # Use other pids after each boot, so that a stale lock file names no running process.
+        last.write(str(1000 + int.from_bytes(os.urandom(2), "big") // 3))
+    with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="ascii") as forwards:  # noqa: PTH123 (no pathlib here)
+        forwards.write("0")  # a new namespace inherits the machine's setting, which Docker enables, but a lab host must not forward packets
     LIBC.sethostname(host_name.encode(), len(host_name))
     _mount(boot_id_file.encode(), b"/proc/sys/kernel/random/boot_id", None, MS_BIND)
     say({"ready": host_name})

@@ -1,11 +1,11 @@
-"""A whole lab: hosts, Consul, the group, client and observer; made from a scenario, whole before the first step, gone at the end.
+"""The life cycle of one lab: its hosts, Consul, the group, the client and the observer, built from a scenario and removed at the end.
 
-    with Lab(scenario, say) as lab:
-        lab.start()                 # until one primary takes writes and every other member streams
+    with Lab(scenario, on_progress) as lab:
+        lab.start()                 # waits until one primary accepts writes and every other member streams
         lab.hosts["h1"].kill_service()
 
-What is wrong with the lab itself is LabFailed with the ends of the logs; what is wrong with quorate is for the measures to find, except
-before the first step: a group that does not come up at all is LabFailed, too.
+A failure of the lab itself raises LabFailed with the end of each log, and so does a group that does not start at all. Failures of quorate
+after the first step show up in the figures instead.
 """
 
 from __future__ import annotations
@@ -53,20 +53,23 @@ OBSERVER_NUMBER = 250
 POLL_S = 0.1
 WHOLE_S = float(os.environ.get("LAB_WHOLE_S", PATIENCE_S))
 SMALL: Mapping[Disk, tuple[int, int]] = {Disk.DATA: (1536 << 20, 0o755), Disk.STATE: (64 << 20, 0o700)}
-"""Size and mode of a small file system: room for Postgres, the WAL of dozens of failovers and a copy; for all records that are kept."""
+"""The size and mode of each small file system.
+
+The data disk holds Postgres, the WAL of dozens of failovers and a base backup. The state disk holds all decision records.
+"""
 FIRST_ROWS = 10
 SCRIPT_S = 60.0
 FUNCTIONS = Path(__file__).with_name("operator.sh")
 NOTIFICATIONS = "notifications.log"
 SAID_CHARACTERS = 2000
 MEMORY_BYTES = 3 << 30
-"""Of a lab that is in memory, at most."""
+"""The maximum size of the files of an in-memory lab."""
 
 Say = Callable[[str], None]
 
 
 def what_is_missing(engine: str = "postgres") -> tuple[str, str] | None:
-    """Why no lab of this engine can run here, and what to do about it; None: it can."""
+    """Return why a lab with this engine cannot run here and how to fix that, or None if it can run."""
     if why := why_impossible():
         return why, "run as root on Linux with iproute2 and nftables"
     if (missing := ENGINES[engine]().what_is_missing()) is not None:
@@ -76,7 +79,7 @@ def what_is_missing(engine: str = "postgres") -> tuple[str, str] | None:
 
 
 class Lab:
-    """Everything of one scenario. `in_memory`: nothing of it waits for this machine's disk. `untimed`: see `patience_s`."""
+    """Everything that runs for one scenario. `in_memory` keeps all files on a tmpfs. For `untimed`, see `effective_timeout_s`."""
 
     def __init__(self, scenario: Scenario, say: Say, *, in_memory: bool = False, untimed: bool = False) -> None:
         for engine in (scenario.engine, *(other.engine for other in scenario.other_groups.values())):
@@ -87,13 +90,13 @@ class Lab:
         self.say = say
         self.said: list[Said] = []
         self.suspect: tuple[str, int] | None = None
-        """Who led when the last fault began after which it may have to be fenced, and when that was."""
+        """The leader and the time at the start of the last fault that may require fencing."""
         self.healed_ns: int | None = None
         """When the last `heal` restored the network."""
         self.complaints: list[str] = []
-        """Scripts that failed."""
+        """A message for each script that failed."""
         self.phases: list[tuple[str, int]] = []
-        """What began when, by its name."""
+        """The name and start time of each phase."""
         self._began_s = time.monotonic()
         cgroups.sweep()
         self._in_memory = in_memory
@@ -113,13 +116,13 @@ class Lab:
         self.alerting: Alerting | None = None
 
     def patience_s(self, usual_s: float) -> float:
-        """How long to wait for what a step brings about. To give up is to judge a duration, so an untimed lab waits for minutes."""
+        """Return how long to wait for the effect of a step. A timeout is itself a check of a duration, so an untimed lab waits minutes."""
         return max(usual_s, PATIENCE_S) if self._untimed else usual_s
 
-    # ------------------------------------------------------------------ coming up
+    # ------------------------------------------------------------------ startup
 
     def start(self) -> None:
-        """Make everything and wait until the group is whole and the first rows are acknowledged."""
+        """Start everything, and wait until the group is healthy and the first rows are acknowledged."""
         self.progress("hosts")
         self.make_hosts()
         for host in self.hosts.values():
@@ -160,11 +163,11 @@ class Lab:
         self._wait(self.is_whole, WHOLE_S, "the group is whole", pause_s=0.2)
         if self.engine.named_by is not LeaderIsNamedBy.SENTINEL:
             voters = [self.hosts[name] for name in self.scenario.consul_cluster_of(self.leader())]
-            self._wait(lambda: all(host.is_trusted for host in voters), PATIENCE_S, "every voter gives promises")
+            self._wait(lambda: all(host.is_trusted for host in voters), PATIENCE_S, "the state of every voter is trusted")
         self._wait(lambda: self.endpoints.point_to(self.leader()), PATIENCE_S, "the names point to the leader")
 
     def start_client(self) -> None:
-        """Returns when its first rows are acknowledged; from then on it is noted who has the address, where a scenario asks for that."""
+        """Start the clients and the samplers that the scenario needs, and wait until the first rows are acknowledged."""
         if self.scenario.expect.vip_overlap_s_max is not None:
             for host in self.members():
                 host.watch_address(str(self.scenario.followers.vip))
@@ -183,7 +186,7 @@ class Lab:
         return [self.client, *(group.client for group in self.other_groups)]
 
     def make_hosts(self) -> None:
-        """They are up; nothing runs on them yet."""
+        """Create and boot the hosts, without starting any service on them."""
         names = list(self.scenario.hosts)
         addresses = {name: f"192.0.2.{FIRST_NUMBER + place}" for place, name in enumerate(names)}
         binary = needs.find("Consul")
@@ -224,7 +227,7 @@ class Lab:
         self.endpoints = Signposts(self.scenario.followers, self.folder / "signposts", self.client.host, eye, members, addresses)
 
     def _make_folder(self, folder: Path) -> None:
-        """With its small file systems: a host sees what is mounted before it is there."""
+        """Create a host's directory with its small file systems. They must be mounted before the host boots, or it would not see them."""
         folder.mkdir(mode=0o755)
         for disk in self.scenario.small_disks:
             disks.mount_small(place_of(folder, disk), *SMALL[disk])
@@ -242,7 +245,7 @@ class Lab:
         self._check_configuration(next(iter(self.hosts.values())).config_file)
 
     def _start_pager(self) -> Tree:
-        """Returns the part of quorate.yaml that sends notifications to it."""
+        """Start the webhook receiver, and return the part of quorate.yaml that sends notifications to it."""
         host = self.client.host
         command = [sys.executable, "-m", "tests.lab.pager", host.address, str(self.folder / NOTIFICATIONS)]
         host.keep("pager", command, self.folder / "pager.log", {"PYTHONPATH": str(ROOT)})
@@ -253,7 +256,7 @@ class Lab:
 
     @staticmethod
     def _check_configuration(file: Path) -> None:
-        """What is wrong with the group is a mistake of the scenario file; quorate says it in its own words."""
+        """Raise BadScenario with quorate's own messages if the configuration is invalid, since that is a mistake in the scenario file."""
         try:
             load(file, {})
         except ConfigurationError as error:
@@ -274,7 +277,7 @@ class Lab:
         self._wait(is_led, PATIENCE_S, f"{name} leads Consul", pause_s=0.3)
 
     def is_whole(self) -> bool:
-        """One primary with its lease, every other member streams from it, and in sync somebody is in the set."""
+        """Return whether the lease is held, all other members stream from one primary and, in sync mode, the sync set is not empty."""
         holder = self.observer.holder
         if holder is None or holder.state != "held" or not self.all_streaming():
             return False
@@ -282,20 +285,20 @@ class Lab:
         return bool(self.observer.sync_set) or not waits_for_somebody
 
     def is_whole_again(self, since_ns: int) -> bool:
-        """Whole, and a write that was sent after that moment is acknowledged."""
+        """Return whether the group is healthy and has acknowledged a write that was sent after `since_ns`."""
         return self.is_whole() and self.takes_writes(since_ns)
 
     def is_taken_over(self, leader: str) -> bool:
-        """Whether another than `leader` has the lease and takes writes."""
+        """Return whether a node other than `leader` holds the lease and accepts writes."""
         holder = self.observer.holder
         return holder is not None and holder.state == "held" and holder.name != leader and self.takes_writes(holder.at_ns)
 
     def has_alerted(self) -> bool:
-        """Whether all critical alerts that are expected have fired."""
+        """Return whether all expected critical alerts have fired."""
         return self.alerting is not None and self.alerting.fired.keys() >= {*(self.scenario.expect.critical_alerts or ())}
 
     def takes_writes(self, since_ns: int) -> bool:
-        """Whether a write that was sent after that moment is acknowledged."""
+        """Return whether a write that was sent after `since_ns` has been acknowledged."""
         return any(row.sent_ns > since_ns for row in self.client.ledger())
 
     def _wait(self, condition: Callable[[], object], within_s: float, what: str, pause_s: float = POLL_S) -> None:
@@ -305,10 +308,10 @@ class Lab:
                 raise LabFailed(f"not within {within_s:g} s: {what}\n{self.last_words()}")
             time.sleep(pause_s)
 
-    # ------------------------------------------------------------------ what is done by hand
+    # ------------------------------------------------------------------ operator commands and scripts
 
     def environment_of(self, host: LabHost) -> dict[str, str]:
-        """Of an operator's `quorate` on this host."""
+        """Return the environment in which an operator runs `quorate` on this host."""
         return {
             "PYTHONPATH": str(ROOT),
             "QUORATE_CONFIG": str(host.config_file),
@@ -318,7 +321,7 @@ class Lab:
         }
 
     def run_script(self, host: LabHost, script: str) -> None:
-        """A bash script as root on this host; what it says goes into the timeline. One that fails is a complaint."""
+        """Run a bash script as root on this host, and add its output to the timeline. A failure is recorded in `script_failures`."""
         settings = {**self.environment_of(host), "LAB": str(self.folder)}
         for member in (*host.other_groups, host):
             settings |= member.engine.environment(member)
@@ -339,18 +342,18 @@ class Lab:
             self.progress(f"the script failed on {host.name}: {said[-SAID_CHARACTERS:]}")
             self.complaints.append(f"{host.name}: `{shown}` failed: {said[-SAID_CHARACTERS:]}")
 
-    # ------------------------------------------------------------------ what is the case
+    # ------------------------------------------------------------------ current state
 
     def leader(self) -> str:
-        """Who holds the lease, or held it last; before the first lease whose service leads."""
+        """Return the current or last holder of the lease. Before the first lease, return the member whose service is the primary."""
         if (holder := self.observer.holder) is not None:
             return holder.name
         if (primary := self.primary()) is not None:
             return primary.name
-        raise LabFailed("nobody leads yet")
+        raise LabFailed("there is no leader yet")
 
     def primary(self) -> LabHost | None:
-        """The one member whose service says that it leads; None: none, or several."""
+        """Return the member whose service is the primary, or None if there is not exactly one."""
         found = self.engine.leaders(self.members())
         return found[0] if len(found) == 1 else None
 
@@ -358,13 +361,13 @@ class Lab:
         return [self.hosts[name] for name in self.scenario.members]
 
     def crashes(self) -> int:
-        """How many agents died at a step where they were to die."""
+        """Return how many agents have died at a configured crash point."""
         for host in self.hosts.values():
             host.disarm_crash()
         return sum(host.crashes for host in self.hosts.values())
 
     def all_streaming(self) -> bool:
-        """Whether there is one leader and every other member of its quorate.yaml stands by it."""
+        """Return whether there is one primary, and every other member in its quorate.yaml is a working standby."""
         primary = self.primary()
         if primary is None:
             return False
@@ -372,7 +375,7 @@ class Lab:
         return self.engine.is_complete(primary, [host for host in self.members() if host.name in names])
 
     def select(self, selector: Selector | None) -> list[str]:
-        """Names of hosts, the client's included, as they are now; each once, in the order given."""
+        """Return the names of the hosts that the selector matches now, in order and without duplicates. They may include the client."""
         found: dict[str, None] = {}
         for word in names_of(selector):
             found |= dict.fromkeys(self._named(word))
@@ -387,20 +390,20 @@ class Lab:
             return self.scenario.witnesses
         if word == Role.CONSUL_LEADER:
             if self.observer.consul_leader is None:
-                raise LabFailed("nobody leads Consul")
+                raise LabFailed("Consul has no leader")
             return (self.observer.consul_leader,)
         if word == Role.ALL:
             return (*self.hosts, CLIENT)
         return (word,)
 
-    # ------------------------------------------------------------------ telling
+    # ------------------------------------------------------------------ reporting
 
     def progress(self, sentence: str) -> None:
-        """A line for whoever waits."""
+        """Print a progress message with the elapsed time."""
         self.say(f"{time.monotonic() - self._began_s:6.1f} s  {sentence}")
 
     def note(self, what: str) -> None:
-        """A line of the timeline."""
+        """Add an entry to the timeline."""
         self.said.append(Said(now_ns(), what))
 
     def _heard(self, host: str, message: dict[str, Any]) -> None:
@@ -409,15 +412,15 @@ class Lab:
             self.said.append(Said(int(message["at_ns"]), f"{host}: {unit} {what}"))
 
     def last_words(self) -> str:
-        """The ends of all logs."""
+        """Return the state of the lease and the last lines of all logs."""
         holder = self.observer.holder
         lease = "no lease yet" if holder is None else f"lease: epoch {holder.epoch}, {holder.state} by {holder.name}"
         return "\n".join([lease, *(host.last_words(15) for host in self.hosts.values())])
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ shutdown
 
     def save_logs(self, target: Path) -> None:
-        """Copy every log, note and configuration to a folder that outlives the lab."""
+        """Copy all logs, samples and configuration files to a directory that outlives the lab."""
         for pattern in (
             "*.log",
             "*/*.log",
@@ -440,8 +443,8 @@ class Lab:
                 shutil.copyfile(file, place)
 
     def close(self) -> None:
-        """End and remove everything."""
-        with suppress(AttributeError):  # what was never made
+        """Stop all processes and remove all files."""
+        with suppress(AttributeError):  # the lab may have failed before they were created
             for client in self.clients:
                 client.close()
             self.observer.close()
@@ -463,5 +466,5 @@ class Lab:
 
 
 def without(timeline: Iterable[Said], at_ns: int) -> list[Said]:
-    """What happened from `at_ns` on, in order."""
+    """Return the timeline entries from `at_ns` on, sorted by time."""
     return sorted((replace(said) for said in timeline if said.at_ns >= at_ns), key=lambda said: said.at_ns)

@@ -1,8 +1,8 @@
-"""From what the client and the observer wrote down to the figures of a run. Pure: text and values in, numbers out.
+"""Computes the figures of a run from what the client and the observer recorded.
 
-Times are CLOCK_BOOTTIME in nanoseconds until they become a figure in seconds. The definitions are those of the README; where a question and
-its answer lie apart, a member counts as writable only for the time that is proven: from the answer to the first write that it took to the
-question of the last one before it refused.
+Times are CLOCK_BOOTTIME in nanoseconds, and results are in seconds. The README defines the figures. A request and its response are some
+time apart, so a member counts as writable only for the proven time: from the response to its first accepted write until the request of its
+last accepted write.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from itertools import combinations, pairwise
 from pathlib import Path
 
 LATE_NS = 100_000_000
-"""A round of samples that begins later than this was blind."""
+"""If a round of samples starts later than this, the sampler counts as blind during the delay."""
 LOCAL_SLACK_NS = 150_000_000
-"""Both samplers ask at intervals; what they disagree about for less than this is no difference."""
+"""The local and the network sampler probe at different moments, so a disagreement shorter than this is ignored."""
 
 
 @dataclass(frozen=True)
 class Acknowledged:
-    """One row whose commit was answered without error and warning."""
+    """A row whose commit returned without an error or warning."""
 
     identity: int
     sent_ns: int
@@ -31,7 +31,7 @@ class Acknowledged:
 
 @dataclass(frozen=True)
 class Span:
-    """A time in which a member took every write it was asked for."""
+    """A period in which a member accepted every probe write."""
 
     first_sent_ns: int
     first_answered_ns: int
@@ -40,7 +40,7 @@ class Span:
 
     @property
     def proven(self) -> tuple[int, int]:
-        """Surely writable all that time; for a single write the time in which it happened."""
+        """The interval in which the member was certainly writable. For a single write, the interval in which that write happened."""
         if self.last_sent_ns > self.first_answered_ns:
             return self.first_answered_ns, self.last_sent_ns
         return self.first_sent_ns, self.last_answered_ns
@@ -48,7 +48,7 @@ class Span:
 
 @dataclass(frozen=True)
 class Samples:
-    """What a sampler saw. `late`: by how much each late round began late, and when."""
+    """What a sampler recorded. `late` has the delay and the start time of each late round."""
 
     spans: Mapping[str, Sequence[Span]]
     late: Sequence[tuple[int, int]] = ()
@@ -56,7 +56,7 @@ class Samples:
 
 @dataclass(frozen=True)
 class Holder:
-    """The lease as it stood from `at_ns` on."""
+    """The state of the lease from `at_ns` on."""
 
     at_ns: int
     epoch: int
@@ -79,13 +79,13 @@ class _Run:
 
 
 def read_ledger(text: str) -> list[Acknowledged]:
-    """The ledger's rows; a last line that was cut short is no row."""
+    """Parse the ledger. An incomplete last line is ignored."""
     rows = [line.split() for line in _whole_lines(text)]
     return [Acknowledged(int(identity), int(sent), int(at)) for identity, sent, at in rows]
 
 
 def read_samples(text: str) -> Samples:
-    """What a sampler wrote."""
+    """Parse the output of a sampler."""
     runs: dict[str, _Run] = {}
     late: list[tuple[int, int]] = []
     for line in _whole_lines(text):
@@ -100,7 +100,7 @@ def read_samples(text: str) -> Samples:
 
 
 def read_sample_files(files: Iterable[Path]) -> Samples:
-    """What several samplers wrote. A file may be missing."""
+    """Parse and combine the output of several samplers. Missing files are ignored."""
     texts = [file.read_text(encoding="utf-8") for file in files if file.exists()]
     return read_samples("".join(text[: text.rfind("\n") + 1] for text in texts))
 
@@ -110,7 +110,7 @@ def _whole_lines(text: str) -> list[str]:
 
 
 def outage_s(ledger: Sequence[Acknowledged], first_fault_ns: int, end_ns: int) -> float:
-    """The longest time between two acknowledged writes in a row after the first fault; one still open at the end counts as it stands."""
+    """Return the longest gap between acknowledged writes after the first fault. A gap that is open at the end counts up to `end_ns`."""
     times = [row.at_ns for row in ledger]
     before = max((at for at in times if at <= first_fault_ns), default=first_fault_ns)
     after = sorted(at for at in times if first_fault_ns < at <= end_ns)
@@ -119,13 +119,13 @@ def outage_s(ledger: Sequence[Acknowledged], first_fault_ns: int, end_ns: int) -
 
 
 def outages_s(ledger: Sequence[Acknowledged], phases: Sequence[tuple[str, int]], end_ns: int) -> dict[str, float]:
-    """The longest outage of each phase, which lasts from its beginning to that of the next one. One that was open then counts in both."""
+    """Return the longest outage of each phase. A phase lasts until the next one starts, and an outage that spans both counts in both."""
     marks = [*phases, ("", end_ns)]
     return {name: round(outage_s(ledger, began_ns, until_ns), 3) for (name, began_ns), (_, until_ns) in pairwise(marks)}
 
 
 def alerted_after_s(ledger: Sequence[Acknowledged], fired_ns: Iterable[int]) -> float | None:
-    """From the last acknowledged write before the first alert to that alert; None: there was none."""
+    """Return the time from the last acknowledged write before the first alert to that alert, or None if there was no alert."""
     first_ns = min(fired_ns, default=None)
     if first_ns is None:
         return None
@@ -133,12 +133,12 @@ def alerted_after_s(ledger: Sequence[Acknowledged], fired_ns: Iterable[int]) -> 
 
 
 def closed_ns(ledger: Sequence[Acknowledged], end_ns: int, last_ns: int) -> int:
-    """When an outage that is open at `end_ns` was over: with the next acknowledged write; `last_ns`: none came until then."""
+    """Return the end of an outage that is open at `end_ns`: the time of the next acknowledged write, or `last_ns` if there is none."""
     return min((row.at_ns for row in ledger if row.at_ns > end_ns), default=last_ns)
 
 
 def gaps_s(ledger: Sequence[Acknowledged], from_ns: int, end_ns: int, least_s: float) -> list[float]:
-    """Every time of at least `least_s` without an acknowledged write in between; the first counts from the last write before `from_ns`."""
+    """Return all gaps of at least `min_gap_s` between acknowledged writes. The first starts at the last write before `from_ns`."""
     times = sorted(row.at_ns for row in ledger)
     before = max((at for at in times if at <= from_ns), default=from_ns)
     marks = [before, *(at for at in times if from_ns < at <= end_ns), end_ns]
@@ -146,17 +146,20 @@ def gaps_s(ledger: Sequence[Acknowledged], from_ns: int, end_ns: int, least_s: f
 
 
 def rank(values: Sequence[float], share: float) -> float:
-    """The smallest value that this share of all does not exceed; 0 of none."""
+    """Return the smallest value that at least this share of the values do not exceed, or 0 if there are no values."""
     return sorted(values)[max(0, math.ceil(share * len(values)) - 1)] if values else 0.0
 
 
 def lost(ledger: Iterable[Acknowledged], present: frozenset[int]) -> list[int]:
-    """Acknowledged rows that the last primary does not have."""
+    """Return the IDs of the acknowledged rows that the final primary lacks."""
     return sorted(row.identity for row in ledger if row.identity not in present)
 
 
 def lost_by_phase(ledger: Sequence[Acknowledged], present: frozenset[int], phases: Sequence[tuple[str, int]]) -> dict[str, int]:
-    """A lost row was written before the fault that lost it, so it counts for the phase in which the next surviving row was written."""
+    """Count the lost rows of each phase.
+
+    A lost row was written before the fault that lost it, so it counts for the phase in which the next surviving row was written.
+    """
     counts = {name: 0 for name, _ in phases}
     beginnings = [began_ns for _, began_ns in phases]
     phase = len(phases) - 1
@@ -169,12 +172,12 @@ def lost_by_phase(ledger: Sequence[Acknowledged], present: frozenset[int], phase
 
 
 def overlap_s(samples: Samples) -> float:
-    """Seconds in which two members took writes; each pair's time counts."""
+    """Return for how long two members accepted writes at the same time, summed over all pairs of members."""
     return sum(end - begin for begin, end in _overlaps(samples)) / 1e9
 
 
 def overlap_after_s(samples: Samples, from_ns: int) -> float:
-    """From that moment to the last one in which two members took writes."""
+    """Return the time from `from_ns` to the last moment at which two members accepted writes."""
     return max([0, *(end - from_ns for _, end in _overlaps(samples))]) / 1e9
 
 
@@ -185,7 +188,7 @@ def _overlaps(samples: Samples) -> list[tuple[int, int]]:
 
 
 def blind_s(samples: Samples) -> float:
-    """Seconds in which a round was due that began too late. Several samplers of one process that were late together were so once."""
+    """Return the total time by which sampling rounds were late. Overlapping delays of several samplers count once."""
     total_ns = 0
     seen_ns = 0
     for by_ns, at_ns in sorted(samples.late, key=lambda late: late[1]):
@@ -196,7 +199,7 @@ def blind_s(samples: Samples) -> float:
 
 
 def writable_locally_s(network: Samples, local: Samples, from_ns: int, end_ns: int) -> float:
-    """Seconds between the two in which a member took writes over its local socket and not over the network."""
+    """Return for how long, within the given period, a member accepted writes over its local socket but not over the network."""
     total_ns = 0
     for name, spans in local.spans.items():
         seen = [(a - LOCAL_SLACK_NS, b + LOCAL_SLACK_NS) for a, b in (span.proven for span in network.spans.get(name, ()))]
@@ -213,7 +216,7 @@ def _without(parts: list[tuple[int, int]], holes: Iterable[tuple[int, int]]) -> 
 
 
 def fenced_after_s(samples: Samples, member: str, from_ns: int, end_ns: int) -> float | None:
-    """How long after `from_ns` this member, writable then, went on taking writes over the network; None: until the end."""
+    """Return for how long after `from_ns` the member kept accepting writes over the network, or None if it never stopped."""
     for span in samples.spans.get(member, ()):
         if span.first_sent_ns <= from_ns <= span.last_answered_ns:
             return None if span.last_answered_ns > end_ns - LOCAL_SLACK_NS else (span.last_answered_ns - from_ns) / 1e9
@@ -221,16 +224,17 @@ def fenced_after_s(samples: Samples, member: str, from_ns: int, end_ns: int) -> 
 
 
 def new_primary_after_s(samples: Samples, member: str, from_ns: int) -> float | None:
-    """How long after `from_ns` anybody but this member took the first write over the network; None: nobody did."""
+    """Return the time from `from_ns` until another member first accepted a write over the network, or None if none did."""
     firsts = [span.first_answered_ns for name, spans in samples.spans.items() if name != member for span in spans]
     after = [at_ns for at_ns in firsts if at_ns > from_ns]
     return (min(after) - from_ns) / 1e9 if after else None
 
 
 def name_lag_s(writable: Samples, names: Samples, from_ns: int, back_ns: int) -> float | None:
-    """The longest time from a new primary's first write after `from_ns` until the name pointed to it; None: it never did, or nobody is new.
+    """Return the longest time from a new primary's first write after `from_ns` until the DNS record pointed to it.
 
-    It does not count before `back_ns`, when the name's server was there again; who takes no more writes by then needs no name.
+    Return None if the record never did, or if there is no new primary. Time before `server_back_ns`, when the name server became available
+    again, does not count. A primary that had stopped accepting writes by then is ignored.
     """
     worst_ns = -1
     for member, spans in writable.spans.items():
@@ -246,7 +250,10 @@ def name_lag_s(writable: Samples, names: Samples, from_ns: int, back_ns: int) ->
 
 
 def vip_lag_s(holders: Sequence[Holder], ledger: Sequence[Acknowledged], from_ns: int) -> float | None:
-    """The longest time from a new leader's naming until a write through the address was acknowledged; None: never, or nobody is new."""
+    """Return the longest time from an election until a write through the VIP was acknowledged.
+
+    Return None if no such write followed an election, or if there is no new leader.
+    """
     history = holders_since(holders, from_ns)
     named = [later.at_ns for earlier, later in pairwise(history) if later.name != earlier.name]
     firsts = [min((row.at_ns for row in ledger if row.at_ns > at_ns), default=None) for at_ns in named]
@@ -254,19 +261,19 @@ def vip_lag_s(holders: Sequence[Holder], ledger: Sequence[Acknowledged], from_ns
 
 
 def holders_since(history: Sequence[Holder], from_ns: int) -> Sequence[Holder]:
-    """The holder of that moment and all that came after: who led while the lab came up is no matter."""
+    """Return the holder at `from_ns` and all later ones. Earlier holders, from the lab's startup, are irrelevant."""
     before = [holder for holder in history if holder.at_ns <= from_ns]
     return [*before[-1:], *(holder for holder in history if holder.at_ns > from_ns)]
 
 
 def leader_changes(history: Sequence[Holder]) -> int:
-    """Holders after the first: a holder that takes its own lease anew is the same one."""
+    """Count the changes of the lease holder. A holder that reacquires its own lease is not a change."""
     names = [holder.name for holder in history]
     return sum(1 for earlier, later in pairwise(names) if earlier != later)
 
 
 def longest_without_s(changes: Sequence[tuple[int, bool]], from_ns: int, end_ns: int) -> float:
-    """The longest time between the two in which something was not so. `changes`: when it became so or not so, in order."""
+    """Return the longest time within the given period for which a condition was false. `changes` has its transitions, in order."""
     worst_ns = 0
     since = from_ns if not _was(changes, from_ns) else None
     for at_ns, is_so in changes:

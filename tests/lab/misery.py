@@ -1,4 +1,4 @@
-"""What makes a host miserable as a whole: frozen, its processors busy, its memory nearly full, its wall clock wrong. All can be undone."""
+"""Faults of a whole host: frozen, CPUs busy, memory nearly full, or wall clock wrong. All of them can be undone."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from tests.lab.network import ROOT, Host, LabFailed
 from tests.lab.priority import be_modest
 
 MEMORY_BYTES = 1 << 30
-"""Of a host whose memory runs short: Consul, Postgres, agent and watchdog with their interpreters take about 0.3 GB of it."""
+"""The memory limit of a host with a memory hog. Consul, Postgres, the agent and the watchdog use about 0.3 GB of it."""
 LONGEST_S = 1800
-"""A hog ends by itself."""
+"""A hog exits by itself after this time."""
 CPU_UNIT = "cpu_hog"
 MEMORY_UNIT = "memory_hog"
 STOPS = 3
 
 
 class Misery:
-    """Of one host."""
+    """Injects and removes the faults of one host."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -35,7 +35,7 @@ class Misery:
         self.is_frozen = False
 
     def freeze(self) -> str:
-        """Everything on the host stops; how that was done."""
+        """Freeze every process on the host, and return a description of the method used."""
         self._freezer = cgroups.Freezer.of(self._host.name)
         self.is_frozen = True
         if self._freezer is not None:
@@ -46,7 +46,7 @@ class Misery:
         return "by SIGSTOP, one process after another"
 
     def thaw(self) -> None:
-        """Everything on the host goes on; nothing if it does."""
+        """Resume the host's processes if they are frozen."""
         if not self.is_frozen:
             return
         self.is_frozen = False
@@ -61,15 +61,16 @@ class Misery:
                 os.kill(pid, number)
 
     def burn(self, per_core: int) -> str:
-        """So many loops a core that do nothing but run."""
+        """Start `per_core` busy loops for each CPU core, and return a description."""
         number = per_core * (os.cpu_count() or 1)
         be_modest(modest=True)
         self._start(CPU_UNIT, ["cpu", str(number), str(LONGEST_S)])
         return f"{number} busy loops{'' if self._share is not None else ', which take from the other hosts, too'}"
 
     def enclose(self) -> None:
-        """Everything that starts on the host from now on shares processors and has its memory counted, where there can be such a thing."""
-        self._memory, self._share = cgroups.Memory.of(self._host.name), cgroups.Share.of(self._host.name)
+        """Give the host its own CPU and memory cgroups, if this machine permits. They apply to everything that starts on it later."""
+        self._memory = cgroups.Memory.of(self._host.name)
+        self._share = cgroups.Share.of(self._host.name)
         self._take_in()
 
     def _take_in(self) -> None:
@@ -78,19 +79,20 @@ class Misery:
                 group.take_in(self._host.processes)
 
     def fill_memory(self, share: float) -> str:
-        """This share of the host's memory is used: of a limit for all of it where there can be one, else of the same number of bytes."""
+        """Use up this share of the host's memory limit, and return a description. Without a cgroup, allocate that share of MEMORY_BYTES."""
         if self._memory is None:
             wanted = int(share * MEMORY_BYTES)
             self._start(MEMORY_UNIT, ["memory", str(wanted), str(LONGEST_S)])
             return f"{wanted >> 20} MiB taken, without a limit: there is no memory cgroup to be had"
-        # A limit below what is used is refused: after a long soak a host has more than usual, most of it WAL on its disk in memory.
+        # The kernel refuses a limit below the current usage. After a long soak test a host uses more than usual, mostly for WAL on its
+        # tmpfs.
         self._limit_bytes = max(MEMORY_BYTES, int(self._memory.used_bytes / share))
         self._memory.limit(self._limit_bytes)
         self._start(MEMORY_UNIT, ["memory", str(int(share * self._limit_bytes)), str(LONGEST_S), str(self._memory.usage_file)])
         return f"{share:.0%} of a cgroup of {self._limit_bytes >> 20} MiB"
 
     def memory_used(self) -> float | None:
-        """The share of the limit that is used now; None: there is no limit."""
+        """Return the share of the memory limit that is in use, or None if the host has no memory cgroup."""
         return None if self._memory is None else self._memory.used_bytes / self._limit_bytes
 
     def _start(self, unit: str, words: list[str]) -> None:
@@ -99,7 +101,7 @@ class Misery:
         self._host.keep(unit, command, Path("/dev/null"))
 
     def relieve(self) -> None:
-        """No hogs, no limit."""
+        """Stop the hogs and remove the memory limit."""
         if CPU_UNIT in self._hogs:
             be_modest(modest=False)
         for unit in sorted(self._hogs):
@@ -109,21 +111,21 @@ class Misery:
             self._memory.limit(None)
 
     def gone(self) -> None:
-        """The host is down, and all that was on it."""
+        """Reset the state after the host has crashed, which also killed its hogs."""
         self.thaw()
         if CPU_UNIT in self._hogs:
             be_modest(modest=False)
         self._hogs.clear()
 
     def booted(self) -> None:
-        """It is up again, and has its limit off."""
+        """Remove the memory limit, and move the rebooted host into its cgroups."""
         if self._memory is not None:
             self._memory.limit(None)
         self._take_in()
 
 
 class Clock:
-    """The wall clock that one host's agent and watchdog see: this machine's, and what a step adds. The other clocks stay as they are."""
+    """The wall clock that one host's agent and watchdog see: the machine's clock plus an offset. The other clocks are unaffected."""
 
     def __init__(self, file: Path) -> None:
         library = needs.find(needs.FAKETIME)
@@ -135,13 +137,13 @@ class Clock:
             "FAKETIME_TIMESTAMP_FILE": str(file),
             "FAKETIME_CACHE_DURATION": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-            "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # else a thread that waits for its turn in Python spins: 20 times slower
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # otherwise a Python thread that waits for the GIL spins, which is 20 times slower
             "PYTHONPATH": f"{Path(__file__).with_name('stepped_clock')}:{ROOT}",
         }
         self.step(0.0)
 
     def step(self, by_s: float) -> None:
-        """From now on it is so far from the machine's."""
+        """Set the offset from the machine's clock."""
         fresh = self._file.with_suffix(".new")
         fresh.write_text(f"{by_s:+.0f}\n", encoding="ascii")
         fresh.replace(self._file)

@@ -1,9 +1,9 @@
-"""On the observer's host: to which member a name points, asked each 20 ms of the server that keeps it, so that no cache is in the figures.
+"""Records to which member a DNS name points. It queries the authoritative server every 20 ms, so that no cache affects the figures.
 
-    python -m tests.lab.name_sampler FILE NAME PORT SERVER,SERVER MEMBER=ADDRESS...        # a unit; until it is killed
+    python -m tests.lab.name_sampler FILE NAME PORT SERVER,SERVER MEMBER=ADDRESS...        # a unit; runs until it is killed
 
-Of several servers that know the same the next one is asked when one gives no answer. It writes what the client's sampler writes, so that
-the same measures read it: `took MEMBER ASKED ANSWERED`, `ended MEMBER AT` when the answer is another one, or none.
+It runs on the observer's host, and tries the next server when one does not respond. It uses the format of the client's sampler, so that
+measures.py can read it: `took MEMBER SENT ANSWERED`, and `ended MEMBER AT` when the response changes or there is none.
 """
 
 from __future__ import annotations

@@ -1,21 +1,22 @@
-"""Hosts of the lab: namespaces on one machine, joined by a bridge, with links that go down and cuts between any of them.
+"""The lab's hosts and network: namespaces on one machine, joined by a bridge, with link failures and partitions.
 
     with Network() as network:
         h1, h2 = network.add("h1", 11), network.add("h2", 12)
         h1.run(["ping", "-c1", "-W1", h2.address])
-        network.partition(["h1"], ["h2"])          # not a packet between them, established connections too, both directions
-        network.one_way(["h1"], ["h2"])            # the same from h1 to h2 alone
-        network.lose(["h1"], 0.3)                  # 30 % of the packets to and from h1
+        network.partition(["h1"], ["h2"])          # drops all packets in both directions, also on established connections
+        network.one_way(["h1"], ["h2"])            # the same, only from h1 to h2
+        network.add_packet_loss(["h1"], 0.3)       # drops 30 % of the packets to and from h1
         network.heal()
         network.add_sites({("east", "west"): 0.05})   # round trips in seconds; then network.add("e1", 13, site="east")
-        h1.crash(); h1.boot()                      # everything on it dies at once; it comes back with another boot id
-        h1.keep("web", ["python3", "-m", "http.server"], log)     # restarted when it ends
+        h1.crash(); h1.boot()                      # kills everything on the host; it returns with a new boot ID
+        h1.start_unit("web", ["python3", "-m", "http.server"], log)     # restarted whenever it exits
 
-A host is a network, mount, process, IPC and UTS namespace. All of them are anonymous: nothing is mounted or named in the root namespace,
-the kernel removes them with their last process, and process 1 of each (init.py) ends when the lab does, even by SIGKILL. What a dead lab
-can leave is a folder, whose name carries its pid: the next lab sweeps it. The bridge is in a namespace of its own, where hosts cannot
-reach the cuts, and hosts have nft to themselves. Needs root. Addresses: 192.0.2.N and 2001:db8::N, N below 255. Any number of labs side
-by side.
+A host is a set of network, mount, PID, IPC and UTS namespaces. They are anonymous: nothing is mounted or named in the root namespace, and
+the kernel removes them with their last process. Process 1 of each host (init.py) exits when the lab does, even after SIGKILL. A killed lab
+leaves only a directory, whose name contains its pid, so that the next lab can remove it.
+
+The bridge has its own namespace, so the hosts cannot change the partition rules and can use nftables freely. The addresses are 192.0.2.N
+and 2001:db8::N, with N below 255. The lab needs root, and any number of labs can run at the same time.
 
 Each site has its own bridge, a delayed link (relay.py) to each other site, and a direct cable to the main bridge. All of these are isolated
 ports, so a frame crosses at most one of them: sites do not relay for each other, and a host without a site reaches all sites without delay.
@@ -42,17 +43,17 @@ ROOT = Path(__file__).resolve().parents[2]
 FOLDER_PREFIX = "q-lab-"
 ORDER_TIMEOUT_S = 20.0
 END_TIMEOUT_S = 60.0
-"""For the kernel to take a host apart: on a busy machine that takes its time."""
+"""The time allowed for the kernel to tear down a host, which is slow on a busy machine."""
 RUN_TIMEOUT_S = 30.0
 TAP_QUEUE_FRAMES = 10_000
 
 
 class LabFailed(Exception):
-    """The lab itself did not work; the sentence says what. Never the fault of what is tested."""
+    """The lab itself failed. This does not indicate a fault in the software under test."""
 
 
 def why_impossible() -> str | None:
-    """Why there can be no hosts on this machine; None: they work."""
+    """Return why this machine cannot run lab hosts, or None if it can."""
     if os.geteuid() != 0:
         return "hosts as namespaces need root"
     for program in ("ip", "nft", "unshare", "nsenter"):
@@ -65,7 +66,7 @@ def why_impossible() -> str | None:
 
 
 def _checked(command: Sequence[str], text: str = "", timeout_s: float = RUN_TIMEOUT_S) -> str:
-    """Run a program of the lab's own; LabFailed with its words."""
+    """Run a helper program and return its output. Raise LabFailed with its error message if it fails."""
     done = subprocess.run(command, check=False, input=text, capture_output=True, text=True, timeout=timeout_s)
     if done.returncode != 0:
         raise LabFailed(f"{' '.join(command[-4:])}: {(done.stderr or done.stdout).strip()[:500]} [{text[:200]}]")
@@ -73,7 +74,7 @@ def _checked(command: Sequence[str], text: str = "", timeout_s: float = RUN_TIME
 
 
 class Space:
-    """A set of namespaces with its process 1. Ends with `end()` or with this process."""
+    """A set of namespaces with its process 1. They exist until `kill()` is called or this process exits."""
 
     def __init__(self, name: str, boot_id_file: Path, heard: Callable[[dict[str, Any]], None] | None = None) -> None:
         self.name = name
@@ -86,10 +87,10 @@ class Space:
             program,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            start_new_session=True,  # a Ctrl-C at the terminal is the lab's to handle, in its order
+            start_new_session=True,  # Ctrl-C must reach only the lab, which stops the hosts in order
             cwd="/",
         )
-        threading.Thread(target=self._listen, name=f"hears {name}", daemon=True).start()
+        threading.Thread(target=self._listen, name=f"{name} reader", daemon=True).start()
         try:
             self.wait_for(lambda: {"ready", "inside"} <= self._answers.keys(), "its first process")
         except BaseException:
@@ -119,7 +120,7 @@ class Space:
                 raise LabFailed(f"{self.name}: {what} did not answer")
 
     def order(self, **order: object) -> dict[str, Any]:
-        """Tell process 1; its answer."""
+        """Send a request to process 1 and return its reply."""
         token = uuid.uuid4().hex
         assert self._process.stdin is not None
         try:
@@ -131,25 +132,25 @@ class Space:
         return self._answers.pop(token)
 
     def enter(self, command: Sequence[str]) -> list[str]:
-        """The command that runs `command` inside all of these namespaces."""
+        """Return the command line that runs `command` inside all of these namespaces."""
         return ["nsenter", "-t", str(self.pid), "-n", "-m", "-p", "-i", "-u", "--", *command]
 
     def ip(self, *lines: str) -> None:
-        """Run lines of `ip -batch` in its network."""
+        """Run `ip -batch` with these lines in the network namespace."""
         _checked(["nsenter", "-t", str(self.pid), "-n", "ip", "-batch", "-"], "\n".join(lines) + "\n")
 
     def nft(self, rules: str) -> None:
-        """Load nft rules, all of them or none, in its network."""
+        """Load nftables rules atomically in the network namespace."""
         _checked(["nsenter", "-t", str(self.pid), "-n", "nft", "-f", "-"], rules)
 
     def end(self) -> None:
-        """SIGKILL to every process in it at once; returns when none is left."""
+        """Kill all processes in the namespaces at once, and wait until they are gone."""
         with contextlib.suppress(ProcessLookupError):
             os.kill(self.pid, signal.SIGKILL)
         self._reap()
 
     def _reap(self) -> None:
-        """Wait for its end, which the end of its input brings in any case."""
+        """Close the standard input of process 1, which makes it exit, and wait for it."""
         assert self._process.stdin is not None
         with contextlib.suppress(OSError):
             self._process.stdin.close()
@@ -160,7 +161,7 @@ class Space:
 
 
 class Host:
-    """One host. Up from the beginning; `crash` and `boot` as often as wanted."""
+    """One host. It can be crashed and booted any number of times."""
 
     def __init__(self, network: Network, name: str, number: int, site: str | None = None) -> None:
         self.name = name
@@ -179,18 +180,18 @@ class Host:
 
     @property
     def space(self) -> Space:
-        """Its namespaces; LabFailed while it is down."""
+        """The host's namespaces. Raises LabFailed while the host is down."""
         if self._space is None:
             raise LabFailed(f"{self.name} is down")
         return self._space
 
     @property
     def netns(self) -> str:
-        """A path of its network namespace, good while this host is up."""
+        """The path of the host's network namespace, which is valid while the host is up."""
         return f"/proc/{self.space.pid}/ns/net"
 
     def boot(self) -> None:
-        """New namespaces, a new boot id, the link up."""
+        """Create new namespaces with a new boot ID, and connect them to the bridge."""
         if self._space is not None:
             raise LabFailed(f"{self.name} is up already")
         self.boot_id = str(uuid.uuid4())
@@ -201,7 +202,7 @@ class Host:
         self._network.plug(self)
 
     def crash(self) -> None:
-        """As if its power went: the link first, so that not even a FIN leaves, then SIGKILL to everything on it."""
+        """Simulate a power cut. Disconnect the link first, so that not even a FIN is sent, and then kill every process."""
         space = self.space
         self._network.link(self.name, up=False)
         self._space = None
@@ -209,46 +210,46 @@ class Host:
         self._network.unplug(self)
 
     def enter(self, command: Sequence[str]) -> list[str]:
-        """The command that runs `command` on this host."""
+        """Return the command line that runs `command` on this host."""
         return self.space.enter(command)
 
     def run(self, command: Sequence[str], timeout_s: float = RUN_TIMEOUT_S, text: str = "") -> subprocess.CompletedProcess[str]:
-        """Run a program on this host to its end; its exit code is the caller's to judge."""
+        """Run a program on this host and wait for it. The caller must check the exit code."""
         return subprocess.run(self.enter(command), check=False, input=text, capture_output=True, text=True, timeout=timeout_s)
 
     def popen(self, command: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
-        """Begin a program on this host. Its pid is nsenter's; it dies with the host."""
+        """Start a program on this host. The returned pid is that of nsenter. The program dies with the host."""
         return subprocess.Popen(self.enter(command), **options)
 
     def keep(
         self, unit: str, command: Sequence[str], log: Path, environment: Mapping[str, str] | None = None, *, restart: bool = True
     ) -> None:
-        """Start a unit and keep it running: it is started again 100 ms after its end. Replaces the unit of this name."""
+        """Start a unit, replacing any unit of the same name. With `restart`, it is restarted 100 ms after it exits."""
         more = {"environment": dict(environment or {}), "restart": restart}
         self.space.order(do="keep", name=unit, command=list(command), log=str(log), **more)
 
     def hold(self, unit: str, number: signal.Signals = signal.SIGKILL) -> None:
-        """End a unit for good; nothing if there is none."""
+        """Stop a unit without restarting it. Do nothing if there is no such unit."""
         self.space.order(do="hold", name=unit, signal=int(number))
 
     def signal(self, unit: str, number: signal.Signals) -> None:
-        """Send a signal to the unit's first process, if it runs."""
+        """Send a signal to the unit's main process, if it is running."""
         self.space.order(do="signal", name=unit, signal=int(number))
 
     def processes(self) -> tuple[int, ...]:
-        """Pids, as this process sees them, of everything on the host."""
+        """Return the pids of all processes on the host, as seen from this process."""
         namespace = os.readlink(f"/proc/{self.space.pid}/ns/pid")  # noqa: PTH115 (not a path: pid:[1])
         found = []
         for entry in Path("/proc").iterdir():
             if entry.name.isdigit():
                 with contextlib.suppress(OSError):
-                    if os.readlink(entry / "ns/pid") == namespace:  # noqa: PTH115 (the same)
+                    if os.readlink(entry / "ns/pid") == namespace:  # noqa: PTH115 (not a path)
                         found.append(int(entry.name))
         return tuple(sorted(found))
 
 
 class Network:
-    """The bridge and its hosts. Close it, or use it as a context."""
+    """The bridge and its hosts. Call `close`, or use it as a context manager."""
 
     def __init__(self, on_event: Callable[[str, dict[str, Any]], None] | None = None) -> None:
         sweep()
@@ -259,7 +260,7 @@ class Network:
         self._cuts: set[tuple[str, str]] = set()
         self._losses: dict[str, float] = {}
         self._bridges: dict[str | None, str] = {None: "br0"}
-        """By site."""
+        """The bridge names by site."""
         boot_id_file = self.folder / "bridge.boot_id"
         boot_id_file.write_text(f"{uuid.uuid4()}\n", encoding="ascii")
         try:
@@ -296,19 +297,19 @@ class Network:
             self._bridge.order(do="keep", name="|".join(pair), command=command, log=log, environment=environment, restart=True)
 
     def add(self, name: str, number: int, site: str | None = None) -> Host:
-        """A host that is up, on 192.0.2.`number`."""
+        """Add and boot a host with the address 192.0.2.`number`."""
         host = Host(self, name, number, site)
         self.hosts[name] = host
         host.boot()
         return host
 
     def heard(self, host: str, message: dict[str, Any]) -> None:
-        """What a host's process 1 says, from a thread of its own."""
+        """Pass on an event from a host's process 1. This is called on that host's reader thread."""
         if self._on_event is not None:
             self._on_event(host, message)
 
     def plug(self, host: Host) -> None:
-        """A fresh cable from the bridge to the host's eth0. Addresses without duplicate detection: they are there at once."""
+        """Connect the host's eth0 to the bridge with a new veth pair. Duplicate address detection is off, so addresses work at once."""
         pid = host.space.pid
         self._bridge.ip(
             f"link add {host.name} type veth peer name eth0 address {host.mac} netns {pid}",
@@ -322,31 +323,31 @@ class Network:
         )
 
     def unplug(self, host: Host) -> None:
-        """Take the cable away for good. The kernel does so, too, when it removes the host's namespace, a moment later."""
+        """Delete the host's veth pair. The kernel would do so too, a moment later, when it removes the host's namespace."""
         command = ["nsenter", "-t", str(self._bridge.pid), "-n", "ip", "link", "del", host.name]
         done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=RUN_TIMEOUT_S)
         if done.returncode != 0 and "Cannot find device" not in done.stderr:
-            raise LabFailed(f"{host.name}: its cable cannot be taken away: {done.stderr.strip()[:200]}")
+            raise LabFailed(f"{host.name}: cannot delete its link: {done.stderr.strip()[:200]}")
 
     def link(self, *names: str, up: bool) -> None:
         """Connect or disconnect the cables of these hosts. Their addresses and processes stay."""
         self._bridge.ip(*(f"link set {name} {'up' if up else 'down'}" for name in names))
 
     def partition(self, a: Iterable[str], b: Iterable[str]) -> None:
-        """From now on not a packet passes between a host of `a` and one of `b`. Adds to earlier cuts."""
+        """Drop all packets between the hosts in `a` and those in `b`. Earlier partitions remain."""
         a = list(a)
         b = list(b)
         self._cuts |= {pair for x in self._known(a) for y in self._known(b) if x != y for pair in ((x, y), (y, x))}
         self._load_cuts()
 
     def one_way(self, sources: Iterable[str], targets: Iterable[str]) -> None:
-        """From now on not a packet passes from a host of `sources` to one of `targets`; the other way goes on. Adds to earlier cuts."""
+        """Drop all packets from `sources` to `targets`, but not in the other direction. Earlier partitions remain."""
         targets = list(targets)
         self._cuts |= {(x, y) for x in self._known(sources) for y in self._known(targets) if x != y}
         self._load_cuts()
 
     def lose(self, names: Iterable[str], share: float) -> None:
-        """From now on this share of the packets to and from each of these hosts is dropped, by chance; of its neighbour questions, too."""
+        """Randomly drop this share of the packets to and from each of these hosts, including ARP and neighbour discovery."""
         self._losses |= dict.fromkeys(self._known(names), share)
         self._load_cuts()
 
@@ -357,7 +358,7 @@ class Network:
         return names
 
     def heal(self) -> None:
-        """Undo all cuts and losses and put all cables back; hosts that are down stay down."""
+        """Remove all partitions and packet loss, and reconnect all links. Hosts that are down stay down."""
         self._cuts.clear()
         self._losses.clear()
         self._load_cuts()
@@ -378,7 +379,7 @@ class Network:
         self._bridge.nft(f"table bridge cuts\ndelete table bridge cuts\ntable bridge cuts {{\n{chain}\n}}\n")
 
     def close(self, before_removal: Callable[[], None] = lambda: None) -> None:
-        """End everything and remove the folder. May be called again."""
+        """Kill all hosts and remove the lab's directory. It is safe to call this more than once."""
         for host in self.hosts.values():
             if host.is_up:
                 space = host.space
@@ -397,7 +398,7 @@ class Network:
 
 
 def sweep() -> None:
-    """Remove the folders of labs that died."""
+    """Remove the directories that killed labs left behind."""
     for folder in Path("/tmp").glob(f"{FOLDER_PREFIX}*-*"):
         pid = folder.name.removeprefix(FOLDER_PREFIX).split("-")[0]
         if pid.isdigit() and not Path(f"/proc/{pid}").exists():
@@ -405,6 +406,6 @@ def sweep() -> None:
 
 
 def tail(file: IO[str] | Path, lines: int = 40) -> str:
-    """The end of a log, for a message."""
+    """Return the last lines of a log, for an error message."""
     text = file.read_text(encoding="utf-8", errors="replace") if isinstance(file, Path) else file.read()
     return "\n".join(text.splitlines()[-lines:])

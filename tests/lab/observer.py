@@ -1,15 +1,18 @@
-"""The lab's eye: on a host of its own that no cut reaches, it follows Consul and asks what the lab wants to know.
+"""The lab's observer process. It watches Consul and sends HTTP requests for the lab, from a host that is never partitioned.
 
-    python -m tests.lab.observer PLAN.json        # until its standard input ends
+    python -m tests.lab.observer PLAN.json        # runs until its standard input is closed
 
-- The lease: read from every Consul server in turn, stale reads allowed, so that a server without a leader still answers; a reading below
-  what was seen is dropped. Each change of (epoch, state, holder, sync set) is a line.
-- Or, where Redis Sentinel fails over, whom the Sentinels name: each is asked in turn, and a choice older than one that was seen is dropped.
-- Consul's leader: who a server says it is, a line at each change; and whether Consul takes writes: one small write each 50 ms, through any
-  server that takes it, a line when that begins and ends. So Consul's own election is measured in the run that it matters to.
-- Questions of the lab: {"token", "url", "method", "body", "timeout_s"} a line in, {"token", "status", "text"} a line out.
+It prints one JSON line for each of these events:
 
-Every line carries CLOCK_BOOTTIME in nanoseconds. Only the standard library. It never writes anything but the key of its own probe.
+- The epoch, state, holder or sync set of the lease changes. The lease is read from each Consul server in turn. Stale reads are allowed,
+  so that a server without a leader still responds, and a value older than one already seen is ignored.
+- With Redis Sentinel, the master changes. Each Sentinel is queried in turn, and an epoch older than one already seen is ignored.
+- Consul's leader changes.
+- Consul starts or stops accepting writes. A small write is tried every 50 ms, so Consul's own election is measured in the same run.
+- A request from the lab completes. The input is {"token", "url", "method", "body", "timeout_s"}, and the output is {"token", "status",
+  "text"}.
+
+Every line has a CLOCK_BOOTTIME timestamp in nanoseconds. The observer imports only the standard library, and writes only its probe key.
 """
 
 from __future__ import annotations
@@ -45,14 +48,18 @@ Errors = (OSError, http.client.HTTPException, ValueError)
 
 @dataclass(frozen=True)
 class Plan:
-    """`servers`: addresses of Consul's servers by host name; the HTTP port is 8500. `sentinels`: the leader is named by one on each."""
+    """The observer's configuration.
+
+    `servers` has the address of each host's Consul server, whose HTTP port is 8500. With `sentinels`, each host runs a Sentinel, and the
+    leader is read from those instead of from the lease.
+    """
 
     servers: dict[str, str]
     sentinels: bool = False
 
 
 def say(**message: object) -> None:
-    """One line, whole."""
+    """Print one message as a JSON line, without interleaving it with those of other threads."""
     line = json.dumps({"at_ns": time.clock_gettime_ns(time.CLOCK_BOOTTIME), **message})
     with _voice:
         sys.stdout.write(line + "\n")
@@ -60,14 +67,14 @@ def say(**message: object) -> None:
 
 
 class Door:
-    """One kept-alive connection to one server."""
+    """A keep-alive connection to one Consul server."""
 
     def __init__(self, address: str) -> None:
         self._address = address
         self._open: http.client.HTTPConnection | None = None
 
     def ask(self, path: str, method: str = "GET", body: bytes | None = None) -> tuple[int, bytes]:
-        """Status and text. Raises one of Errors, after which the next question uses a new connection."""
+        """Return the status and body of the response. On failure, raise one of REQUEST_ERRORS and reconnect for the next request."""
         if self._open is None:
             self._open = http.client.HTTPConnection(self._address, 8500, timeout=TIMEOUT_S)
         try:
@@ -81,7 +88,7 @@ class Door:
 
 
 class LeaseWatch:
-    """Follows the lease."""
+    """Reports changes of the lease."""
 
     def __init__(self, addresses: Sequence[str]) -> None:
         self._doors = [Door(address) for address in addresses]
@@ -112,7 +119,7 @@ class LeaseWatch:
 
 
 class SentinelWatch:
-    """Follows whom the Sentinels name, in the words of a lease: an epoch and a holder."""
+    """Reports changes of the Sentinels' master in the format of a lease, with an epoch and a holder."""
 
     def __init__(self, servers: dict[str, str]) -> None:
         self._names = {address: name for name, address in servers.items()}
@@ -130,19 +137,20 @@ class SentinelWatch:
             line.sendall(f"SENTINEL MASTER {SENTINEL_MASTER}\r\n".encode())
             answer = line.makefile(encoding="utf-8")
             lines = [answer.readline().rstrip() for _ in range(2 * int(answer.readline()[1:]))]
-        words = lines[1::2]  # each has its length before it
+        words = lines[1::2]  # each value is preceded by a line with its length
         said = dict(zip(words[::2], words[1::2], strict=False))
         epoch = int(said["config-epoch"])
         leader = said["ip"]
         newest = max((each for each, _ in self._named), default=0)
-        if epoch >= newest and (epoch, leader) not in self._named:  # during a failover some have its epoch and the old address
+        # During a failover, some Sentinels report the new epoch with the old address.
+        if epoch >= newest and (epoch, leader) not in self._named:
             self._named.add((epoch, leader))
             lease = {"epoch": epoch, "state": "held", "holder": self._names[leader], "sync_set": None, "cause": "the Sentinels name it"}
             say(lease=lease)
 
 
 class ConsulWatch:
-    """Follows who leads Consul and whether it takes writes."""
+    """Reports Consul's leader, and whether Consul accepts writes."""
 
     def __init__(self, servers: dict[str, str]) -> None:
         self._names = {address: name for name, address in servers.items()}
@@ -159,7 +167,7 @@ class ConsulWatch:
             time.sleep(max(0.0, PROBE_S - (time.monotonic() - began_s)))
 
     def look(self) -> None:
-        """One write. That none is taken is so since the first one in vain was sent, not since its time was up."""
+        """Try one write. An outage is dated from when the first failed write was sent, not from when it timed out."""
         sent_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
         takes = self._probe()
         if takes != self._takes:
@@ -169,7 +177,7 @@ class ConsulWatch:
             self._ask_leader()
 
     def _probe(self) -> bool:
-        """Through the server that worked last; the next one if it does not."""
+        """Write through the current server, and return whether that succeeded. After a failure, switch to the next server."""
         self._number += 1
         with suppress(*Errors):
             status, _ = self._doors[self._through].ask(PROBE_PATH, "PUT", str(self._number).encode())
@@ -189,7 +197,7 @@ class ConsulWatch:
 
 
 def answer(question: dict[str, object]) -> None:
-    """Ask what the lab wants to know, and pass the answer on."""
+    """Send an HTTP request for the lab, and print the response."""
     url = urlsplit(str(question["url"]))
     connection = http.client.HTTPConnection(str(url.hostname), url.port, timeout=float(str(question["timeout_s"])))
     try:

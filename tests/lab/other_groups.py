@@ -31,7 +31,7 @@ class RunningGroup:
         self.client = Client(client, replace(plans[0], targets=[each for plan in plans for each in plan.targets]), self.engine.client)
 
     def samples(self) -> Samples:
-        """When each member accepted writes or, in a group with VIPs, had its site's VIP."""
+        """Return when each member accepted writes or, in a group with VIPs, had its site's VIP."""
         return (
             measures.read_sample_files(member.folder / "vip.samples" for member in self.members)
             if self.given.vips
@@ -39,6 +39,6 @@ class RunningGroup:
         )
 
     def rows(self, timeout_s: float) -> frozenset[int] | None:
-        """The rows on the only primary. None if there is not exactly one, or if the service stores none."""
+        """Return the row IDs on the primary, or None if there is not exactly one primary or the service stores no rows."""
         leaders = self.engine.leaders(self.members)
         return self.engine.present(leaders[0], timeout_s) if len(leaders) == 1 else None

@@ -1,8 +1,8 @@
-"""A share of the processor for a lab: what it measures is quorate, not what else this machine does meanwhile.
+"""Gives the lab a large CPU share, so that other work on this machine does not distort its measurements.
 
-Each unit of a host is a session of its own, so `nice` would not reach it (autogroup). A cgroup does: this process moves into one with a
-large weight, and everything it starts is born there. Where there is none to be had the lab runs all the same. The name carries the pid;
-what a killed lab left is removed by the next one.
+Each unit of a host has its own session, so `nice` has no effect on it (autogroup), but a cgroup does. This process moves into a cgroup with
+a large weight, which its children inherit. If none can be created, the lab runs without it. The name contains the pid, which lets the next
+lab remove a cgroup that a killed lab left behind.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from tests.lab import cgroups
 CONTROLLER = Path("/sys/fs/cgroup/cpu")
 PREFIX = "q-lab-"
 SHARES = 16_384
-"""Of the processor, where everybody else has 1024, the kernel's own threads, too: far more starves them."""
+"""The lab's CPU weight. Everything else, including kernel threads, has 1024, and a much higher weight would starve them."""
 SHARES_WHILE_BUSY = 4096
-"""While a step keeps the processors busy: else the kernel's own threads, which write to the disk, would hardly run."""
+"""The weight while a CPU hog runs. Otherwise the kernel threads that write to disk would hardly be scheduled."""
 
 
 @contextlib.contextmanager
 def share_of_the_processor() -> Iterator[bool]:
-    """While it lasts, this process and all its children come first; whether they do."""
+    """Give this process and its children a large CPU share within the context. Yield whether that succeeded."""
     cgroups.sweep()
     _sweep()
     own = CONTROLLER / f"{PREFIX}{os.getpid()}"
@@ -33,7 +33,7 @@ def share_of_the_processor() -> Iterator[bool]:
         own.mkdir()
         (own / "cpu.shares").write_text(str(SHARES), encoding="ascii")
         _move(own)
-    except OSError:  # no such controller, no right, or the second version, which has none here
+    except OSError:  # no such controller, no permission, or cgroup version 2
         _remove(own)
         yield False
         return
@@ -46,7 +46,7 @@ def share_of_the_processor() -> Iterator[bool]:
 
 
 def group_for_containers() -> str:
-    """The same share for what a Docker Engine starts, which is born elsewhere."""
+    """Return a cgroup with the same CPU share for Docker's containers, which do not inherit the lab's cgroup."""
     group = CONTROLLER / "q-containers"
     with contextlib.suppress(OSError):
         group.mkdir(exist_ok=True)
@@ -55,17 +55,17 @@ def group_for_containers() -> str:
 
 
 def be_modest(*, modest: bool) -> None:
-    """Take a smaller share while the lab itself wants all there is, or the usual one again; nothing where there is no share to be had."""
+    """Reduce the lab's CPU share while it runs a CPU hog, or restore it. Do nothing if the lab has no cgroup."""
     own = CONTROLLER / f"{PREFIX}{os.getpid()}"
     with contextlib.suppress(OSError):
         (own / "cpu.shares").write_text(str(SHARES_WHILE_BUSY if modest else SHARES), encoding="ascii")
 
 
 def be_punctual() -> None:
-    """For the one process that measures: a busy machine may make quorate late, not who looks at it. As far as this machine lets it."""
+    """Give this process real-time priority if the machine permits. A busy machine may delay quorate, but not the measurement."""
     before = _current()
     with contextlib.suppress(OSError):
-        _move(CONTROLLER)  # the lab's own group has no real-time share
+        _move(CONTROLLER)  # the lab's cgroup has no real-time budget
     try:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
     except OSError:
@@ -74,7 +74,7 @@ def be_punctual() -> None:
 
 
 def _current() -> str:
-    """The cgroup of this process below the controller."""
+    """Return the cgroup of this process, relative to the CPU controller."""
     with contextlib.suppress(OSError):
         for line in Path("/proc/self/cgroup").read_text(encoding="ascii").splitlines():
             _, controllers, path = line.split(":", 2)
@@ -84,17 +84,17 @@ def _current() -> str:
 
 
 def _move(group: Path) -> None:
-    """This process with all its threads."""
+    """Move this process with all its threads into `group`."""
     (group / "cgroup.procs").write_text("0", encoding="ascii")
 
 
 def _remove(group: Path) -> None:
-    with contextlib.suppress(OSError):  # somebody of it is still ending; the next lab tries again
+    with contextlib.suppress(OSError):  # a process in it is still exiting; the next lab tries again
         group.rmdir()
 
 
 def _sweep() -> None:
-    """What labs that were killed left."""
+    """Remove the cgroups that killed labs left behind."""
     for group in CONTROLLER.glob(f"{PREFIX}*"):
         pid = group.name.removeprefix(PREFIX)
         if pid.isdigit() and not Path(f"/proc/{pid}").exists():

@@ -1,10 +1,10 @@
-"""The client's host for engine redis: the same files and the same clocks as client.py, which says what they mean.
+"""The lab's Redis client. It uses the same files and clock as client.py, which describes them.
 
-    python -m tests.lab.redis_client PLAN.json        # until its standard input ends
+    python -m tests.lab.redis_client PLAN.json        # runs until its standard input is closed
 
-- Writer: one attempt at a time: a new id goes into a set. Acknowledged = Redis said so; with `wait_for` also that as many replicas have it
-  (WAIT), within the same 200 ms.
-- Sampler: each member on its own address, over a connection that is kept: who takes an INCR is writable. It waits for no replica.
+- The writer adds a new ID to a set, one attempt at a time. A write is acknowledged if Redis confirms it within 200 ms. With `wait_for`,
+  WAIT must also confirm in that time that this many replicas have it.
+- The sampler keeps a connection to each member's own address. A member is writable if it accepts an INCR, regardless of replicas.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ WAIT_S = 0.15
 
 
 class Line:
-    """A connection to one address that is opened when it is needed and dropped after any error."""
+    """A connection to one address. It is opened on demand, and closed after any error."""
 
     def __init__(self, target: str) -> None:
         host, _, port = target.rpartition(":")
@@ -51,7 +51,7 @@ class Line:
 
 
 class Client:
-    """Writer and sampler on one loop."""
+    """The writer and the sampler, on one event loop."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
@@ -60,7 +60,7 @@ class Client:
         self._first = next(iter(plan.members), "")
 
     async def write(self) -> None:
-        """One attempt after the other, each `every_s` at most."""
+        """Write continuously, with at most one attempt every `every_s`."""
         lines = [Line(target) for target in self._plan.targets]
         place = 0
         identity = 0
@@ -87,7 +87,7 @@ class Client:
             return
         try:
             async with asyncio.timeout(WAIT_S):
-                having = int(str(await session.execute("WAIT", self._plan.wait_for, 0)))  # its own time-outs come up to 100 ms late
+                having = int(str(await session.execute("WAIT", self._plan.wait_for, 0)))  # WAIT's own timeout can fire up to 100 ms late
         except TimeoutError:
             having = 0
         if having < self._plan.wait_for:
@@ -99,12 +99,13 @@ class Client:
             self._noted = sentence
 
     async def sample(self, name: str, target: str) -> None:
-        """Ask one member at fixed times whether it takes a write."""
+        """Probe at a fixed interval whether one member accepts writes."""
         line = Line(target)
         takes = False
         next_ns = now_ns()
         while True:
-            if (late_ns := now_ns() - next_ns) > LATE_NS and name == self._first:  # one loop: when it is late, it is so for all of them
+            # All members share the event loop, so record its delay only once.
+            if (late_ns := now_ns() - next_ns) > LATE_NS and name == self._first:
                 self._files["samples"].write(f"late {late_ns} {now_ns()}\n")
             try:
                 session = await line.session()
@@ -122,7 +123,7 @@ class Client:
             await asyncio.sleep(max(0.0, (next_ns - now_ns()) / 1e9))
 
     async def run(self) -> None:
-        """Until standard input ends or SIGTERM comes."""
+        """Run until standard input is closed or SIGTERM arrives."""
         is_over = asyncio.Event()
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGTERM, is_over.set)

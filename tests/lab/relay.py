@@ -21,7 +21,7 @@ IFF_TAP = 0x0002
 IFF_NO_PI = 0x1000
 FRAME_BYTES = 2048
 MAX_FRAMES = 20_000
-"""In transit at one time. Further frames are dropped, as by a congested router."""
+"""The most frames in transit at one time. Further frames are dropped, as by a congested router."""
 
 
 def attach(name: str) -> int:

@@ -1,4 +1,4 @@
-"""Whether the core decides once more what the agents of a lab, or of any group, recorded while it was under fire."""
+"""Replays the decisions that agents recorded during a test, and checks that the decision core makes the same ones again."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from agent.group.disk.replay import replay
 from agent.toolkit.errors import UsageError
 
 LAB_RECORDS = "*/state/*/records/*.json"
-"""Where the records of all agents are, below a lab's folder and below where its logs are saved."""
+"""The pattern for all agents' decision records, relative to a lab's directory or to its saved logs."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReplayedAll:
-    """How many records there were, what they were about, and a line for each that cannot be read or is decided otherwise."""
+    """The number of records, their rules and nodes, and a message for each record that is unreadable or replays differently."""
 
     records: int
     rules: frozenset[str]
@@ -25,7 +25,7 @@ class ReplayedAll:
 
 
 def replay_all(files: Iterable[Path]) -> ReplayedAll:
-    """Replay every record. Agents may go on recording meanwhile, as long as their rings are not full."""
+    """Replay every record. Agents may keep recording meanwhile, as long as their ring buffers are not full."""
     rules: set[str] = set()
     nodes: set[str] = set()
     problems: list[str] = []

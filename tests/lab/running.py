@@ -1,4 +1,4 @@
-"""One run of a scenario: bring the lab up, do the steps at their times, read everything back, judge it."""
+"""Runs one scenario: starts the lab, executes the steps at their times, computes the figures and checks the expectations."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ from tests.lab.wire import now_ns
 
 BLIND_S_MAX = 1.0
 BLIND_SHARE = 0.05
-"""Blind for longer than this, and than this share of the run, the sampler may have missed something."""
+"""A sampler that is blind for longer than both BLIND_S_MAX and this share of the run may have missed something."""
 READ_BACK_TIMEOUT_S = 30.0
 WATCH_S = 0.25
 AFTER_S = 30.0
-"""What a step waits for comes within this, or the run has failed."""
+"""The run fails if the event that a step waits for takes longer than this."""
 ALERT_S = 60.0
-"""An alert needs half of it on a quiet machine: scrapes, evaluations and the rule's own 15 s."""
+"""On an idle machine an alert takes half of this, for the scrape, the evaluation and the rule's own 15 s."""
 SETTLE_S = 20.0
-"""How long after `until` what is expected may still come about: on a busy machine Consul elects once more, and who comes back rewinds."""
+"""How long after `until` an expected result may still arrive. On a busy machine Consul may hold another election, or a member rewind."""
 
 
 @dataclass
@@ -47,14 +47,17 @@ class GroupOutcome:
 
 @dataclass
 class Outcome:
-    """What a run prints last. Times in seconds; `at_s` of the timeline counts from the first step's zero. None: could not be told."""
+    """The result of a run. Times are in seconds, and `at_s` in the timeline counts from the scenario's start.
+
+    A figure is None if it could not be measured.
+    """
 
     scenario: str
     ok: bool = False
     failed: list[str] = field(default_factory=list)
     outage_s: float = 0.0
     outages_s: dict[str, float] = field(default_factory=dict)
-    """Of each phase."""
+    """The longest outage of each phase."""
     acknowledged: int = 0
     acknowledged_lost: int | None = None
     lost_by_phase: dict[str, int] | None = None
@@ -78,11 +81,14 @@ class Outcome:
     notified_after_s: float | None = None
     other_groups: dict[str, GroupOutcome] = field(default_factory=dict)
     told_outage_s: float | None = None
-    """As the agents told it while it lasted; of the history's last entry: the next one. Both are only looked at where that is expected."""
+    """The outage as the agents reported it while it lasted. `history_outage_s` is that of the last entry in their history.
+
+    Both are measured only if an expectation uses them.
+    """
     history_outage_s: float | None = None
     alerts: list[str] = field(default_factory=list)
     alerted_after_s: float | None = None
-    """From the last acknowledged write before it to the first critical alert."""
+    """The time from the last acknowledged write to the first critical alert."""
     timeline: list[dict[str, Any]] = field(default_factory=list)
 
     def as_json(self) -> dict[str, Any]:
@@ -92,13 +98,17 @@ class Outcome:
 def run(
     scenario: Scenario, name: str, say: Say, keep: threading.Event | None = None, logs: Path | None = None, *, untimed: bool = False
 ) -> Outcome:
-    """Run it whole. `keep`: the lab stays up afterwards until it is set; `logs`: where all logs are copied. Raises LabFailed."""
+    """Run the scenario and return its outcome. Raise LabFailed if the lab itself fails.
+
+    With `keep`, the lab stays up afterwards until that event is set. With `logs`, all logs are copied to that directory.
+    """
     if untimed:
         scenario = scenario.untimed
     with Lab(scenario, say, in_memory=untimed, untimed=untimed) as lab:
         try:
             lab.start()
-            zero_ns, counts = now_ns(), _count_instabilities(lab)
+            zero_ns = now_ns()
+            counts = _count_instabilities(lab)
             first_ns, missed = _do_steps(lab, zero_ns)
             elections, periods = (after - before for before, after in zip(counts, _count_instabilities(lab), strict=True))
             outcome = Outcome(name, consul_elections=elections, failsafe_periods=periods)
@@ -114,13 +124,13 @@ def run(
 
 
 def _count_instabilities(lab: Lab) -> tuple[int, int]:
-    """Consul's elections and quorate's failsafe periods so far."""
+    """Return the number of Consul elections and of failsafe periods so far."""
     hosts = lab.hosts.values()
     return sum(host.consul_elections() for host in hosts), sum(host.failsafe_periods() for host in hosts)
 
 
 def _keep(lab: Lab, outcome: Outcome, until: threading.Event) -> None:
-    """Ctrl-C ends it, and the outcome is printed as ever."""
+    """Keep the lab running until the event is set or Ctrl-C is pressed. The outcome is then printed as usual."""
     lab.say("ok" if outcome.ok else f"FAILED: {'; '.join(outcome.failed)}")
     lab.say(f"kept: {lab.folder}; enter a host with: nsenter -t PID -n -m -p -i -u")
     for host in lab.network.hosts.values():
@@ -130,7 +140,10 @@ def _keep(lab: Lab, outcome: Outcome, until: threading.Event) -> None:
 
 
 def _do_steps(lab: Lab, zero_ns: int) -> tuple[int | None, list[str]]:
-    """Do each step when it is due and wait for the end; when the first one was done, and what it waited for in vain."""
+    """Execute each step when it is due, and wait for the scenario's end.
+
+    Return the time of the first step, and a message for each wait that timed out.
+    """
     first_ns: int | None = None
     missed: list[str] = []
     running: list[threading.Thread] = []
@@ -145,7 +158,7 @@ def _do_steps(lab: Lab, zero_ns: int) -> tuple[int | None, list[str]]:
         first_ns = first_ns or now_ns()
         if step.phase is not None:
             lab.phases.append((step.phase, now_ns()))
-        if step.command is not None:  # it takes its time; the next step does not wait for it
+        if step.command is not None:  # a command may take a while, and the next step does not wait for it
             running.append(threading.Thread(target=_do, args=(lab, step), daemon=True))
             running[-1].start()
         else:
@@ -162,7 +175,7 @@ def _do_steps(lab: Lab, zero_ns: int) -> tuple[int | None, list[str]]:
 
 
 def _has_come(lab: Lab, event: Event, leader: str, since_ns: int) -> Callable[[], bool]:
-    """`leader`: who led before the last step; `since_ns`: when that was done."""
+    """Return a predicate for whether the event has happened. `leader` led before the last step, which completed at `since_ns`."""
     if event is Event.ALERT:
         return lab.has_alerted
     return (lambda: lab.is_whole_again(since_ns)) if event is Event.WHOLE else (lambda: lab.is_taken_over(leader))
@@ -173,7 +186,7 @@ def _patience_s(lab: Lab, event: Event) -> float:
 
 
 def _comes(lab: Lab, condition: Callable[[], bool], within_s: float) -> bool:
-    """Wait until it is so; False: it was not in time."""
+    """Wait until the condition is true. Return False on timeout."""
     deadline_ns = now_ns() + int(within_s * 1e9)
     while not condition():
         if now_ns() > deadline_ns:
@@ -199,7 +212,7 @@ def _sleep_until(lab: Lab, end_ns: int) -> None:
 
 
 def _read_back(lab: Lab, outcome: Outcome, zero_ns: int, first_ns: int, missed: list[str]) -> None:
-    """Durations are those of the time until now: how long it takes to settle is in none, but for an outage that is still open."""
+    """Compute the figures and check them. The time to settle counts in no duration, except in an outage that is still open."""
     end_ns = now_ns()
     outcome.all_streaming = _settles(lab, first_ns, end_ns)
     lab.note("the end: the client stops")
@@ -265,7 +278,7 @@ def _overlap_after_heal_s(lab: Lab, samples: Samples) -> float | None:
 
 
 def _settles(lab: Lab, first_ns: int, since_ns: int) -> bool:
-    """Wait until all that is expected and comes with time is so; whether every other member then streams from one primary."""
+    """Wait for the expected results that take time. Return whether all other members then stream from one primary."""
     expect = lab.scenario.expect
 
     def is_settled() -> bool:
@@ -283,7 +296,7 @@ def _changes(lab: Lab, first_ns: int) -> int:
 
 
 def _find_lost(lab: Lab, ledger: list[measures.Acknowledged]) -> list[int] | None:
-    """Read by the one primary; where it is asked for and there is none in this moment, by the next one."""
+    """Return the lost rows. If an expectation needs them and there is no single primary right now, wait for one."""
     deadline_ns = now_ns() + int(lab.patience_s(SETTLE_S) * 1e9) if lab.scenario.expect.acknowledged_lost_max is not None else 0
     while (found := lost_of(lab, ledger, READ_BACK_TIMEOUT_S)) is None and now_ns() < deadline_ns:
         time.sleep(WATCH_S)
@@ -291,7 +304,7 @@ def _find_lost(lab: Lab, ledger: list[measures.Acknowledged]) -> list[int] | Non
 
 
 def lost_of(lab: Lab, ledger: list[measures.Acknowledged], timeout_s: float) -> list[int] | None:
-    """The acknowledged rows that the one primary does not have; None: there is none that answers."""
+    """Return the IDs of the acknowledged rows that the primary lacks, or None if no single primary responds."""
     primary = lab.primary()
     rows = lab.engine.present(primary, timeout_s) if primary is not None else None
     return None if rows is None else measures.lost(ledger, rows)
@@ -302,7 +315,7 @@ def _samples_in(lab: Lab, name: str) -> Samples:
 
 
 def timeline_of(lab: Lab, samples: Samples, zero_ns: int) -> list[dict[str, Any]]:
-    """Everything that was seen from `zero_ns` on, in order."""
+    """Return all recorded events from `start_ns` on, sorted by time."""
     said = [*lab.said, *lab.observer.said, *lab.client.notes(), *lab.endpoints.said()]
     said += [Said(each.at_ns, f"notification from {each.node}: {each.text}") for each in lab.notifications()]
     others = {f"{member} ({group.name})": spans for group in lab.other_groups for member, spans in group.samples().spans.items()}
@@ -314,7 +327,7 @@ def timeline_of(lab: Lab, samples: Samples, zero_ns: int) -> list[dict[str, Any]
 
 
 def judge(scenario: Scenario, outcome: Outcome) -> list[str]:
-    """One sentence for each expectation that does not hold. Pure."""
+    """Return a message for each expectation that the outcome violates."""
     expect = scenario.expect
     over_consul_s = round(outcome.outage_s - outcome.consul_outage_s, 3)
     others = outcome.other_groups.items()
@@ -346,7 +359,7 @@ def judge(scenario: Scenario, outcome: Outcome) -> list[str]:
 
 
 def _judge_group(expect: Expect, group: Outcome | GroupOutcome) -> Iterator[str]:
-    """The expectations that apply to every group. A figure that could not be measured fails its limit."""
+    """Check the expectations that apply to every group. A figure that could not be measured fails its limit."""
     figures = [("overlap_after_heal_s", group.overlap_after_heal_s, expect.overlap_after_heal_s_max)]
     for phase, limits in expect.phases.items():
         figures.append((f"outage_s of {phase}", group.outages_s.get(phase), limits.outage_s_max))
@@ -366,7 +379,7 @@ def _judge_drills(off_s_max: float, outcome: Outcome) -> Iterator[str]:
 
 
 def _judge_the_rest(expect: Expect, outcome: Outcome) -> Iterator[str]:
-    """What must happen: that it did not is None or too little."""
+    """Check the expectations about things that must happen. If one did not, its figure is None or too small."""
     for what in ("fenced_after_s", "new_primary_after_s", "vip_lag_s", "dns_lag_s", "notified_after_s"):
         value = getattr(outcome, what)
         limit = getattr(expect, f"{what}_max")

@@ -1,7 +1,7 @@
-"""A scenario file as types: strict, with one line for each mistake. Pure but for reading the file.
+"""Parses and validates a scenario file, with one message for each mistake.
 
-Keys and their meaning are in the README. It is read by the same strict reader as quorate.yaml: durations have units, an unknown key is an
-error with its line and the nearest known one, and a key given twice is refused.
+The README describes the keys. The parser is the same strict one as for quorate.yaml: durations need units, duplicate keys are refused, and
+an unknown key is reported with its line and the most similar known key.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ GROUP = "main"
 FOLLOWERS = "follows_leader"
 MOST_HOSTS = 9
 TAIL_S = 10.0
-"""After the last step, unless the file says when it is over."""
+"""How long a run continues after the last step, unless the file sets `until`."""
 PATIENT_TTL_S = 5.0
-"""The default. On a busy machine an agent stands still for two seconds now and then, and a shorter lease rightly runs out."""
+"""quorate's default TTL. On a busy machine an agent sometimes stalls for two seconds, and a shorter lease would correctly expire."""
 
 
 class BadScenario(Exception):
-    """The file cannot be run; one line for each mistake."""
+    """The scenario file is invalid. `problems` has one line for each mistake."""
 
     def __init__(self, problems: tuple[str, ...]) -> None:
         super().__init__("\n".join(problems))
@@ -59,20 +59,20 @@ class OtherGroup(Part):
     group: dict[str, JsonValue] = Field(default_factory=dict)
     settings: dict[str, str | int] = Field(default_factory=dict)
     vips: dict[Name, str] = Field(default_factory=dict)
-    """By site. The client tries each in turn."""
+    """The VIP of each site. The client tries each in turn."""
 
 
 class Start(Part):
-    """Who begins."""
+    """The initial state."""
 
     leader: Name | None = None
     consul_leader: Name | None = None
     quorate: bool = True
-    """Or `before` starts the service, the client writes to it, and a step brings quorate."""
+    """If false, a `before` script starts the service, and a later step starts quorate while the client is already writing."""
 
 
 class Followers(Part):
-    """What points to the leader, in the lab's short form."""
+    """Client routing (`follows_leader`), in the lab's short form."""
 
     vip: str | None = None
     dns: Literal["bind", "powerdns"] | None = None
@@ -80,7 +80,7 @@ class Followers(Part):
 
 
 class Workload(Part):
-    """The writer."""
+    """The settings of the client's writer."""
 
     every: Moment = 0.02
     through: Literal["vip", "leader"] | None = None
@@ -95,7 +95,7 @@ class PhaseLimits(Part):
 
 
 class Expect(Part):
-    """What must be so for the run to be ok. What is not given is not asked."""
+    """The conditions for a run to pass. A key that is omitted is not checked."""
 
     outage_s_max: float | None = None
     outage_s_min: float | None = None
@@ -121,18 +121,18 @@ class Expect(Part):
     notified_after_s_max: float | None = None
     phases: dict[str, PhaseLimits] = Field(default_factory=dict)
     critical_alerts: tuple[str, ...] | None = None
-    """All that fire from the first step to the end, by Prometheus."""
+    """All critical alerts that Prometheus fires between the first step and the end."""
 
     @property
     def untimed(self) -> Expect:
-        """The same however slow the machine is: what must come may take its time, and what must never be still must not."""
+        """These expectations without time limits. Required events must still happen, and limits of zero still apply."""
         limits = {name: value for name, value in self if name.endswith("_s_max") and value}
         phases = {name: each.model_copy(update={"outage_s_max": None}) for name, each in self.phases.items()}
         return self.model_copy(update={**dict.fromkeys(limits, math.inf), "phases": phases})
 
 
 class Script(Part):
-    """What is done by hand on a host before its agent starts."""
+    """A script that runs on a host before its agent starts."""
 
     host: Selector
     shell: str
@@ -151,7 +151,7 @@ class Scenario(Part):
     start: Start = Start()
     group: dict[str, JsonValue] = Field(default_factory=dict)
     settings: dict[str, str | int] = Field(default_factory=dict)
-    """Of each member's server, over the lab's own."""
+    """The settings of each member's server. They override the lab's defaults."""
     other_groups: dict[Name, OtherGroup] = Field(default_factory=dict)
     before: tuple[Script, ...] = ()
     workload: Workload = Workload()
@@ -172,24 +172,24 @@ class Scenario(Part):
         return tuple(dict.fromkeys(host.site for host in self.hosts.values() if host.site is not None))
 
     def consul_cluster_of(self, name: str) -> tuple[str, ...]:
-        """The hosts whose Consul servers form a cluster with this host's."""
+        """Return the hosts whose Consul servers form a cluster with this host's."""
         return tuple(other for other, host in self.hosts.items() if self.consul == "shared" or host.site == self.hosts[name].site)
 
     @property
     def ordered_steps(self) -> tuple[Step, ...]:
-        """By their times; one that has none stays behind the step that it stands below."""
+        """The steps sorted by time. A step without `at` stays after the step that precedes it in the file."""
         times = accumulate(self.steps, lambda before, step: step.at if "at" in step.model_fields_set else before, initial=0.0)
         return tuple(step for _, step in sorted(zip(list(times)[1:], self.steps, strict=True), key=lambda pair: pair[0]))
 
     @property
     def untimed(self) -> Scenario:
-        """For a busy machine: no duration is judged, and a short lease is stretched, and with it the times of the steps."""
+        """This scenario adapted to a busy machine. Durations are not checked, and a short lease is stretched along with the step times."""
         lease = self.group.get("lease")
         lease = lease if isinstance(lease, dict) else {}
         try:
             times_s = {key: parse_duration_s(lease[key]) for key in ("ttl", "renew", "fence_budget") if key in lease}
             factor = max(1.0, PATIENT_TTL_S / times_s["ttl"])
-        except (KeyError, ValueError, ZeroDivisionError):  # the default, or what quorate refuses in its own words
+        except (KeyError, ValueError, ZeroDivisionError):  # the default lease, or an invalid one that quorate will report
             return self.model_copy(update={"expect": self.expect.untimed})
         longer = {key: format_duration(seconds * factor) for key, seconds in times_s.items()}
         steps = tuple(step.model_copy(update={"at": step.at * factor}) if step.at else step for step in self.steps)
@@ -199,7 +199,7 @@ class Scenario(Part):
 
     @property
     def small_disks(self) -> frozenset[Disk]:
-        """What a step fills, and what is therefore small from the beginning, on every host."""
+        """The disks that some step fills. They are small file systems on every host from the start."""
         return frozenset(step.of for step in self.steps if step.of is not None)
 
     @property
@@ -209,23 +209,23 @@ class Scenario(Part):
 
     @property
     def has_hogs(self) -> bool:
-        """Whether what a host takes of processors and memory is to be its own."""
+        """Whether a step starts a hog, in which case each host needs its own CPU and memory cgroups."""
         return any(step.fault in {Fault.MEMORY_HOG, Fault.CPU_HOG} for step in self.steps)
 
     @property
     def through(self) -> Literal["vip", "leader"]:
-        """The VIP where there is one, unless the file says."""
+        """How the client connects. The default is the VIP if there is one."""
         return self.workload.through or ("vip" if self.followers.vip else "leader")
 
     @property
     def followers(self) -> Followers:
-        """What follows the leader; a list is quorate's own form, which the lab passes on as it is."""
+        """The client routing in the short form. It is empty if the file uses quorate's list form, which the lab passes on unchanged."""
         given = self.group.get(FOLLOWERS, {"vip": self.group.get("vip")})
         return Followers.model_validate(given if isinstance(given, dict) else {})
 
 
 def load(path: Path) -> Scenario:
-    """The scenario in the file. Raises BadScenario with one line for each mistake."""
+    """Read a scenario file. Raise InvalidScenario with one line for each mistake."""
     try:
         text = path.read_text(encoding="utf-8")
     except (OSError, UnicodeDecodeError) as error:
@@ -234,7 +234,7 @@ def load(path: Path) -> Scenario:
 
 
 def parse(text: str, source: str) -> Scenario:
-    """The scenario in the text; `source` names it in messages."""
+    """Parse a scenario. `source` is the file name for error messages."""
     try:
         document = read_document(text, {})
     except UnreadableDocument as error:
@@ -252,13 +252,13 @@ def parse(text: str, source: str) -> Scenario:
 
 
 def _judge(scenario: Scenario) -> list[Problem]:
-    """What no single key can tell."""
+    """Return the problems that involve more than one key."""
     found: list[Problem] = []
     if not scenario.members:
         found.append(Problem(("hosts",), "at least one host must run the service"))
     if scenario.engine not in ENGINES:
         found.append(Problem(("engine",), f"expected one of {', '.join(ENGINES)}"))
-    found += [Problem(("hosts", name), "the lab has a meaning of its own for this name") for name in scenario.hosts if name in ROLES]
+    found += [Problem(("hosts", name), "this name is reserved") for name in scenario.hosts if name in ROLES]
     if scenario.start.leader is not None and scenario.start.leader not in scenario.members:
         found.append(Problem(("start", "leader"), f"expected a host that runs the service: {', '.join(scenario.members)}"))
     if scenario.start.consul_leader is not None and scenario.start.consul_leader not in scenario.hosts:
@@ -297,7 +297,7 @@ def _judge_sites(scenario: Scenario) -> list[Problem]:
 
 
 def _judge_followers(scenario: Scenario) -> list[Problem]:
-    """What is asked of a VIP or a name that is not there."""
+    """Return a problem for each setting that refers to a VIP or DNS record that the group does not have."""
     found: list[Problem] = []
     followers = scenario.followers
     if "vip" in scenario.group and FOLLOWERS in scenario.group:

@@ -1,6 +1,7 @@
-"""The names that follow the leader, in the lab: who keeps them, on the client's host, and who asks for them, on the observer's.
+"""The DNS names that point to the leader. The name server runs on the client's host, and the samplers on the observer's.
 
-A real BIND or PowerDNS keeps `db.example.test`; no member's death is its own. A service of Consul's catalogue is asked for in Consul's DNS.
+A real BIND or PowerDNS serves `db.example.test`, so it survives the failure of any member. A service in Consul's catalogue is looked up
+through Consul's DNS interface.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from tests.lab.wire import now_ns
 from tests.servers.name_servers import ZONE, At, BindServer, PowerDnsServer
 
 PARTS = {"bind": "BIND", "powerdns": "PowerDNS"}
-"""What the lab needs, by the word in `follows_leader: {dns: ...}`."""
+"""The program that each value of `follows_leader: {dns: ...}` needs."""
 NAME = "db"
 CONSUL_DNS_PORT = 8600
 UNIT = "name server"
@@ -31,7 +32,7 @@ FRESH_NS = 500_000_000
 
 @dataclass
 class Signposts:
-    """All of one lab's. `members`, `consul`: addresses by name."""
+    """The DNS names of one lab. `members` and `consul` map host names to addresses."""
 
     followers: Followers
     folder: Path
@@ -40,15 +41,15 @@ class Signposts:
     members: Mapping[str, str]
     consul: Mapping[str, str]
     dns: Tree | None = None
-    """What quorate.yaml says below `dns`; None: there is no name server."""
+    """The `dns` section for quorate.yaml, or None if there is no name server."""
     back_ns: int = 0
-    """When the name server was last told to go on."""
+    """When the name server was last resumed."""
     _command: Sequence[str] = ()
     _names: dict[str, Path] = field(default_factory=dict)
     _down_by: signal.Signals | None = None
 
     def start(self) -> None:
-        """Start the name server, and ask for each name from now on."""
+        """Start the name server, and a sampler for each name."""
         self.folder.mkdir()
         if self.followers.dns is not None:
             server = self._server(self.followers.dns)
@@ -81,10 +82,10 @@ class Signposts:
         command = ["-m", "tests.lab.name_sampler", str(self._names[name]), name, str(port), ",".join(servers), *members]
         self.eye.keep(name, [sys.executable, *command], self.folder / f"{name}.log", {"PYTHONPATH": str(ROOT)})
 
-    # ------------------------------------------------------------------ what is done to the name server
+    # ------------------------------------------------------------------ faults of the name server
 
     def stop(self, *, stay_dead: bool) -> None:
-        """SIGSTOP: it takes connections and never answers; or SIGKILL: it refuses them."""
+        """Freeze the name server, so that requests hang. With `stay_dead`, kill it instead, so that connections are refused."""
         self._down_by = signal.SIGKILL if stay_dead else signal.SIGSTOP
         if stay_dead:
             self.keeper.hold(UNIT)
@@ -92,7 +93,7 @@ class Signposts:
             self.keeper.signal(UNIT, signal.SIGSTOP)
 
     def go_on(self) -> None:
-        """If it is down: it is there again, with what it knew."""
+        """Resume or restart the name server with its previous data, if it is down."""
         if self._down_by is None:
             return
         self.back_ns = now_ns()
@@ -102,26 +103,26 @@ class Signposts:
             self.keeper.signal(UNIT, signal.SIGCONT)
         self._down_by = None
 
-    # ------------------------------------------------------------------ what it says
+    # ------------------------------------------------------------------ measurements
 
     def samples(self) -> dict[str, Samples]:
-        """By name: when it pointed to whom."""
+        """Return, for each name, when it pointed to which member."""
         return {name: read_samples(file.read_text(encoding="utf-8")) for name, file in self._names.items() if file.exists()}
 
     def point_to(self, member: str) -> bool:
-        """Whether each of them does so now."""
+        """Return whether every name currently points to `member`."""
         since_ns = now_ns() - FRESH_NS
         spans = [samples.spans.get(member, ())[-1:] for samples in self.samples().values()]
         return len(spans) == len(self._names) and all(span and span[0].last_answered_ns > since_ns for span in spans)
 
     def lag_s(self, writable: Samples, from_ns: int) -> float | None:
-        """Of the name that took longest; None: there is none, or one did not follow."""
+        """Return the longest update lag of any name, or None if there are no names or one was never updated."""
         lags = [measures.name_lag_s(writable, samples, from_ns, self.back_ns) for samples in self.samples().values()]
         known = [round(lag, 3) for lag in lags if lag is not None]
         return max(known, default=None) if len(known) == len(lags) else None
 
     def said(self) -> list[Said]:
-        """For the timeline."""
+        """Return a timeline entry for each time that a name began to point to a member."""
         return [
             Said(span.first_answered_ns, f"{name} points to {member}")
             for name, samples in self.samples().items()

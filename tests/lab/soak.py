@@ -1,8 +1,8 @@
-"""The soak: rounds of random faults under a write load, each healed and judged before the next one begins.
+"""The soak test: rounds of random faults under a write load. Each round is healed and checked before the next one starts.
 
-What is wrong with quorate ends it: two members that took writes at once, an acknowledged write that is gone, a group that does not come
-back by itself. Then everything is kept that a person needs: the seed, the round as a scenario file, the timeline, every log. What is wrong
-with the lab is LabFailed. Rounds that are excused are counted apart and judged by their recovery alone.
+The test ends at the first violation: a split brain, a lost acknowledged write, or a group that does not recover by itself. It then saves
+the seed, the round as a scenario file, the timeline and all logs. A failure of the lab itself raises LabFailed. Excused rounds, which are
+outside quorate's guarantees, are counted separately and only have to recover.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, v
 workload: {every: 20ms, through: leader}
 """
 OUTAGE_S = 0.5
-"""A shorter time without an acknowledged write is no outage: one commit in a loaded lab may take as long."""
+"""A shorter gap between acknowledged writes is not an outage, because a single commit can take that long in a loaded lab."""
 RECOVERY_S = 90.0
 CONSUL_S = 20.0
-"""Consul elects within some seconds; a group cannot come back without it."""
+"""Consul normally elects a leader within seconds, and the group cannot recover without it."""
 READ_BACK_S = 20.0
 PAUSE_S = 0.5
 BLIND_SHARE = 0.2
@@ -45,7 +45,7 @@ BLIND_SHARE = 0.2
 
 @dataclass
 class Report:
-    """What a soak prints last. Times in seconds. `excused` says the same of rounds that are excused."""
+    """The result of a soak test. Times are in seconds. `excused` has the figures of the excused rounds."""
 
     seed: int
     seconds: float = 0.0
@@ -73,11 +73,11 @@ class Report:
 
 
 class _NotRecovered(Exception):
-    """The group did not come back."""
+    """The group did not recover in time."""
 
 
 class Soak:
-    """One soak on one lab."""
+    """One soak test on one lab."""
 
     def __init__(self, lab: Lab, report: Report) -> None:
         self._lab = lab
@@ -90,7 +90,7 @@ class Soak:
         self._last: Round | None = None
 
     def run(self, seconds: float, *, frozen_hosts: bool) -> None:
-        """Rounds until the time is up or something is found."""
+        """Run rounds until the time is up or a violation is found."""
         end_ns = self._began_ns + int(seconds * 1e9)
         while now_ns() < end_ns and self._report.ok:
             drawn = draw(self._report.seed, self._report.rounds + 1, frozen_hosts=frozen_hosts)
@@ -119,7 +119,7 @@ class Soak:
         lab.progress(self._line(drawn, began_ns))
 
     def _do(self, step: Step) -> None:
-        """A step that cannot be done as things stand is left out, and said."""
+        """Execute a step. A step that has no target right now is skipped, and noted in the timeline."""
         began_ns = now_ns()
         try:
             sentence = faults.do(self._lab, step)
@@ -129,7 +129,7 @@ class Soak:
         self._lab.said.append(Said(began_ns, f"step: {sentence}"))
 
     def _recover(self, healed_ns: int) -> None:
-        """Until the group is whole, in sync, and takes writes. Raises _NotRecovered."""
+        """Wait until the group is healthy and accepts writes. Raise _NotRecovered on timeout."""
         lab = self._lab
         deadline_ns = healed_ns + int(RECOVERY_S * 1e9)
         while now_ns() < deadline_ns:
@@ -169,7 +169,7 @@ class Soak:
             report.failed.append(f"round {drawn.number}: there is no one primary to read the acknowledged writes from")
 
     def _lost_of(self, ledger: list[measures.Acknowledged]) -> list[int] | None:
-        """Read by the one primary. Where what was healed has one more consequence, such as a lease that ran out, once it is whole again."""
+        """Return the lost rows. If there is no single primary, for example because a lease expired after healing, wait for recovery."""
         lost = lost_of(self._lab, ledger, READ_BACK_S)
         if lost is not None:
             return lost
@@ -185,9 +185,9 @@ class Soak:
         report.not_done = dict(sorted(self._not_done.items()))
         report.failovers = measures.leader_changes(lab.observer.holders)
         report.outages = len(self._outages)
-        report.outage_s_median, report.outage_s_p95, report.outage_s_max = (
-            round(measures.rank(self._outages, q), 3) for q in (0.5, 0.95, 1)
-        )
+        report.outage_s_median = round(measures.rank(self._outages, 0.5), 3)
+        report.outage_s_p95 = round(measures.rank(self._outages, 0.95), 3)
+        report.outage_s_max = round(measures.rank(self._outages, 1), 3)
         report.crashes = lab.crashes()
 
     def _line(self, drawn: Round, began_ns: int) -> str:
@@ -196,7 +196,7 @@ class Soak:
         return f"round {drawn.number}, {drawn.hold_s:g} s: {drawn.name}: {figures}{' (excused)' if drawn.is_excused else ''}"
 
     def keep(self, logs: Path) -> None:
-        """All that a person needs to find out why."""
+        """Save everything that is needed to investigate a failure."""
         logs.mkdir(parents=True, exist_ok=True)
         self._lab.save_logs(logs)
         timeline = timeline_of(self._lab, self._lab.client.samples(), self._began_ns)
@@ -210,7 +210,10 @@ class Soak:
 
 
 def run(seconds: float, seed: int, say: Say, logs: Path | None, *, frozen_hosts: bool = False) -> Report:
-    """A whole soak. `logs`: where everything is kept; None: only when something is found, in a fresh folder. Raises LabFailed."""
+    """Run a soak test and return its report. Raise LabFailed if the lab itself fails.
+
+    The logs are saved in `logs`. If that is None, they are saved only after a failure, in a new directory.
+    """
     report = Report(seed)
     with Lab(group_of_a_soak(), say, in_memory=True) as lab:
         soak = Soak(lab, report)
@@ -234,14 +237,14 @@ def _fresh_folder(seed: int) -> Path:
 
 
 def group_of_a_soak() -> Scenario:
-    """The lab that every drawn fault can be done in. Its steps are never done: they say which parts it needs."""
+    """Return a scenario whose lab supports every random fault. Its steps never run; they only request small disks and cgroups."""
     needed = [f"{{at: 0s, fault: disk_full, host: leader, of: {disk.value}}}" for disk in Disk]
     needed.append("{at: 0s, fault: memory_hog, host: leader, share: 90%}")
     return parse(f"{GROUP}steps: [{', '.join(needed)}]\n", "the soak's own scenario")
 
 
 def as_scenario(drawn: Round) -> str:
-    """The round as a file for `python -m tests.lab run`."""
+    """Return the round as a scenario file for `python -m tests.lab run`."""
     steps = [
         {key.removesuffix("_"): _plain(value) for key, value in step.model_dump(exclude_none=True).items() if value} for step in drawn.steps
     ]
@@ -269,7 +272,7 @@ def _sleep_until(lab: Lab, at_ns: int) -> None:
 
 
 def in_words(report: Report) -> str:
-    """For a person."""
+    """Format the report as text."""
     lines = [f"{kind:<24}{number:>5}" for kind, number in report.faults.items()]
     lines += [f"{key:<24}{value}" for key, value in asdict(report).items() if key not in {"faults", "failed"} and value not in ({}, [], "")]
     return "\n".join([*lines, *(f"FAILED: {sentence}" for sentence in report.failed)])

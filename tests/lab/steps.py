@@ -1,7 +1,6 @@
-"""One step of a scenario: a fault, a command or a script, to which hosts, with what. Pure.
+"""One step of a scenario: a fault, command or script, with its hosts and options.
 
-Which keys a fault needs and which it may have is one table here; whatever it does not take is a mistake: a key that would do nothing is
-never believed.
+Tables define which keys each fault requires and which it allows. Any other key is an error, so that a key is never silently ignored.
 """
 
 from __future__ import annotations
@@ -18,11 +17,11 @@ from agent.toolkit.units import parse_duration_s
 
 CLIENT = "client"
 SHOWN_CHARACTERS = 60
-"""Of a script, in the timeline."""
+"""How much of a script the timeline shows."""
 
 
 class Fault(StrEnum):
-    """What a step does to the world."""
+    """The faults that a step can inject or undo."""
 
     KILL_SERVICE = "kill_service"
     END_SERVICE = "end_service"
@@ -59,7 +58,7 @@ class Fault(StrEnum):
 
 
 class Role(StrEnum):
-    """Hosts by what they are when the step starts."""
+    """Selects hosts by their role when the step starts."""
 
     LEADER = "leader"
     STANDBY = "standby"
@@ -70,18 +69,18 @@ class Role(StrEnum):
 
 
 class Event(StrEnum):
-    """What a step, or the end, waits for where no second can be named."""
+    """A condition that a step or the end of the run can wait for, instead of a fixed time."""
 
     WHOLE = "whole"
-    """One primary that takes writes, and every other member stands by it."""
+    """The group is healthy: one primary accepts writes, and every other member is a working standby."""
     TAKEOVER = "takeover"
-    """Another than who led before has the lease and takes writes."""
+    """A node other than the previous leader holds the lease and accepts writes."""
     ALERT = "alert"
-    """People got the critical alerts that are expected."""
+    """The expected critical alerts have fired."""
 
 
 class Disk(StrEnum):
-    """What stands on a small file system of its own where a step fills it."""
+    """A directory that gets its own small file system if a step fills it."""
 
     DATA = "data"
     STATE = "state"
@@ -94,7 +93,7 @@ FENCES = frozenset(
         *(Fault.FREEZE_AGENT, Fault.FREEZE_WATCHDOG, Fault.FREEZE_SERVICE, Fault.FREEZE_HOST, Fault.DISK_FULL),
     )
 )
-"""Faults after which a leader that lives on may have to be fenced: what counts from the moment of a fault counts from the last of these."""
+"""The faults after which a surviving leader may have to be fenced. Figures such as `fenced_after_s` count from the last of them."""
 
 HOST = ("host",)
 NEEDS: Mapping[Fault, tuple[str, ...]] = {
@@ -155,9 +154,9 @@ def _parse_end(written: object) -> float | Event:
 
 
 Moment = Annotated[float, BeforeValidator(parse_duration_s), Field(ge=0)]
-"""Seconds since the workload began, written with a unit."""
+"""A number of seconds, which the file gives with a unit. For `at`, they count from the start of the workload."""
 End = Annotated[float | Event, BeforeValidator(_parse_end)]
-"""The same, or what must have come about."""
+"""The end of a run: a time, or an event to wait for."""
 Share = Annotated[float, BeforeValidator(_parse_share), Field(gt=0)]
 StepOfTime = Annotated[float, BeforeValidator(_parse_step_of_time)]
 CrashPoint = Annotated[str, AfterValidator(_check_point)]
@@ -165,20 +164,20 @@ Selector = str | tuple[str, ...]
 
 
 class Part(BaseModel):
-    """Unknown keys are errors, nothing changes."""
+    """An immutable model that rejects unknown keys."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, populate_by_name=False)
 
 
 class Step(Part):
-    """One fault, command or script: not before `at`, and not before what `after` names has come about since the step before."""
+    """One fault, command or script. It runs no earlier than `at`, and only once the event `after` has happened since the previous step."""
 
     at: Moment = 0.0
     wait: Moment = 0.0
-    """Not before this long after the previous step."""
+    """The minimum time since the previous step."""
     after: Event | None = None
     phase: Annotated[str, Field(min_length=1)] | None = None
-    """What begins with it: its longest outage is reported by this name."""
+    """The name of a phase that starts with this step. The phase's longest outage is reported under this name."""
     fault: Fault | None = None
     command: str | None = None
     shell: str | None = None
@@ -200,12 +199,12 @@ class Step(Part):
 
     @property
     def given(self) -> tuple[str, ...]:
-        """The keys that say something, but for those that every step has."""
+        """The keys that are set, apart from those that every step may have."""
         return tuple(key for key in type(self).model_fields if key not in WHEN_AND_WHAT and getattr(self, key))
 
     @property
     def name(self) -> str:
-        """For timeline and errors."""
+        """A description for the timeline and for error messages."""
         if self.shell is not None:
             return f"shell: {' '.join(self.shell.split())[:SHOWN_CHARACTERS]}"
         if self.fault is None:
@@ -220,7 +219,7 @@ class Step(Part):
 
 
 def judge(step: Step) -> Iterator[tuple[tuple[str, ...], str]]:
-    """What is wrong with the step by itself: the key and a sentence."""
+    """Yield the key and a message for each problem that the step has regardless of the rest of the scenario."""
     if not step.model_fields_set & {"at", "wait", "after"}:
         yield (), "expected `at`, `wait` or `after`"
     if sum(what is not None for what in (step.fault, step.command, step.shell)) != 1:
@@ -243,17 +242,17 @@ def judge(step: Step) -> Iterator[tuple[tuple[str, ...], str]]:
 
 
 def written(key: str) -> str:
-    """A field's name as it stands in the file: `from` is a word of Python."""
+    """Return a field's name as it is written in the file. `from_` has an underscore because `from` is a Python keyword."""
     return key.removesuffix("_")
 
 
 def names_of(selector: Selector | None) -> tuple[str, ...]:
-    """A selector's words."""
+    """Return the host names and roles in a selector."""
     if selector is None:
         return ()
     return (selector,) if isinstance(selector, str) else tuple(selector)
 
 
 def words(selector: Selector | None) -> str:
-    """For people."""
+    """Format a selector as a comma-separated list."""
     return ", ".join(names_of(selector))

@@ -1,4 +1,7 @@
-"""What the agents tell of the group all the while, held against what the client saw: whoever is woken believes the page and the history."""
+"""Records what the agents report about an outage, to compare it with what the client saw.
+
+An operator who is paged relies on the status page and the history, so they must be accurate.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ PATIENCE_S = 0.5
 
 @dataclass(frozen=True)
 class Told:
-    """What an agent said at `at_ns`: whether somebody takes writes, and since when that is so."""
+    """What an agent reported at `at_ns`: whether the group accepts writes, and since when that has been the case."""
 
     at_ns: int
     since_ns: int
@@ -25,7 +28,7 @@ class Told:
 
 
 class Telling:
-    """Asks every agent for its status, again and again. `urls`: by host."""
+    """Polls every agent for the group's status. `urls` has the API address of each host."""
 
     def __init__(self, observer: Observer, urls: Mapping[str, str], token_file: Path, group: str) -> None:
         self._observer = observer
@@ -59,13 +62,13 @@ class Telling:
         return json.loads(text) if status == 200 else None
 
     def history_s(self) -> float | None:
-        """How long nobody took writes at the last change of leader, as the history has it; None: nobody tells."""
+        """Return the outage of the last leader change according to the history, or None if no agent returns a history."""
         entries = next((found for url in self._urls.values() if (found := self._ask(f"{url}/api/v1/history/{self._group}"))), None)
         return float(entries[-1]["duration_s"]) if isinstance(entries, list) else None
 
 
 def told_outage_s(told: Iterable[Told], from_ns: int, end_ns: int) -> float:
-    """The longest time after `from_ns` for which nobody took writes, by what the agents said of it while it lasted."""
+    """Return the longest outage after `from_ns`, according to what the agents reported while it lasted."""
     said = sorted((each for each in told if from_ns < each.at_ns <= end_ns), key=lambda each: each.at_ns)
     back_ns = end_ns
     longest_ns = 0

@@ -1,7 +1,7 @@
-"""The data directory that every member of a lab begins with: made once per machine, copied for each run.
+"""The template for the data directory of every Postgres member. It is created once per machine, and copied for each run.
 
-A copy takes a tenth of a second where initdb takes one. It holds the roles of the throwaway Postgres and the lab's own tables. It lies in
-the cache; its name carries a digest of what it is made of, so a change makes a new one.
+A copy takes a tenth of a second, whereas initdb takes a second. The template has the roles of the throwaway Postgres and the lab's tables.
+It is kept in the cache, under a name with a digest of its inputs, so any change creates a new one.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ SQL = (
     "GRANT SELECT, UPDATE ON lab_taken TO plain",
     "ALTER ROLE quorate_rewind SUPERUSER",
     "UPDATE pg_database SET datistemplate = false WHERE datname = 'template0'",
-    "DROP DATABASE template0",  # nobody uses it, and it is a third of the files that are copied for each member
+    "DROP DATABASE template0",  # it is unused, and accounts for a third of the files that are copied for each member
 )
 SEGMENT_MIB = 1
-"""Each promotion begins a WAL segment. Eighty of the usual 16 MiB, as many as a soak promotes, fill a small disk."""
+"""Each promotion starts a new WAL segment. A soak test promotes about eighty times, which would fill a small disk at 16 MiB each."""
 
 
 def template(bin_dir: Path) -> Path:
-    """The folder of the template; made now if there is none yet. Several labs may ask at once."""
+    """Return the template's directory, and create it first if necessary. This is safe for concurrent labs."""
     base = cache_bin().parent
     base.mkdir(parents=True, exist_ok=True)
     made_of = "\n".join([*SQL, str(SEGMENT_MIB), Path(throwaway_postgres.__file__).read_text(encoding="utf-8")])
@@ -69,7 +69,7 @@ def _make(bin_dir: Path, target: Path) -> None:
 
 
 def copy_template(bin_dir: Path, data_dir: Path) -> None:
-    """A sealed member's data directory: it comes up read-only, whoever starts it."""
+    """Copy the template to `data_dir` and seal it, so that the server starts read-only however it is started."""
     command = ["cp", "-a", "--reflink=auto", str(template(bin_dir)), str(data_dir)]
     subprocess.run(command, check=True, timeout=240)
     (data_dir / "standby.signal").touch()

@@ -1,4 +1,4 @@
-"""Ledger and sampler see what they are there for: a lost row, a second writer, their own lateness."""
+"""The client's ledger and sampler detect a lost row, a second writer, and the sampler's own delays."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 @contextlib.contextmanager
 def stand_alone(bin_dir: Path) -> Iterator[PostgresServer]:
-    """A primary of the template, by itself."""
+    """Run a primary from the template, without standbys."""
     folder = server_folder()
     server = PostgresServer(folder, free_port(), bin_dir)
     with server:
@@ -42,7 +42,7 @@ def stand_alone(bin_dir: Path) -> Iterator[PostgresServer]:
 
 @dataclass
 class Running:
-    """A client at work."""
+    """A running client process and its files."""
 
     folder: Path
     process: subprocess.Popen[bytes]
@@ -95,9 +95,9 @@ def test_acknowledged_rows_are_in_the_ledger_and_in_the_table(tmp_path: Path, po
 
 
 def test_a_lost_row_is_seen(tmp_path: Path, postgres_bin: Path) -> None:
-    """What an asynchronous failover does: the old primary acknowledged rows that the new one never got."""
+    """As in an asynchronous failover, the old primary has acknowledged rows that the new one never received."""
     with stand_alone(postgres_bin) as old, stand_alone(postgres_bin) as new:
-        new.stop()  # a client that is late once would go there at once
+        new.stop()  # otherwise a single timeout would move the client there too early
         with client(tmp_path, Plan(str(tmp_path), (conninfo(old), conninfo(new)))) as running:
             eventually(lambda: len(running.ledger()) >= 5, 10, "rows on the old primary")
             old.kill()
@@ -128,9 +128,9 @@ def test_a_commit_that_waits_for_nobody_is_an_outage(tmp_path: Path, postgres_bi
         eventually(lambda: len(running.ledger()) >= 5, 10, "rows")
         server.psql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'")
         server.psql("SELECT pg_reload_conf()")
-        eventually(lambda: "no answer while asking" in running.text("notes"), 10, "the statement's 200 ms are over")
+        eventually(lambda: "no answer while asking" in running.text("notes"), 10, "the statement times out after 200 ms")
         seen = len(running.text("samples"))
-        unbroken = "who takes a write is writable, acknowledged or not"
+        unbroken = "a member that commits locally is writable, even without acknowledgements"
         eventually(lambda: running.text("samples")[seen:].rpartition("ended a")[2].count("took a") > 10, 10, unbroken)
         running.stop()
 
@@ -145,7 +145,7 @@ def test_a_second_writer_made_on_purpose_is_an_overlap(tmp_path: Path, postgres_
         eventually(lambda: "ended one" in running.text("samples"), 10, "one of them is gone")
         seen = measures.overlap_s(running.samples())
         count = running.text("samples").count("took other")
-        eventually(lambda: running.text("samples").count("took other") > count + 10, 10, "the other goes on")
+        eventually(lambda: running.text("samples").count("took other") > count + 10, 10, "the other primary still accepts writes")
         assert measures.overlap_s(running.samples()) == seen
         running.stop()
     assert measures.blind_s(running.samples()) < 1
@@ -157,7 +157,11 @@ def test_a_standby_is_not_writable_and_leaves_no_errors_in_its_log(tmp_path: Pat
         (server.data_dir / "standby.signal").touch()
         server.start()
         with client(tmp_path, Plan(str(tmp_path), members={"a": local(server)})) as running:
-            eventually(lambda: int(server.psql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'plain'")) == 1, 10, "it is asked")
+            eventually(
+                lambda: int(server.psql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'plain'")) == 1,
+                10,
+                "the sampler has connected",
+            )
             running.stop()
         assert running.samples().spans == {}
         assert "ERROR" not in server.log()
@@ -177,7 +181,7 @@ def test_a_sampler_that_was_late_says_so(tmp_path: Path, postgres_bin: Path) -> 
         os.kill(running.process.pid, signal.SIGSTOP)
         time.sleep(0.5)
         os.kill(running.process.pid, signal.SIGCONT)
-        eventually(lambda: measures.blind_s(running.samples()) > 0.3, 10, "it was blind for half a second")
+        eventually(lambda: measures.blind_s(running.samples()) > 0.3, 10, "the delay is recorded")
         running.stop()
 
 

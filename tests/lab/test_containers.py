@@ -1,4 +1,4 @@
-"""docs/containers.md: the image is built, compose.yaml comes up and fails over, and so do the pods of config/kubernetes."""
+"""Tests docs/containers.md: the image builds, and both compose.yaml and the pods of config/kubernetes start and fail over."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ class Client:
     def ask(self, statement: str) -> str:
         return until(self.docker, f"{self.psql} -qAtc {shlex.quote(statement)}")
 
-    def write(self, not_on: str = "0.0.0.0") -> str:  # noqa: S104 - nobody's
-        """One row, as soon as another one leads; that one's address."""
+    def write(self, not_on: str = "0.0.0.0") -> str:  # noqa: S104 - matches no server
+        """Insert a row as soon as the primary is not at `not_on`, and return the primary's address."""
         table = "CREATE TABLE IF NOT EXISTS orders (id uuid)"
         row = f"INSERT INTO orders SELECT gen_random_uuid() WHERE inet_server_addr() <> '{not_on}' RETURNING id, inet_server_addr()"
         identity, address = self.ask(f"{table}; {row}").split("|")
@@ -47,7 +47,7 @@ class Client:
 
 
 def until(docker: DockerHost, script: str) -> str:
-    """What it prints, once it succeeds and prints something."""
+    """Repeat the script until it succeeds and prints something, and return that output."""
 
     def said() -> str:
         done = docker.attempt(script)
@@ -82,7 +82,7 @@ def compose(docker: DockerHost) -> Iterator[Client]:
 def test_the_stack_fails_over_and_loses_nothing(docker: DockerHost, compose: Client) -> None:
     first = compose.write()
     assert first == "192.0.2.11"
-    assert "postgres" in docker.shell("docker top quorate-pg1-1 -o pid,comm").split(), "it runs in its own container"
+    assert "postgres" in docker.shell("docker top quorate-pg1-1 -o pid,comm").split(), "Postgres runs in its own container"
     status = json.loads(docker.shell("docker compose exec -T quorate1 quorate status --output json"))
     assert status["groups"][0]["fences"]["standing"] == ["kernel", "seal", "watchdog"]
     assert docker.shell("docker exec quorate-pg1-1 ps -o uid= -C quorate,python3").split() == ["999"] * 3, "agent, watchdog, check worker"
@@ -95,7 +95,7 @@ def test_the_stack_fails_over_and_loses_nothing(docker: DockerHost, compose: Cli
 def test_each_part_of_the_stack_may_end(docker: DockerHost, compose: Client) -> None:
     leader = compose.write()
     life = compose.ask("SELECT pg_postmaster_start_time()")
-    docker.shell("docker exec quorate-pg1-1 pkill -9 -x quorate")  # the agent alone
+    docker.shell("docker exec quorate-pg1-1 pkill -9 -x quorate")  # kill only the agent
     until(docker, "docker exec quorate-quorate1-1 quorate-container health /groups/pg-main/leader && echo leads")
     assert compose.ask("SELECT pg_postmaster_start_time()") == life
 
@@ -106,7 +106,8 @@ def test_each_part_of_the_stack_may_end(docker: DockerHost, compose: Client) -> 
     taken = "/^alertmanager_notification_requests_.*webhook/ {n += /failed/ ? -$2 : $2} END {if (n > 0) print n}"
     until(docker, f"curl -s 127.0.0.1:9093/metrics | awk '{taken}'")
 
-    docker.shell("docker compose rm -fs quorate1 pg1; docker volume rm quorate_pg1; docker compose up -d")  # who made the database
+    # Recreate the member that initialised the database.
+    docker.shell("docker compose rm -fs quorate1 pg1; docker volume rm quorate_pg1; docker compose up -d")
     compose.wait_until_whole("quorate-quorate1-1")
     for service in ("quorate", "pg"):
         docker.shell(f"docker compose stop {service}{leader[-1]}")
@@ -119,7 +120,7 @@ def test_each_part_of_the_stack_may_end(docker: DockerHost, compose: Client) -> 
 
     docker.shell("docker compose stop")
     assert docker.shell("docker inspect -f '{{.State.ExitCode}}' quorate-{pg,quorate}{1,2,3}-1").split() == ["0"] * 6, (
-        "none had to be killed"
+        "every container stopped cleanly"
     )
     docker.shell("docker compose down; docker compose up -d")
     compose.write()
@@ -141,7 +142,8 @@ def test_the_pods_fail_over_and_lose_nothing(docker: DockerHost, cluster: Client
     cluster.wait_until_whole("pods-pg-1-quorate-1")
     docker.shell("docker kill pods-pg-0-1")
     cluster.write(not_on=first)
-    docker.shell(f"docker run -d --rm --name stranger --network pods_default --ip {first} servers sleep 1h")  # it gets another address
+    # Occupy the old address, so that the pod gets a new one.
+    docker.shell(f"docker run -d --rm --name stranger --network pods_default --ip {first} servers sleep 1h")
     docker.shell(f"docker compose -f {docker.settings}/pods/pods.json up -d")
     cluster.wait_until_whole("pods-pg-0-quorate-1")
     until(docker, "docker inspect -f '{{.State.Health.Status}}' pods-pg-0-quorate-1 | grep -x healthy")
@@ -156,7 +158,7 @@ def test_the_rollout_example_deploys_a_good_version_and_rolls_a_bad_one_back(doc
     clients = f"curl -s --rate 50/s -w ' %{{http_code}}\\n' 'http://127.0.0.1:8000/[1-999999]' > {folder}/answers"
 
     def deploy(image: str) -> tuple[int, set[str]]:
-        """The exit code, and the answers that clients got meanwhile."""
+        """Deploy the image. Return the exit code, and the responses that clients received meanwhile."""
         done = docker.attempt(f"{there}; {clients} & trap 'kill $!' EXIT; sh deploy.sh {image}")
         print(done.stdout, done.stderr)  # noqa: T201 - shown when the test has failed
         return done.returncode, set((folder / "answers").read_text(encoding="utf-8").splitlines()[:-1])

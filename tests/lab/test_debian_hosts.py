@@ -124,7 +124,7 @@ def an_upgrade_disturbs_nothing(hosts: DebianHosts, name: str) -> None:
 
 
 def reboot_in_turn(hosts: DebianHosts, load: Load, durability: str) -> None:
-    """The standby, the witness and the leader. Only the last one changes the leader, by a switchover."""
+    """Reboot the standby, the witness and the leader. Only the last reboot changes the leader, by a switchover."""
     old = leader(hosts, "edge1")
     new = "pg2" if old == "pg1" else "pg1"
     before = history(hosts, old)

@@ -1,4 +1,4 @@
-"""The lab's scenarios, each a claim of the pages: run whole, judged by all that its file expects but durations, and nothing is left."""
+"""Runs the lab's scenarios, which back the manual's claims. All expectations except durations are checked, and nothing may be left over."""
 
 from __future__ import annotations
 
@@ -38,16 +38,16 @@ WITH_SITES = (
 )
 """They run one at a time, because each has up to five hosts or three groups. Only `make lab` runs the ten minutes of `three_sites_idle`."""
 RUN_S = 600
-"""The longest lasts 140 s on a quiet machine."""
+"""The longest scenario takes 140 s on an idle machine."""
 SITES_RUN_S = 1200
-"""The longest lasts 450 s."""
+"""The longest scenario with sites takes 450 s."""
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
 def clean_machine() -> Iterator[None]:
-    """A lab can run here, and none leaves anything."""
+    """Skip the test if no lab can run here. Afterwards, assert that no lab directory is left."""
     if why_impossible() is None:
         require_part("Consul")
     if (missing := lab.what_is_missing()) is not None:
@@ -57,7 +57,7 @@ def clean_machine() -> Iterator[None]:
 
 
 def run(name: str, timeout_s: float = RUN_S) -> None:
-    """Run it by its command line, as a person does; AssertionError with the timeline and the logs' ends when it is not ok."""
+    """Run a scenario through the command line. If it fails, raise AssertionError with the timeline and the end of each log."""
     file = SCENARIOS / f"{name}.yaml"
     scenario = load(file)
     for engine in (scenario.engine, *(group.engine for group in scenario.other_groups.values())):
@@ -110,17 +110,17 @@ def test_an_upgrade_and_a_downgrade_lose_no_row() -> None:
 
 
 def test_the_watchdog_fences_on_a_busy_host() -> None:
-    """`make lab` has twenty, each within 500 ms."""
+    """This checks a single fence. `make lab` checks twenty, each against the limit of 500 ms."""
     command = [sys.executable, "-m", "tests.lab", "fences", "--runs", "1", "--output", "json"]
     done = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=250)
     assert done.returncode in (0, 1), done.stderr + done.stdout
     (after_ms,) = json.loads(done.stdout.splitlines()[-1])["after_ms"]
-    assert after_ms >= 0, "not before the deadline"
+    assert after_ms >= 0, "the watchdog must not fence before the deadline"
 
 
 @pytest.mark.parametrize("words", [("run",), ("repeat", "1")], ids=["run", "repeat"])
 def test_an_expectation_that_does_not_hold_is_exit_1(words: tuple[str, ...], tmp_path: Path) -> None:
-    """The lab can fail: the service is killed and nobody is there to take over, yet no outage is expected."""
+    """The only member's service is killed, but the scenario expects no outage."""
     file = tmp_path / "impossible.yaml"
     text = """
         hosts: {h1: {}}
@@ -137,9 +137,9 @@ def test_an_expectation_that_does_not_hold_is_exit_1(words: tuple[str, ...], tmp
     assert outcome["scenario"] == "impossible"
     assert not outcome["ok"]
     assert any(sentence.startswith("outage_s: ") for sentence in outcome["failed"])
-    assert "agent.log" in done.stderr, "the ends of the logs say why"
+    assert "agent.log" in done.stderr, "the end of each log is printed"
     if "repeat" in words:
-        assert re.search(r"^ +\d+\.\d{3}  step: ", done.stderr, re.MULTILINE), "its timeline: the next run may not fail"
+        assert re.search(r"^ +\d+\.\d{3}  step: ", done.stderr, re.MULTILINE), "the failed run's timeline is printed"
 
 
 def test_a_group_that_quorate_refuses_is_a_bad_file(tmp_path: Path) -> None:
@@ -174,7 +174,7 @@ def test_a_lab_that_is_interrupted_leaves_nothing(number: signal.Signals) -> Non
     eventually(lambda: not _processes_of(mark), 10, "its processes are gone")
     assert mark not in Path("/proc/self/mountinfo").read_text()
     if number is signal.SIGKILL:
-        lab.Network().close()  # the next lab sweeps what a killed one could not
+        lab.Network().close()  # the next lab removes what a killed one left behind
     assert not list(Path("/tmp").glob(f"{mark}*"))
 
 

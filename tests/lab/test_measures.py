@@ -1,4 +1,4 @@
-"""The figures of a run, from what was written down."""
+"""The figures of a run are computed correctly from the ledger and the samples."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def test_how_long_a_member_went_on_after_a_fault() -> None:
 
 
 def test_each_phase_has_its_own_longest_outage() -> None:
-    """A phase begins with what ends the writes: the last one before it counts, and it has all of that outage."""
+    """A phase starts with the step that interrupts the writes, so its outage counts from the last write before it."""
     ledger = [Acknowledged(n, at, at) for n, at in enumerate((1 * S, 2 * S, 5 * S, 6 * S, 7 * S))]
     phases = [("adoption", 2 * S + 10), ("failover", 5 * S + 10), ("nothing", 7 * S)]
     assert measures.outages_s(ledger, phases, 7 * S) == {"adoption": 3.0, "failover": 1.0, "nothing": 0.0}
@@ -108,7 +108,7 @@ def test_a_name_follows_from_the_first_write_of_each_new_primary() -> None:
     names = read_samples(took("a", 0, 2) + f"ended a {3 * S}\n" + took("b", 3, 6) + f"ended b {7 * S}\n" + took("c", 6.5, 9))
     assert abs((measures.name_lag_s(primaries, names, 1 * S, 0) or 0) - 1) < 0.001
     assert abs((measures.name_lag_s(primaries, names, 5 * S, 0) or 0) - 0.5) < 0.001
-    assert measures.name_lag_s(primaries, names, 7 * S, 0) is None, "nobody is new"
+    assert measures.name_lag_s(primaries, names, 7 * S, 0) is None, "there is no new primary"
 
 
 def test_a_name_that_does_not_follow_or_only_did_so_long_ago() -> None:
@@ -130,8 +130,8 @@ def test_the_address_follows_from_when_the_new_leader_is_named() -> None:
     ledger = [Acknowledged(n, int(at * S), int(at * S)) for n, at in enumerate((3, 4.5, 7, 8.25, 9))]
     assert measures.vip_lag_s(holders, ledger, 2 * S) == 0.5
     assert measures.vip_lag_s(holders, ledger, 6 * S) == 0.25
-    assert measures.vip_lag_s(holders, ledger[:3], 6 * S) is None, "it never followed"
-    assert measures.vip_lag_s(holders, ledger, 9 * S) is None, "nobody is new"
+    assert measures.vip_lag_s(holders, ledger[:3], 6 * S) is None, "no write arrived through the VIP"
+    assert measures.vip_lag_s(holders, ledger, 9 * S) is None, "there is no new leader"
 
 
 def test_who_takes_the_own_lease_anew_is_no_other_leader() -> None:
@@ -155,7 +155,7 @@ def test_the_longest_time_without() -> None:
     assert measures.longest_without_s(changes, 7 * S, 10 * S) == 2
     assert measures.longest_without_s(changes[:2], 1 * S, 10 * S) == 7
     assert measures.longest_without_s([(0, True)], 1 * S, 10 * S) == 0
-    assert measures.longest_without_s(changes, 1 * S, 5 * S) == 1, "what comes after the end is no part of it"
+    assert measures.longest_without_s(changes, 1 * S, 5 * S) == 1, "changes after the end are ignored"
     assert measures.longest_without_s(changes, 1 * S, 8 * S) == 2
 
 

@@ -1,4 +1,4 @@
-"""Each fault does what it says: a host that is frozen stands still, memory and processors are taken, a disk is full, a clock is moved."""
+"""Each host fault has its effect: freezing, CPU and memory hogs, a full disk, and a moved clock."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def host() -> Iterator[Host]:
 
 
 def cpu_s(host: Host) -> float:
-    """Processor time of everything on the host so far."""
+    """Return the CPU time that all processes on the host have used so far."""
     fields = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in host.processes()]
     return sum(int(each[11]) + int(each[12]) for each in fields) / 100
 
@@ -63,30 +63,30 @@ def test_a_frozen_host_stands_still_goes_on_and_can_be_killed(host: Host, tmp_pa
     misery = Misery(host)
     log = tmp_path / "log"
     host.keep("counter", [sys.executable, "-c", COUNT], log)
-    eventually(lambda: log.exists() and len(log.read_text().splitlines()) > 5, 5, "it counts")
+    eventually(lambda: log.exists() and len(log.read_text().splitlines()) > 5, 5, "the counter runs")
     misery.freeze()
     assert misery.is_frozen
     before = log.read_text()
     time.sleep(0.3)
     assert log.read_text() == before
     misery.thaw()
-    eventually(lambda: len(log.read_text()) > len(before), 5, "it counts again")
+    eventually(lambda: len(log.read_text()) > len(before), 5, "the counter runs again")
     misery.freeze()
     host.crash()
     misery.gone()
     assert not misery.is_frozen
     host.boot()
     host.keep("counter", [sys.executable, "-c", COUNT], tmp_path / "second")
-    eventually(lambda: (tmp_path / "second").exists() and (tmp_path / "second").read_text(), 5, "a new life is not frozen")
+    eventually(lambda: (tmp_path / "second").exists() and (tmp_path / "second").read_text(), 5, "the rebooted host is not frozen")
 
 
 def test_busy_loops_take_processor_time_until_relieved(host: Host) -> None:
     misery = Misery(host)
     misery.enclose()
     misery.burn(1)
-    eventually(lambda: cpu_s(host) > 0.5, 20, "they run")
+    eventually(lambda: cpu_s(host) > 0.5, 20, "the busy loops run")
     misery.relieve()
-    eventually(lambda: host.processes() == (host.space.pid,), 10, "they are gone")
+    eventually(lambda: host.processes() == (host.space.pid,), 10, "the busy loops have exited")
 
 
 def test_memory_is_taken_up_to_its_share_and_given_back(host: Host) -> None:
@@ -97,10 +97,10 @@ def test_memory_is_taken_up_to_its_share_and_given_back(host: Host) -> None:
         assert "without a limit" in said
         left_out("a memory cgroup of its own, to see it fill", "run as root where the version 1 controller is mounted")
     assert f"of a cgroup of {MEMORY_BYTES >> 20} MiB" in said
-    eventually(lambda: (misery.memory_used() or 0) > 0.48, 30, "it is used")
+    eventually(lambda: (misery.memory_used() or 0) > 0.48, 30, "the memory is in use")
     assert (misery.memory_used() or 0) < 0.56
     misery.relieve()
-    eventually(lambda: (misery.memory_used() or 0) < 0.1, 10, "it is given back")
+    eventually(lambda: (misery.memory_used() or 0) < 0.1, 10, "the memory is released")
 
 
 def test_a_host_that_uses_more_than_the_limit_already_keeps_some_room(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -109,7 +109,7 @@ def test_a_host_that_uses_more_than_the_limit_already_keeps_some_room(host: Host
     if misery.memory_used() is None:
         left_out("a memory cgroup of its own, to see it fill", "run as root where the version 1 controller is mounted")
     host.keep("other", [sys.executable, "-I", "-S", hogs.__file__, "memory", str(64 << 20), "60"], Path("/dev/null"))
-    eventually(lambda: (misery.memory_used() or 0) > (64 << 20) / MEMORY_BYTES, 30, "it is used")
+    eventually(lambda: (misery.memory_used() or 0) > (64 << 20) / MEMORY_BYTES, 30, "the memory is in use")
     monkeypatch.setattr("tests.lab.misery.MEMORY_BYTES", 16 << 20)
     assert "90% of a cgroup of" in misery.fill_memory(0.9)
     assert 0.8 < (misery.memory_used() or 0) < 1
@@ -161,7 +161,10 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw)
 
 
 def test_threads_under_a_moved_clock_take_turns_as_elsewhere(tmp_path: Path) -> None:
-    """Some ten turns a second; an agent whose threads spun for them missed its own deadline on a busy machine."""
+    """Threads normally switch some tens of times a second.
+
+    An agent whose threads spun for the GIL missed its deadline on a busy machine.
+    """
     require_part(needs.FAKETIME)
     done = subprocess.run(
         [sys.executable, "-c", TWO_BUSY_THREADS], check=True, capture_output=True, text=True, env=Clock(tmp_path / "clock").environment

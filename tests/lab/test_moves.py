@@ -30,7 +30,7 @@ def tree() -> Path:
 
 @pytest.fixture
 def hosts(request: pytest.FixtureRequest, tree: Path, package: Path) -> Iterator[DebianHosts]:
-    """Three with the package, on which runs what before.sh sets up under this name."""
+    """Three hosts with the package installed, which run the setup that before.sh defines under the parameter's name."""
     names = ("redis1", "redis2", "redis3") if request.param in ("redis", "sentinel") else ("pg1", "pg2", "edge1")
     with debian_hosts(dict(zip(names, (11, 12, 13), strict=True)), tree) as made:
         for name in names:

@@ -1,4 +1,4 @@
-"""The eye on a name: it tells to whom a real server sends clients, and that nobody answers."""
+"""The DNS sampler records to which member a real name server points, and when the server stops responding."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hosts, links and cuts do what they say, side by side with another lab, and leave nothing."""
+"""Hosts, links and partitions work as described, do not affect another lab, and leave nothing behind."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ except TimeoutError:
 
 
 def arrives(source: Host, target: Host, packets: int) -> int:
-    """How many of so many datagrams reach the target."""
+    """Send `packets` datagrams, and return how many reach the target."""
     with target.popen([sys.executable, "-c", RECEIVE], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as receiver:
         assert receiver.stdin is not None
         assert receiver.stdout is not None
@@ -135,7 +135,7 @@ def arrives(source: Host, target: Host, packets: int) -> int:
 
 
 def know_each_other(one: Host, other: Host) -> None:
-    """Their link addresses are fixed on both sides: a question for one of them would be lost like any packet."""
+    """Add static neighbour entries on both hosts, because ARP requests would be dropped like any other packet."""
     for source, target in ((one, other), (other, one)):
         command = ["ip", "neigh", "replace", target.address, "lladdr", target.mac, "dev", "eth0"]
         assert source.run(command).returncode == 0
@@ -229,14 +229,14 @@ def test_a_unit_is_started_again_and_a_held_one_is_not(network: Network) -> None
     eventually(lambda: log.read_text() == "begun here\n" * 2, 5, "started again")
     h1.signal("unit", signal.SIGSTOP)
     h1.hold("unit", signal.SIGTERM)
-    eventually(lambda: h1.processes() == (h1.space.pid,), 5, "held")
+    eventually(lambda: h1.processes() == (h1.space.pid,), 5, "the unit has stopped")
 
 
 def test_two_labs_side_by_side_do_not_meet(network: Network) -> None:
     with Network() as other:
         stranger = other.add("h1", 11)
         serve(network.hosts["h2"], network.folder)
-        eventually(lambda: reaches(network.hosts["h1"], "192.0.2.12"), 5, "the own lab")
+        eventually(lambda: reaches(network.hosts["h1"], "192.0.2.12"), 5, "a host of the same lab is reachable")
         assert not reaches(stranger, "192.0.2.12")
         assert stranger.netns != network.hosts["h1"].netns
 
@@ -260,7 +260,7 @@ time.sleep(60)
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT])
 def test_a_lab_that_is_killed_leaves_nothing(network: Network, number: signal.Signals) -> None:
-    del network  # it proves that labs are possible here
+    del network  # the fixture only checks that a lab can run here
     command = [sys.executable, "-c", KILLED]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, cwd=Path(__file__).parents[2]) as lab:
         assert lab.stdout is not None
@@ -269,7 +269,7 @@ def test_a_lab_that_is_killed_leaves_nothing(network: Network, number: signal.Si
         lab.send_signal(number)
     eventually(lambda: not any(_lives(int(pid)) for pid in pids), 5, "its processes are gone")
     with Network():
-        assert not Path(folder).exists(), "the next lab sweeps the folder"
+        assert not Path(folder).exists(), "the next lab removes the directory"
 
 
 def test_nothing_is_left_in_the_root_namespace(network: Network) -> None:

@@ -1,4 +1,4 @@
-"""What the observer tells of Consul, from a server that stops answering when the test says so."""
+"""The observer dates a Consul outage correctly, tested against a server that stops responding."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""quorate as a Python package, in an empty environment outside the checkout: by pip, pipx and uv, from the wheel and from git."""
+"""Installs quorate into an empty environment outside the checkout, with pip, pipx and uv, from the wheel and from git."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(900)]
 
 
 def shell(script: str, home: Path) -> str:
-    """With nothing of this environment, and without a package index."""
+    """Run a script in a clean environment without a package index, and return its output."""
     wheels = str(require_part("wheels"))
     offline = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": wheels, "UV_OFFLINE": "1", "UV_FIND_LINKS": wheels, "UV_PYTHON": sys.executable}
     environment = {"HOME": str(home), "PATH": f"{home}/.local/bin:{os.defpath}", **offline}
@@ -27,7 +27,7 @@ def shell(script: str, home: Path) -> str:
 
 @pytest.fixture(scope="module")
 def desk(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A repository with what the checkout has now, its wheel, and the installers."""
+    """A directory with a git repository of the current checkout, its wheel, and the installers."""
     home = tmp_path_factory.mktemp("desk")
     shell(f"mkdir quorate; (cd {ROOT}; git ls-files -co --exclude-standard | tar -c --ignore-failed-read -T -) | tar -xC quorate", home)
     shell("cd quorate; git init -q; git add .; git -c user.name=q -c user.email=q@example.test commit -qm all", home)

@@ -1,4 +1,4 @@
-"""The client of engine redis is shown to fail: what no replica has is not acknowledged, and a second writable member is seen."""
+"""The Redis client detects failures: it does not acknowledge a write that no replica has, and it sees a second master."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.slow
 
 @contextmanager
 def client(plan: Plan) -> Iterator[None]:
-    """As the lab runs it; it ends by the end of its input."""
+    """Run the client as the lab does, and stop it by closing its standard input."""
     file = Path(plan.folder) / "plan.json"
     file.write_text(json.dumps(asdict(plan)), encoding="utf-8")
     with subprocess.Popen([sys.executable, "-m", redis_client.__name__, str(file)], stdin=subprocess.PIPE) as process:
@@ -53,7 +53,7 @@ async def test_with_wait_only_what_a_replica_has_is_acknowledged(tmp_path: Path)
             assert ledger.read_text() == ""
             await two.do(Start(two.instance))
             await two.do(Copy(two.instance, one.upstream))
-            await eventually_async(lambda: len(read_ledger(ledger.read_text())) > 5, 10, "a replica is there")
+            await eventually_async(lambda: len(read_ledger(ledger.read_text())) > 5, 10, "writes are acknowledged")
         rows = read_ledger(ledger.read_text())
         kept = await two.ask("SMEMBERS", redis_client.LEDGER)
         assert isinstance(kept, list)
@@ -65,7 +65,7 @@ async def test_two_masters_are_seen(tmp_path: Path) -> None:
     with RedisMember(binary, "n1") as one, RedisMember(binary, "n2") as two:
         members = {"n1": await master(one), "n2": await master(two)}
         with client(Plan(str(tmp_path), members=members)):
-            await eventually_async(lambda: _overlap_s(tmp_path) > 0.1, 10, "both take writes")
+            await eventually_async(lambda: _overlap_s(tmp_path) > 0.1, 10, "both accept writes")
             two.kill()
             eventually(lambda: "ended n2" in (tmp_path / "samples").read_text(), 10)
 

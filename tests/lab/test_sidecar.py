@@ -1,4 +1,7 @@
-"""The scripts of config/container without Docker, on one host: what is called runs over there, and nothing outlives its cause."""
+"""Tests the scripts of config/container on one host without Docker.
+
+A program that the sidecar calls runs in the database's container, and no process outlives the one that started it.
+"""
 
 from __future__ import annotations
 

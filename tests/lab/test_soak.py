@@ -26,7 +26,7 @@ def at(*seconds: float) -> list[Acknowledged]:
 def test_gaps_are_all_times_without_an_acknowledged_write() -> None:
     ledger = at(0.5, 1.0, 3.0, 3.1, 9.0)
     assert gaps_s(ledger, S, 10 * S, 0.5) == [2.0, 5.9, 1.0]
-    assert gaps_s(ledger, 2 * S, 9 * S, 0.5) == [2.0, 5.9], "the gap that was open at the begin counts from its own begin"
+    assert gaps_s(ledger, 2 * S, 9 * S, 0.5) == [2.0, 5.9], "a gap that is already open counts from its start"
     assert gaps_s([], S, 2 * S, 0.5) == [1.0]
     assert gaps_s(at(*(n / 10 for n in range(100))), 0, 99 * S // 10, 0.5) == []
 
@@ -44,7 +44,7 @@ def test_a_new_primary_is_another_one_that_begins_later() -> None:
 def test_every_fence_must_be_in_time_and_none_early() -> None:
     assert Fences(after_ms=[0.1, 500.0]).ok
     assert not Fences(after_ms=[0.1, 500.1]).ok
-    assert not Fences(after_ms=[-0.1, 10.0]).ok, "before its deadline nobody is fenced"
+    assert not Fences(after_ms=[-0.1, 10.0]).ok, "a fence before the deadline is a failure"
     assert not Fences().ok
     assert fences_in_words(Fences("busy", [20.0, 501.0], [1.0, 2.0], [0.9, 0.91])).endswith("1 of 2 within 500 ms")
 
@@ -59,7 +59,7 @@ really, calls = soak.lost_of, []
 
 def lose(*given):
     found = really(*given)
-    if found is not None:  # else there is no primary to ask, and the soak asks again
+    if found is not None:  # otherwise there is no primary, and the soak test retries
         calls.append(given)
     return [3] if len(calls) > 1 else found
 
@@ -71,7 +71,7 @@ print(json.dumps(asdict(report)))
 
 @pytest.mark.slow
 def test_a_find_ends_the_soak_and_keeps_everything(tmp_path: Path) -> None:
-    """An acknowledged row is said to be gone from the second round on."""
+    """The script reports an acknowledged row as lost from the second round on."""
 
     require_part("Consul")
     if (missing := what_is_missing()) is not None:

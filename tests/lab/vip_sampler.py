@@ -1,8 +1,8 @@
-"""On each member, where a scenario asks how long two hosts had the address: whether it stands here, each 10 ms.
+"""Records every 10 ms whether this member has the VIP. It runs on each member if a scenario measures how long two hosts had the VIP.
 
-    python -m tests.lab.vip_sampler NAME ADDRESS/PREFIX FILE        # a unit; until it is killed
+    python -m tests.lab.vip_sampler NAME ADDRESS/PREFIX FILE        # a unit; runs until it is killed
 
-It writes what the client's sampler writes, so that the same measures read it: `took NAME ASKED ANSWERED`, `ended NAME AT`.
+It uses the format of the client's sampler, so that measures.py can read it: `took NAME SENT ANSWERED` and `ended NAME AT`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ EVERY_S = 0.01
 
 def main() -> int:
     _, name, address, file = sys.argv
-    stood = True  # it may have, when the host lost power
+    stood = True  # the host may have had the VIP when it lost power
     with Path(file).open("a", encoding="utf-8", buffering=1) as samples:
         while True:
             asked_ns = now_ns()

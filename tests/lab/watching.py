@@ -1,4 +1,4 @@
-"""The lab's two helpers as it sees them: the observer, which follows lease and Consul, and the client, which writes and samples."""
+"""The lab's handles for its two helper processes: the observer, which watches the lease and Consul, and the client."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def _start(host: Host, module: str, folder: Path, plan: object) -> subprocess.Po
 
 
 def _end(process: subprocess.Popen[bytes]) -> int:
-    """Let it end by the end of its input; its exit code."""
+    """Stop the process by closing its standard input, and return its exit code."""
     with contextlib.suppress(OSError):
         assert process.stdin is not None
         process.stdin.close()
@@ -49,7 +49,7 @@ def _end(process: subprocess.Popen[bytes]) -> int:
 
 @dataclass(frozen=True)
 class Said:
-    """Something that happened, for the timeline."""
+    """One event in the timeline of a run."""
 
     at_ns: int
     what: str
@@ -57,7 +57,7 @@ class Said:
 
 @dataclass
 class Observer:
-    """Follows the lease and Consul from a host that no cut reaches."""
+    """Watches the lease and Consul from a host that is never partitioned."""
 
     host: Host
     folder: Path
@@ -73,7 +73,7 @@ class Observer:
         self._answers: dict[str, dict[str, Any]] = {}
         self._changed = threading.Condition()
         self._process = _start(self.host, "tests.lab.observer", self.folder, asdict(ObserverPlan(dict(self.servers), self.sentinels)))
-        threading.Thread(target=self._listen, daemon=True, name="hears the observer").start()
+        threading.Thread(target=self._listen, daemon=True, name="observer reader").start()
 
     def close(self) -> None:
         if hasattr(self, "_process"):
@@ -81,11 +81,11 @@ class Observer:
 
     @property
     def holder(self) -> Holder | None:
-        """The last holder seen; it may have given the lease up."""
+        """The last holder that was seen. It may have released the lease since."""
         return self.holders[-1] if self.holders else None
 
     def ask(self, url: str, method: str = "GET", body: str = "", timeout_s: float = ASK_TIMEOUT_S, bearer: str = "") -> tuple[int, str]:
-        """Status and text of an HTTP answer, asked from the observer's host; status 0: none."""
+        """Send an HTTP request from the observer's host, and return the status and body. The status is 0 if there was no response."""
         token = uuid.uuid4().hex
         question = {"token": token, "url": url, "method": method, "body": body, "timeout_s": timeout_s, "bearer": bearer}
         assert self._process.stdin is not None
@@ -99,7 +99,7 @@ class Observer:
 
     def _listen(self) -> None:
         assert self._process.stdout is not None
-        with contextlib.suppress(ValueError):  # closed while it was read: the end
+        with contextlib.suppress(ValueError):  # the pipe was closed during shutdown
             for line in self._process.stdout:
                 self._hear(json.loads(line))
 
@@ -145,12 +145,12 @@ class Client:
         return Path(self.plan.folder)
 
     def check(self) -> None:
-        """LabFailed if it has ended by itself."""
+        """Raise LabFailed if the process has exited."""
         if self._process.poll() is not None:
             raise LabFailed(f"the client ended:\n{tail(self.folder / 'log')}")
 
     def stop(self) -> None:
-        """End it; LabFailed if it did not end well."""
+        """Stop the process. Raise LabFailed if it exits with an error."""
         if _end(self._process) != 0:
             raise LabFailed(f"the client ended badly:\n{tail(self.folder / 'log')}")
 
@@ -162,16 +162,16 @@ class Client:
         return self._read("ledger", read_ledger, [])
 
     def samples(self, mark: int = 0) -> Samples:
-        """What was written after `mark` characters."""
+        """Return the samples that were written after `offset` characters."""
         return self._read("samples", lambda text: read_samples(text[mark:]), Samples({}))
 
     def mark(self) -> int:
-        """How much the sampler has written."""
+        """Return the current size of the samples file."""
         file = self.folder / "samples"
         return file.stat().st_size if file.exists() else 0
 
     def notes(self) -> list[Said]:
-        """What the writer met, at each change."""
+        """Return a timeline entry for each change in the result of the writer's attempts."""
         return self._read("notes", _read_notes, [])
 
     def _read(self, name: str, parse: Callable[[str], Any], default: Any) -> Any:

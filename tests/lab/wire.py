@@ -1,6 +1,7 @@
-"""One connection to Postgres, driven by a loop of one's own: begin, step, never wait. For many questions a second on little processor time.
+"""A non-blocking Postgres connection for a hand-written event loop, which runs many queries a second with little CPU time.
 
-libpq's asynchronous calls without psycopg's layers: a question costs a tenth of what a cursor costs. Nothing here blocks or retries.
+It uses libpq's asynchronous calls without psycopg's layers, so a query costs a tenth of what it does with a cursor. Nothing here blocks or
+retries.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ ASK_S = 0.2
 
 
 class Stage(enum.Enum):
-    """What the wire is doing."""
+    """The state of a connection."""
 
     CLOSED = "closed"
     CONNECTING = "connecting"
@@ -26,12 +27,12 @@ class Stage(enum.Enum):
 
 
 def now_ns() -> int:
-    """CLOCK_BOOTTIME: one for all hosts of the lab."""
+    """Return CLOCK_BOOTTIME, which all hosts of the lab share."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
 
 class Wire:
-    """A connection that asks one question at a time. `failure` says why the last one got no answer."""
+    """A connection that runs one query at a time. `failure` is the reason why the last query failed."""
 
     def __init__(self) -> None:
         self.stage = Stage.CLOSED
@@ -49,7 +50,7 @@ class Wire:
         return self.stage in {Stage.CONNECTING, Stage.ASKING}
 
     def ask(self, conninfo: str, sql: str) -> None:
-        """Begin a question: connect first if there is no connection. 200 ms to connect, 200 ms for the statement."""
+        """Start a query, and connect first if necessary. Connecting and the statement may each take 200 ms."""
         self.answer = None
         self.failure = ""
         self._warned = ""
@@ -66,7 +67,7 @@ class Wire:
             self._break(self._words())
 
     def interest(self) -> tuple[int, int] | None:
-        """File descriptor and poll events that it waits for; None: nothing."""
+        """Return the file descriptor and the poll events to wait for, or None if the connection is idle."""
         if self._conn is None or not self.is_busy:
             return None
         with contextlib.suppress(OperationalError):
@@ -75,11 +76,11 @@ class Wire:
 
     @property
     def deadline_ns(self) -> int:
-        """When the running step is too late."""
+        """The time at which the current connection attempt or query times out."""
         return self._deadline_ns
 
     def step(self, *, is_due: bool) -> bool:
-        """Go on, if the descriptor said so or the time is over; True when the question has ended, by an answer or a failure."""
+        """Make progress if the socket is ready, and check the deadline. Return True if the query has just succeeded or failed."""
         if not self.is_busy:
             return False
         if is_due:
@@ -92,7 +93,7 @@ class Wire:
         return not self.is_busy
 
     def close(self) -> None:
-        """Drop the connection without a word to the server's process."""
+        """Close the connection."""
         if self._conn is not None:
             self._conn.finish()
         self._conn = None
@@ -138,7 +139,7 @@ class Wire:
         elif result.status == pq.ExecStatus.COMMAND_OK:
             self.answer = b""
         else:
-            self.failure = result.error_message.decode(errors="replace").strip() or "an error without words"
+            self.failure = result.error_message.decode(errors="replace").strip() or "an error without a message"
 
     def _end(self) -> None:
         failure = self.failure or self._warned or ("" if self.answer is not None else "no result")

@@ -1,4 +1,4 @@
-"""A host of the lab with a Docker Engine, and with images that stand in for the public ones. It reaches nobody, and takes all along."""
+"""A lab host with a Docker Engine and substitutes for the public images. It has no network access, so the images are built locally."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ UNUSED = ("./usr/share/doc", "./usr/share/locale", "./usr/share/man", "./var/lib
 class DockerHost:
     host: Host
     settings: Path
-    """Of Docker's command line, with Compose as its plugin."""
+    """The configuration directory of the Docker CLI, which has Compose as a plugin."""
 
     def entered(self, *command: str) -> list[str]:
-        """As typed there, in the checkout."""
+        """Return the command line that runs `command` on this host, in the checkout."""
         variables = IMAGES | {"DOCKER_CONFIG": self.settings, "DOCKER_BUILDKIT": 0, "PATH": "/usr/local/bin:/usr/sbin:/usr/bin"}
         return self.host.enter(["env", "-i", "-C", str(ROOT), *(f"{name}={value}" for name, value in variables.items()), *command])
 
@@ -53,16 +53,16 @@ def docker_host() -> Iterator[DockerHost]:
         (folder / "cli-plugins").mkdir()
         (folder / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
         docker = DockerHost(host, folder)
-        docker.shell("mount -t tmpfs none /run")  # for its socket and its images, which a disk takes a minute to forget
+        docker.shell("mount -t tmpfs none /run")  # for the socket and the images, which would take a minute to delete from a disk
         networks = ("--bip=198.51.100.1/24", "--default-address-pool=base=203.0.113.0/24,size=26")
         options = ("--data-root=/run/data", *networks, f"--cgroup-parent={group_for_containers()}")
         host.keep("docker", [str(require_part("Docker")), *options], folder / "docker.log")
         try:
-            eventually(lambda: docker.attempt("docker ps").returncode == 0, PATIENCE_S, "the engine answers")
+            eventually(lambda: docker.attempt("docker ps").returncode == 0, PATIENCE_S, "Docker responds")
             _make_images(docker, folder / "tree.tar")
             yield docker
         finally:
-            docker.attempt("docker ps -aq | xargs -r docker rm -f")  # their control groups would stay
+            docker.attempt("docker ps -aq | xargs -r docker rm -f")  # otherwise the containers' cgroups would remain
             host.hold("docker", signal.SIGTERM)
 
 
@@ -73,7 +73,7 @@ def _make_images(docker: DockerHost, archive: Path) -> None:
         tar.add(require_part("wheels"), "wheels")
         for name in SERVERS:
             tar.add(require_part(name), f"usr/local/bin/{name.lower()}")
-        tar.add("/usr/share/prometheus/alertmanager")  # Debian's has its templates there
+        tar.add("/usr/share/prometheus/alertmanager")  # Debian's Alertmanager keeps its templates there
         haproxy = require_part("HAProxy").resolve()  # ldd finds the libraries of an unpacked program only by its real path
         for library in LIBRARY.findall(docker.shell(f"ldd {haproxy}")):
             if not (tree / library.lstrip("/")).exists():

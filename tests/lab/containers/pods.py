@@ -1,4 +1,7 @@
-"""Stands in for a kubelet: the pods of config/kubernetes as services of Compose, with their users, rights, names, commands and volumes."""
+"""A substitute for a kubelet. It converts the pods of config/kubernetes to Compose services with the same users and privileges.
+
+Their names, commands and volumes are kept too.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ Thing = dict[str, Any]
 
 
 def compose_file(folder: Path) -> Thing:
-    """Volumes are folders below this one, in which `secrets` has to be."""
+    """Return the Compose file for the pods. Volumes become subdirectories of `directory`, which must already contain `secrets`."""
     things = manifests("consul.yaml", "postgres.yaml", "haproxy.yaml")
     services: Thing = {}
     for thing in things:
@@ -56,7 +59,7 @@ def _pod(pod: str, service: str, spec: Thing, folder: Path) -> Iterator[tuple[st
 
 
 def _volume(pod: str, name: str, spec: Thing, folder: Path) -> Path:
-    """Root's, and open to `fsGroup`."""
+    """Create the directory of a volume, owned by root and accessible to `fsGroup`, and return its path."""
     volume = next((each for each in spec.get("volumes", ()) if each["name"] == name), {})
     if "configMap" in volume:
         return folder / volume["configMap"]["name"]

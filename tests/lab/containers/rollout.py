@@ -1,4 +1,4 @@
-"""The images of config/examples/rollout on a Docker host of the lab, and three versions of its application."""
+"""Builds the images of config/examples/rollout on a Docker host of the lab, with three versions of its application."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ exec "$(dirname "$0")/ssh" "${2%%:*}" "cat > ${2#*:}" < "$1"
 
 @dataclass(frozen=True)
 class DebianHosts:
-    """Running hosts. `desk` is the directory with `ssh` and `scp`, and with the path of each host's control group."""
+    """Running hosts. `tools_dir` contains `ssh`, `scp`, and for each host a file with the path of its cgroup."""
 
     network: Network
     tree: Path
@@ -68,13 +68,13 @@ class DebianHosts:
         )
 
     def shell(self, script: str, folder: Path = Path("/"), timeout_s: float = 400) -> str:
-        """The output of a script that must succeed."""
+        """Run a script that must succeed, and return its output."""
         done = self.attempt(script, folder, timeout_s)
         assert done.returncode == 0, f"{script}\n{done.stdout[-6000:]}\n{self.journals()}"
         return done.stdout
 
     def on(self, host: str, command: str) -> str:
-        """The output of a command that must succeed on this host."""
+        """Run a command that must succeed on `host`, and return its output."""
         return self.shell(shlex.join(("ssh", host, command))).strip()
 
     def until(self, host: str, command: str) -> None:
@@ -93,7 +93,7 @@ class DebianHosts:
         self.power_on(name)
 
     def power_off(self, name: str) -> None:
-        """An orderly shutdown, as with the command `poweroff`."""
+        """Shut the host down cleanly, as the command `poweroff` does."""
         self.attempt(f"ssh {name} systemctl poweroff")
         events = self._cgroup(name) / "cgroup.events"
         eventually(lambda: "populated 0" in events.read_text(), BOOT_TIMEOUT_S, f"{name} has shut down")

@@ -1,6 +1,6 @@
-"""What differs by engine in the lab: one file for each. Adding one: its file here, its line in ENGINES, its scenarios.
+"""The engine-specific parts of the lab, one module each. A new engine needs a module here, an entry in ENGINES, and scenarios.
 
-A file is imported only when a scenario names its engine: the others' libraries and programs need not be there.
+A module is imported only when a scenario uses its engine, so the libraries and programs of the other engines need not be installed.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ def _redis() -> LabEngine:
 
 
 def _sentinel() -> LabEngine:
-    from tests.lab.engines.sentinel import SentinelLab  # noqa: PLC0415 - the same
+    from tests.lab.engines.sentinel import SentinelLab  # noqa: PLC0415 - see above
 
     return SentinelLab()
 
 
 def _service() -> LabEngine:
-    from tests.lab.engines.service import ServiceLab  # noqa: PLC0415 - the same
+    from tests.lab.engines.service import ServiceLab  # noqa: PLC0415 - see above
 
     return ServiceLab()
 
 
 ENGINES: Mapping[str, Callable[[], LabEngine]] = {"postgres": _postgres, "redis": _redis, "sentinel": _sentinel, "service": _service}
-"""By the word after `engine:` in a scenario, which is quorate's own."""
+"""The engines by the value of `engine:` in a scenario, which is the same name as in quorate.yaml."""

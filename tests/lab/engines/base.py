@@ -1,6 +1,7 @@
-"""The contract of an engine in the lab: how its service is made, configured, asked, killed and judged. `postgres.py` is the first.
+"""The interface of an engine in the lab: how its service is created, configured, queried, killed and verified.
 
-Nothing else in the lab asks which engine it is. Members are hosts that run the service; a witness never comes here.
+See postgres.py for an example. The rest of the lab is independent of the engine. These methods are called only for members, which run the
+service, and never for witnesses.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ Tree = dict[str, JsonValue]
 
 
 class LeaderIsNamedBy(StrEnum):
-    """Whose word on who leads the lab's observer follows."""
+    """Where the lab's observer learns which member is the leader."""
 
     LEASE = "lease"
     SENTINEL = "sentinel"
@@ -29,9 +30,9 @@ class LeaderIsNamedBy(StrEnum):
 
 @dataclass(frozen=True)
 class Keys:
-    """The engine's part of quorate.yaml. `section`: the group's; `members`: each member's own; `checks`: of the catalogue.
+    """The engine's part of quorate.yaml: the `section` of the group, the settings of the `members`, and further `checks`.
 
-    `chooses`: whether quorate chooses who leads, so that members have priorities.
+    `has_priorities` is true if quorate elects the leader, in which case the members have priorities.
     """
 
     section: Tree
@@ -41,58 +42,58 @@ class Keys:
 
 
 class LabEngine(Protocol):
-    """One kind of service."""
+    """One type of service."""
 
     @property
     def client(self) -> str:
-        """Module of the client's process: it takes a Plan and writes `ledger`, `samples` and `notes` as client.py says."""
+        """The module of the client process. It reads a Plan, and writes `ledger`, `samples` and `notes` as client.py describes."""
         ...
 
     @property
     def named_by(self) -> LeaderIsNamedBy:
-        """Who says who leads."""
+        """Where the observer learns which member is the leader."""
         ...
 
     def what_is_missing(self) -> tuple[str, str] | None:
-        """Why it cannot run on this machine, and what to do about it; None: it can."""
+        """Return why this engine cannot run on this machine and how to fix that, or None if it can run."""
         ...
 
     def prepare(self, host: LabHost, settings: Mapping[str, str | int]) -> None:
-        """Before the first start: make what the member's agent is to start. `settings`: the scenario's, over the lab's own."""
+        """Create the service's files before its first start. `settings` come from the scenario, and override the lab's defaults."""
         ...
 
     def environment(self, host: LabHost) -> Mapping[str, str]:
-        """For scripts on this host: where its service is. `BIN`, a folder of programs, comes onto PATH."""
+        """Return the variables that tell scripts on this host where the service is. The directory in `BIN` is added to PATH."""
         ...
 
     def start_beside(self, host: LabHost, environment: Mapping[str, str]) -> None:
-        """With each start of the member's agent: what else runs there."""
+        """Start the other processes that run on the member. This is called each time the lab starts the member's agent."""
         ...
 
     def keys(self, members: Sequence[LabHost], secrets: Path) -> Keys:
-        """What quorate.yaml says of it."""
+        """Return the engine's part of quorate.yaml."""
         ...
 
     def plan(self, folder: Path, members: Sequence[LabHost], vip: str | None, every_s: float) -> Plan:
-        """What the client does. `vip`: its writer goes there; None: to the members' own addresses in turn."""
+        """Return the client's configuration. The writer connects to `vip` or, if that is None, to each member's address in turn."""
         ...
 
     def processes(self, host: LabHost) -> Sequence[int]:
-        """Pids of the member's service, the first one first: what `kill_service` and `freeze_service` are about."""
+        """Return the pids of the member's service, the main process first. `kill_service` and `freeze_service` signal these."""
         ...
 
     def logs(self, host: LabHost) -> Sequence[Path]:
-        """Its own logs, for a message."""
+        """Return the service's log files, for error messages."""
         ...
 
     def leaders(self, members: Sequence[LabHost]) -> list[LabHost]:
-        """Those whose service says of itself that it leads."""
+        """Return the members whose service reports that it is the primary."""
         ...
 
     def is_complete(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
-        """Whether all other members stand by, as the leader sees them."""
+        """Return whether the leader sees all other members as working standbys."""
         ...
 
     def present(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:
-        """The acknowledged rows that the leader has; None: it does not say."""
+        """Return the IDs of the client's rows on the leader, or None if they cannot be read."""
         ...

@@ -1,4 +1,4 @@
-"""Postgres in the lab: data directories copied from a template, a client that writes rows and asks every member whether it takes them."""
+"""Postgres in the lab. Data directories are copied from a template, and the client writes rows and probes every member."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ SETTINGS = {
     "max_connections": "200",
     "wal_sender_timeout": "60s",
     "log_line_prefix": "%m [%p] ",
-    "dynamic_shared_memory_type": "sysv",  # it needs no room on a full disk, and goes with the host
+    "dynamic_shared_memory_type": "sysv",  # needs no disk space, and is freed when the host dies
 }
-"""Timeouts as a user has them: Postgres' own, which notice a dead host after a minute."""
+"""The timeouts are Postgres' defaults, as most users have them. They detect a dead host after a minute."""
 HBA = """\
 local all         all                               trust
 local replication all                               trust
@@ -36,7 +36,7 @@ host  all         all        127.0.0.1/32           scram-sha-256
 host  replication replicator 192.0.2.0/24           scram-sha-256
 host  replication replicator 2001:db8::/64          scram-sha-256
 """
-"""The lab's own client comes without a password: a hashed one costs more processor time than its question."""
+"""The lab's client connects without a password, because hashing one costs more CPU time than its query."""
 
 
 class PostgresLab:
@@ -59,7 +59,7 @@ class PostgresLab:
         (host.server.config_dir / "pg_hba.conf").write_text(HBA, encoding="ascii")
 
     def environment(self, host: LabHost) -> Mapping[str, str]:
-        """Also for psql, as the superuser; `$AS_POSTGRES COMMAND` runs as the user that the server runs as."""
+        """Return the server's paths and psql's variables for the superuser. `$AS_POSTGRES COMMAND` runs as the server's OS user."""
         user = f"setpriv --reuid={OS_USER} --regid=nogroup --clear-groups" if OS_USER else ""
         if host.server is None:
             return {"BIN": str(find_bin_dir()), "AS_POSTGRES": user}
@@ -69,7 +69,7 @@ class PostgresLab:
         return {key: str(value) for key, value in {**places, **login}.items()}
 
     def start_beside(self, host: LabHost, environment: Mapping[str, str]) -> None:
-        """A second tiny sampler, over the local socket: what takes writes only there is reported apart."""
+        """Start a second sampler on the local socket, so that a server that accepts writes only locally is reported separately."""
         folder = host.folder / "local"
         folder.mkdir(exist_ok=True)
         conninfo = f"{_server(host).socket_dsn('plain')} options='-c synchronous_commit=local'"
@@ -113,7 +113,7 @@ class PostgresLab:
     def is_complete(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
         streaming = leader.psql("SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'")
         names = set((streaming or "").split())
-        if any((host.folder / "installed").exists() for host in members):  # the first release streams under the node's own name
+        if any((host.folder / "installed").exists() for host in members):  # the first release uses the plain node name as application_name
             names |= {stream_name(name) for name in names}
         return {stream_name(host.name) for host in members if host is not leader} <= names
 

@@ -1,4 +1,4 @@
-"""Redis in the lab: a redis.conf on each member that saves nothing, and a client that adds members to a set, with WAIT or without."""
+"""Redis in the lab. Persistence is off, and the client adds elements to a set, with or without WAIT."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.lab.steps import Disk
 
 PORT = 6379
 SETTINGS = {"port": PORT, "bind": "*", "protected-mode": "no", "save": '""', "repl-diskless-sync-delay": 0}
-"""Timeouts as a user has them. Nothing is saved, so that whoever is started anew is empty: what survives a failure has been replicated."""
+"""The timeouts are the defaults. Nothing is saved, so a restarted server is empty, and only replicated data survives a failure."""
 
 
 class RedisLab:
@@ -38,7 +38,7 @@ class RedisLab:
         return {} if host.is_witness else {"DATA": str(data_dir(host)), "CONF": str(config_file(host)), "SOCKET": str(_socket(host))}
 
     def start_beside(self, host: LabHost, environment: Mapping[str, str]) -> None:
-        """Nothing."""
+        """Redis needs no other processes."""
 
     def keys(self, members: Sequence[LabHost], secrets: Path) -> Keys:
         del secrets
@@ -71,12 +71,12 @@ class RedisLab:
 
 
 def data_dir(host: LabHost) -> Path:
-    """Where it works; what works there is the service."""
+    """Return the server's working directory. The lab treats every process that runs in it as part of the service."""
     return place_of(host.folder, Disk.DATA) / "data"
 
 
 def config_file(host: LabHost) -> Path:
-    """Its redis.conf, which names no master."""
+    """Return the path of the member's redis.conf, which names no master."""
     return host.folder / "redis.conf"
 
 
@@ -85,11 +85,11 @@ def _socket(host: LabHost) -> Path:
 
 
 def _ask(host: LabHost, *words: str, timeout_s: float = 10.0) -> list[str] | None:
-    """The lines of its answer over the local socket; None: it gave none."""
+    """Run a command over the local socket. Return the lines of the reply, or None if there is no reply."""
     if not host.can_act:
         return None
     try:
         done = host.host.run(["redis-cli", "-s", str(_socket(host)), *words], timeout_s)
-    except subprocess.TimeoutExpired:  # it is frozen
+    except subprocess.TimeoutExpired:  # the server is frozen
         return None
     return done.stdout.splitlines() if done.returncode == 0 else None

@@ -1,7 +1,7 @@
-"""Redis under Sentinel in the lab: a Redis and a Sentinel on each member, quorum 2. Sentinel fails over; quorate has the address follow it.
+"""Redis with Sentinel in the lab. Each member runs a Redis and a Sentinel, with a quorum of 2.
 
-Nobody starts a Redis again that was killed: one that comes back at once would be an empty master, since nothing is saved, and its replicas
-would follow it.
+Sentinel performs the failover, and quorate moves the VIP to the new master. A killed Redis is not restarted. Nothing is saved, so it would
+return at once as an empty master, and its replicas would copy that.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class SentinelLab(RedisLab):
 
     def __init__(self) -> None:
         self._master = ""
-        """The address of the first one."""
+        """The address of the initial master."""
 
     def prepare(self, host: LabHost, settings: Mapping[str, str | int]) -> None:
         super().prepare(host, settings)
@@ -37,7 +37,7 @@ class SentinelLab(RedisLab):
         configure_sentinel(host, self._master, DOWN_AFTER_MS)
 
     def start_beside(self, host: LabHost, environment: Mapping[str, str]) -> None:
-        """Redis, which quorate does not start here, and Sentinel."""
+        """Start Redis and Sentinel. With this engine, quorate does not start Redis."""
         del environment
         start_redis(host)
         start_sentinel(host)
@@ -48,19 +48,19 @@ class SentinelLab(RedisLab):
         return Keys({"sentinels": [*sentinels], "master": SENTINEL_MASTER, "port": PORT}, chooses=False)
 
     def is_complete(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
-        """Also by the Sentinels: before they know each other there is no failover."""
+        """Also require that the Sentinels have discovered each other, because they cannot fail over before that."""
         return super().is_complete(leader, members) and all(knows_all(host, len(members) - 1) for host in members)
 
 
 def configure_sentinel(host: LabHost, master: str, down_after_ms: int) -> None:
-    """Write its sentinel.conf, where it keeps what it learns. `master`: the address of the first one."""
+    """Write the member's sentinel.conf, in which Sentinel also stores its state. `master` is the address of the initial master."""
     folder = _folder(host)
     folder.mkdir()
     (folder / "sentinel.conf").write_text(configuration(master, down_after_ms, folder), encoding="utf-8")
 
 
 def configuration(master: str, down_after_ms: int, folder: Path) -> str:
-    """What a Sentinel reads first."""
+    """Return the initial contents of sentinel.conf."""
     lines = (
         f"port {SENTINEL_PORT}",
         "bind *",
@@ -73,17 +73,17 @@ def configuration(master: str, down_after_ms: int, folder: Path) -> str:
 
 
 def start_redis(host: LabHost, *words: str) -> None:
-    """`words`: more of its command line."""
+    """Start the member's Redis, with `args` added to its command line."""
     _keep(host, "redis", data_dir(host), str(config_file(host)), *words)
 
 
 def start_sentinel(host: LabHost) -> None:
-    """With what it knew, if it ran before."""
+    """Start the member's Sentinel. It keeps its state from any earlier run."""
     _keep(host, "sentinel", _folder(host), str(_folder(host) / "sentinel.conf"), "--sentinel")
 
 
 def knows_all(host: LabHost, others: int) -> bool:
-    """Whether its Sentinel would find a quorum and candidates, and has nothing against the master."""
+    """Return whether the member's Sentinel knows all replicas and other Sentinels, and considers the master healthy."""
     ask = ["redis-cli", "-h", host.address, "-p", str(SENTINEL_PORT), "SENTINEL", "MASTER", SENTINEL_MASTER]
     lines = host.host.run(ask).stdout.split("\n")
     said = dict(zip(lines[::2], lines[1::2], strict=False))
@@ -95,7 +95,7 @@ def _folder(host: LabHost) -> Path:
 
 
 def _keep(host: LabHost, unit: str, folder: Path, *words: str) -> None:
-    """What works in the data directory is the service to the lab; a Sentinel works in a folder of its own."""
+    """Start redis-server in `directory`. A Sentinel needs its own, because processes in the data directory count as the service."""
     program = needs.PARTS["Redis"].find()
     command = ["env", f"--chdir={folder}", str(program), *words]
     host.host.keep(unit, command, host.folder / f"{unit}.log", restart=False)

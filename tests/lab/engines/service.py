@@ -1,6 +1,7 @@
-"""A pair of real Traefiks behind an address, in the lab: each sends its clients to a backend of its own host.
+"""A pair of real Traefiks behind a VIP. Each forwards requests to a backend on its own host.
 
-The agents start the Traefiks, as `program`; the client asks through the address. Who has the address is seen by a sampler on each member.
+The agents start the Traefiks as their `program`, and the client sends requests to the VIP. A sampler on each member records which one has
+the VIP.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ http:
 """
 CHECK: Tree = {"type": "http", "level": "readiness", "url": f"http://127.0.0.1:{PORT}/", "every": "200ms", "timeout": "300ms", "fall": 1}
 READY: Tree = {"type": "traefik", "level": "readiness", "url": "http://127.0.0.1:8080", "every": "200ms", "timeout": "1s", "fall": 1}
-"""Runs beside it; a scenario whose group names it in `health` moves the lead when Traefik drains."""
+"""A second check. If a scenario's group lists it in `health`, leadership moves when Traefik drains."""
 
 
 class ServiceLab:
@@ -68,7 +69,7 @@ class ServiceLab:
         return {}
 
     def start_beside(self, host: LabHost, environment: Mapping[str, str]) -> None:
-        """Its backend."""
+        """Start the backend."""
         command = [
             sys.executable,
             "-m",
@@ -81,7 +82,7 @@ class ServiceLab:
         ]
         host.host.keep(BACKEND, command, host.folder / "backend.log", environment)
 
-    def keys(self, members: Sequence[LabHost], secrets: Path) -> Keys:  # noqa: ARG002 - there are none
+    def keys(self, members: Sequence[LabHost], secrets: Path) -> Keys:  # noqa: ARG002 - this engine has no secrets
         section: Tree = {"runs": "everywhere", "port": PORT, "health": ["edge"]}
         own: dict[str, Tree] = {host.name: {"directory": str(directory(host)), "program": [*program(host)]} for host in members}
         names = [host.name for host in members]
@@ -98,24 +99,24 @@ class ServiceLab:
         return (host.folder / "edge.quorate.log",)
 
     def leaders(self, members: Sequence[LabHost]) -> list[LabHost]:
-        """Who has the address."""
+        """Return the members that have the VIP."""
         return [host for host in members if host.can_act and self._vip in host.host.run(["ip", "-o", "address"]).stdout]
 
     def is_complete(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
-        """A scenario may say that it runs on the leader alone."""
+        """Return whether the service runs on every member or, with `runs: leader`, on the leader only."""
         alone = yaml.safe_load(leader.config_file.read_text(encoding="utf-8"))["groups"][GROUP]["service"]["runs"] == "leader"
         return all(host.can_act and bool(self.processes(host)) is (host is leader or not alone) for host in members)
 
     def present(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:  # noqa: ARG002
-        """Nothing is kept of a request."""
+        """Return None, because requests are not stored."""
         return None
 
 
 def directory(host: LabHost) -> Path:
-    """Where it works; what works there is the service."""
+    """Return Traefik's working directory. The lab treats every process that runs in it as part of the service."""
     return host.folder / "edge"
 
 
 def program(host: LabHost) -> list[str]:
-    """The command that starts it."""
+    """Return the command that starts Traefik."""
     return [str(needs.find("Traefik")), f"--configFile={host.folder / 'traefik.yaml'}"]

@@ -1,6 +1,6 @@
 about: >-
-  Agent and watchdog of the primary are frozen together and the other hosts lose sight of it, so that they take over; clients still reach it. No
-  process of ours can fence it - the kernel's leases alone close its port in time.
+  The primary's agent and watchdog are frozen, and the host is partitioned from the standbys, which take over. Clients can still reach it.
+  No process of quorate can fence it, so only the kernel fence closes its port in time.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,6 +1,6 @@
 about: >-
-  Postgres of the primary is killed again and again, and each time an agent dies at another step of what follows, promotion step by step. Each
-  time its successor gets on or another takes over; never two primaries, nothing lost.
+  The primary's Postgres is killed repeatedly, and each time an agent crashes at a different step of the failover. The restarted agent
+  continues, or another node takes over. There is no split brain, and no write is lost.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,4 +1,6 @@
-about: The primary's agent dies while it stops Postgres for a switchover, then one dies while it tells Postgres its sync set. Never two, nothing lost.
+about: >-
+  The primary's agent crashes while it stops Postgres for a switchover. Later an agent crashes while it applies the sync set. There is no
+  split brain, and no write is lost.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, sync_timeout: 2s, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

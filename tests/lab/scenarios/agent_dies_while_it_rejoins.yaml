@@ -1,6 +1,6 @@
 about: >-
-  The primary is cut off from the other hosts, not from clients, so that it has rows of its own; when it comes back its agent dies at the end
-  of rewinding. Its successor mends what was left half done.
+  The primary is partitioned from the other hosts but not from clients, so it diverges. When it returns, its agent crashes at the end of the
+  rewind. The restarted agent completes the rejoin.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

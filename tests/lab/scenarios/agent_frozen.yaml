@@ -1,6 +1,6 @@
 about: >-
-  The agent of the primary is frozen for 8 s (60 s - agent_frozen_60s, by hand). The watchdog fences at the deadline, another takes over after
-  takeover_wait, and the agent that wakes up finds itself late and follows.
+  The primary's agent is frozen for 8 s (see agent_frozen_60s for a longer freeze). The watchdog fences at the deadline, and another member
+  takes over after takeover_wait. When the agent resumes, it finds its lease expired and follows the new leader.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -68,7 +68,7 @@ steps:
     shell: |
       sh $LAB/write; psql -XAtc "SELECT count(*) FROM marks" > $LAB/rows
       while ls $DATA/pg_wal/archive_status | grep -q ready; do sleep 0.5; done
-      grep -l '^# quorate' $LAB/wal/*.history  # the number that was never used
+      grep -l '^# quorate' $LAB/wal/*.history  # the timeline number that was skipped
   - at: 1s
     host: leader
     shell: |

@@ -1,4 +1,4 @@
-about: restore_command hangs on every member, as with a silent file server, when Postgres of the primary is killed (sync).
+about: restore_command hangs on every member, as with an unresponsive file server, when the primary's Postgres is killed (sync).
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,4 +1,4 @@
-about: The primary's host and one standby's lose sight of each other, and both see the third. At most one primary, and no ping-pong.
+about: The primary is partitioned from one standby, but both can reach the third host. There is at most one primary, and no flapping.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

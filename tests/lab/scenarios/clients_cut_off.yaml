@@ -1,4 +1,4 @@
-about: Clients lose the primary's host, the other hosts do not. No failover - nobody's service is better than this one.
+about: Clients are partitioned from the primary, but the other hosts are not. There is no failover, because the primary is healthy.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

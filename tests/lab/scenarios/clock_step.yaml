@@ -1,4 +1,6 @@
-about: The wall clock of the primary's agent goes one hour ahead, then one hour back, then that of every host. Nothing happens.
+about: >-
+  The wall clock of the primary's agent jumps one hour ahead and then one hour back. Then all hosts' clocks jump. There is no failover and
+  no outage.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

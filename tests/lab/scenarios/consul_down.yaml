@@ -1,4 +1,6 @@
-about: All Consul servers are stopped for 15 s. No outage - the voters' promises keep the primary's lease. (60 s - consul_down_60s, by hand.)
+about: >-
+  All Consul servers are stopped for 15 s. There is no outage, because failsafe mode extends the primary's lease. See consul_down_60s for a
+  longer run.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

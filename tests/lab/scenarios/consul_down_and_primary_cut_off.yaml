@@ -1,4 +1,6 @@
-about: Consul is down and the primary loses the other hosts, not its clients. Nobody promises any more, so it is fenced at its deadline.
+about: >-
+  Consul is down, and the primary is partitioned from the other hosts but not from its clients. It gets no more failsafe acknowledgements,
+  so it is fenced at its deadline.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,4 +1,4 @@
-about: Consul's leader is killed while all else lives. No failover; the voters' promises keep the primary's lease.
+about: Only Consul's leader is killed. There is no failover, because failsafe mode extends the primary's lease.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

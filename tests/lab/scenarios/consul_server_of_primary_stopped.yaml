@@ -1,4 +1,4 @@
-about: Consul's server on the primary's host is stopped cleanly while all else lives. Ends with one primary, without a person.
+about: Only the Consul server on the primary's host is stopped cleanly. The group ends with one primary, without manual intervention.
 start: {leader: h1, consul_leader: h1}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -1,4 +1,6 @@
-about: A copy of a standby's data is started elsewhere and streams in its place while it is off; then the leader dies. No acknowledged write is lost (sync).
+about: >-
+  A copy of a standby's data is started elsewhere, and streams under that standby's name while it is down. Then the leader dies. No
+  acknowledged write is lost (sync).
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}

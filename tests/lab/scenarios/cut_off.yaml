@@ -1,4 +1,6 @@
-about: The primary's host is cut off from all, clients too. It fences itself at its deadline; the others take over after theirs.
+about: >-
+  The primary is partitioned from all other hosts and the clients. It fences itself at its deadline, and a standby takes over after
+  takeover_wait.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -1,6 +1,6 @@
 about: >-
-  The primary's host is cut off from the other hosts but not from the clients, who see both: the case in which two primaries would be seen,
-  and written to. No VIP and no sync, so nothing but the lease stands between them.
+  The primary is partitioned from the other hosts, but clients reach both sides, so they would see a split brain and write to both
+  primaries. There is no VIP and no synchronous replication, so only the lease prevents that.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

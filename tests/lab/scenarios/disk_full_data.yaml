@@ -1,4 +1,4 @@
-about: The file system of the primary's data is full. A standby has room, so it leads.
+about: The primary's data disk is full. A standby that has free space takes over.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -1,4 +1,4 @@
-about: The file system of the primary's own state folder is full. It keeps running from what it has in memory.
+about: The disk with the state directory of the primary's agent is full. The agent keeps running with the state that it has in memory.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -1,4 +1,4 @@
-about: Postgres alone dies. Clients find the new primary by a service of Consul's catalogue, in Consul's own DNS.
+about: The primary's Postgres is killed. Clients find the new primary through a service in Consul's DNS interface.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {consul_service: main}}
 steps:

@@ -1,4 +1,6 @@
-about: The name server is dead when Postgres dies. The VIP moves all the same, and the name follows at the agent's next try after it is back.
+about: >-
+  The name server is dead when Postgres is killed. The VIP still moves, and the DNS record is updated at the agent's first retry after the
+  name server returns.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, follows_leader: {vip: 192.0.2.100/24, dns: powerdns}}
 steps:

@@ -1,4 +1,6 @@
-about: The name server takes connections and answers nobody when Postgres dies. The VIP moves all the same, and the name follows when it is back.
+about: >-
+  The name server accepts connections but does not respond when Postgres is killed. The VIP still moves, and the DNS record is updated when
+  the name server resumes.
 start: {leader: h1, consul_leader: h2}
 group:
   durability: sync

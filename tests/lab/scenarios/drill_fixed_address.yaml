@@ -1,4 +1,4 @@
-about: A drill fails if the client's address does not follow a failover that worked.
+about: A drill fails if the failover succeeds but the client's address still points to the former primary.
 start: {leader: h1, consul_leader: h2}
 group:
   durability: sync

@@ -1,4 +1,4 @@
-about: Each guard that is broken refuses the drill and is named, also during the warm-up. The client sees no outage.
+about: Each guard that fails refuses the drill and is named, even during the warm-up. The client sees no outage.
 start: {leader: h1, consul_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {dns: bind}}
 steps:
@@ -7,7 +7,7 @@ steps:
     shell: |
       eventually prints "data loss" failed_guards kill
       if quorate drill main kill --yes; then exit 1; fi
-      # On a busy machine a quorate command takes longer to start or exit than the warm-up lasts, so none may stand in between.
+      # On a busy machine a quorate command takes longer to start or exit than the warm-up lasts, so the pause uses the API.
       quorate drill main kill --allow-data-loss --yes --detach &
       eventually prints t sql "SELECT count(*) > 0 FROM quorate_drill"
       curl -sSf http://192.0.2.11:8480/api/v1/intents -H "Authorization: Bearer $(cat $QUORATE_TOKEN_FILE)" \

@@ -1,4 +1,4 @@
-about: Both drills pass through the VIP, measure what the lab's client does, and are named in the history (sync).
+about: Both drills succeed through the VIP, measure the same outage as the lab's client, and appear in the history (sync).
 start: {leader: h1, consul_leader: h2}
 group:
   durability: sync

@@ -1,25 +1,27 @@
-about: A team's first day with quorate, by docs/install.md and docs/operations.md alone. A primary that serves an application is adopted, and in the end given back (sync).
+about: >-
+  Follows docs/install.md and docs/operations.md under a write load. A running primary is adopted, maintained and upgraded, and finally
+  quorate is removed (sync).
 start: {leader: h1, quorate: false}
 group: {durability: sync, postgres: {keep_slots: [archive]}}
 before:
-  - host: [h1, h2, h3]                                 # settings in a conf.d; each host has secrets of its own
+  - host: [h1, h2, h3]                                 # settings in conf.d, and separate secrets on each host
     shell: |
       cp -a $LAB/secrets $LAB/$QUORATE_NODE/; sed -i "s#$LAB/secrets#$LAB/$QUORATE_NODE/secrets#" $QUORATE_CONFIG
       cd $(dirname $CONF); mkdir conf.d; echo "include_dir = 'conf.d'" >> $CONF; echo "max_connections = 210" > conf.d/team.conf
       sed -i 's/^host  replication replicator/host  replication streamer/' pg_hba.conf
-  - host: h1                                           # a primary as anybody has it, with an unlogged table and a slot of an archive
+  - host: h1                                           # an ordinary primary, with an unlogged table and a slot for pg_receivewal
     shell: |
       rm $DATA/standby.signal
       $AS_POSTGRES pg_ctl -D $DATA -o "-c config_file=$CONF" -l $DATA.by_hand.log -w start > /dev/null
       psql -qc "DROP OWNED BY quorate_rewind" -c "DROP ROLE quorate, replicator, quorate_rewind" -c "CREATE ROLE streamer LOGIN REPLICATION PASSWORD 'mine'"
       psql -qc "CREATE TABLE orders AS SELECT generate_series(1, 100000) AS id" -c "CREATE UNLOGGED TABLE sessions AS SELECT generate_series(1, 1000) AS id"
       psql -Xqc "SELECT pg_create_physical_replication_slot('archive', true)" > /dev/null
-  - host: h2                                           # its standby, with a slot of its own
+  - host: h2                                           # its standby, which uses a replication slot
     shell: |
       rm -r $DATA
       PGPASSWORD=mine $AS_POSTGRES pg_basebackup -d "host=192.0.2.11 user=streamer" -D $DATA -R -C -S standby2 -c fast
       $AS_POSTGRES pg_ctl -D $DATA -o "-c config_file=$CONF" -l $DATA.by_hand.log -w start > /dev/null
-  - host: h3                                           # no copy of the data yet; it keeps the archive
+  - host: h3                                           # has no data yet, and runs the WAL archive
     shell: |
       rm -r $DATA
       mkdir $LAB/archive; chmod 777 $LAB/archive

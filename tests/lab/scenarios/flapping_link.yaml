@@ -1,4 +1,4 @@
-about: The primary's host loses the other hosts for 3 s and has them back for 2 s, four times over. Never two that take writes.
+about: The primary is partitioned from the other hosts for 3 s and reconnected for 2 s, four times. There is no split brain.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

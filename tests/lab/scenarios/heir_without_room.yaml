@@ -1,6 +1,6 @@
 about: >-
-  Nobody but one standby has room for more data when Postgres of the primary is killed. Who holds the lease and cannot take writes must let it
-  go for one who can.
+  Only one standby has free disk space when the primary's Postgres is killed. A lease holder that cannot accept writes must release the
+  lease to a member that can.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

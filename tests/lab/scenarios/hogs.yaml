@@ -1,4 +1,4 @@
-about: Two busy loops a core and 90 % of the memory used on the primary's host. Nothing has failed, so nothing happens.
+about: The primary's host runs two busy loops per core, with 90 % of its memory in use. Nothing has failed, so there is no failover.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

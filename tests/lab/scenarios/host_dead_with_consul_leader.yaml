@@ -1,4 +1,6 @@
-about: The primary's host dies and it led Consul, too. Nobody can take over before Consul has elected; that time is measured in the same run.
+about: >-
+  The primary's host loses power, and it also ran Consul's leader. The failover has to wait for Consul's election, which is measured in the
+  same run.
 start: {leader: h1, consul_leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -1,4 +1,6 @@
-about: Everything on the primary's host stops for 6 s, longer than the lease, and goes on. Here the kernel goes on - its leases close the port.
+about: >-
+  All processes on the primary's host are frozen for 6 s, which is longer than the lease. The kernel keeps running, so the kernel fence
+  closes the port.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

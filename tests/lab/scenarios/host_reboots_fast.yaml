@@ -1,4 +1,5 @@
-about: The primary's host dies and is up again before anybody could take over. It does not resume by itself - it asks first.
+about: >-
+  The primary's host reboots before another member could take over. It does not accept writes again until it has reacquired the lease.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

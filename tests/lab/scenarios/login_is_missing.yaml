@@ -1,4 +1,6 @@
-about: pg_hba.conf of a standby has no line for the others' replication. All is well until that one leads; it is told before.
+about: >-
+  One standby's pg_hba.conf does not allow replication connections from the others. That would only matter once it is promoted, so quorate
+  warns in advance.
 start: {leader: h1}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 before: [{host: h2, shell: "sed -i '/replication/d' $(dirname $CONF)/pg_hba.conf"}]

@@ -1,4 +1,6 @@
-about: A share of 30 % of all packets to and from the primary's host is lost for 15 s. No two primaries and nothing lost; a failover only if the deadline passed.
+about: >-
+  For 15 s, 30 % of all packets to and from the primary's host are lost. There is no split brain and no lost write, and a failover only if
+  the lease expires.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -10,7 +10,7 @@ steps:
     host: h1
     shell: |
       cd /tmp
-      psql -qc "CREATE DATABASE template0 TEMPLATE template1 IS_TEMPLATE true ALLOW_CONNECTIONS false"  # the lab's has none
+      psql -qc "CREATE DATABASE template0 TEMPLATE template1 IS_TEMPLATE true ALLOW_CONNECTIONS false"  # the lab's template lacks it
       $AS_POSTGRES initdb --wal-segsize=1 -D $DATA.new -U postgres -k -E UTF8 --locale=C > /dev/null
       $AS_POSTGRES pg_ctl -D $DATA -m fast -w stop > /dev/null
       install -d -o $(stat -c %u $DATA) $LAB/upgrade; cd $LAB/upgrade

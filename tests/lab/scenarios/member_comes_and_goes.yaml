@@ -1,4 +1,6 @@
-about: A member is taken out of the file on one host after the other, and comes back; each agent takes it by a reload (sync). Nobody notices.
+about: >-
+  A member is removed from the configuration on one host after another, and then added again. Each agent applies the change with a reload,
+  and clients notice nothing (sync).
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 5s, renew: 1s, fence_budget: 500ms}}
 steps:

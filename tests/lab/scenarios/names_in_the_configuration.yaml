@@ -1,4 +1,6 @@
-about: synchronous_standby_names stands in postgresql.conf, as Patroni leaves it; the group is async. A failover, a switchover, then no standby answers.
+about: >-
+  postgresql.conf sets synchronous_standby_names, as Patroni leaves it, but the group is async. Writes continue after a failover, after a
+  switchover, and while all standbys are frozen.
 start: {leader: h1}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 settings: {synchronous_standby_names: "*"}

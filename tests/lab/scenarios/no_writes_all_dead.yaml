@@ -1,4 +1,6 @@
-about: Every member's Postgres dies and cannot start. People get one critical alert; the group comes back by itself when the files do.
+about: >-
+  Postgres is killed on every member and cannot start. One critical alert fires. The group recovers by itself once the missing files are
+  back.
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,4 +1,4 @@
-about: No member has room for more data. People get one critical alert.
+about: The data disk of every member is full. One critical alert fires.
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,4 +1,4 @@
-about: All hosts lose their power. Nobody is left who could tell, and people get one critical alert all the same.
+about: All hosts lose power. No agent is left to report the outage, but one critical alert still fires.
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

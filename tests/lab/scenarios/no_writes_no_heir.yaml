@@ -1,4 +1,6 @@
-about: The leader dies after both standbys were away, so neither has the last writes. Nobody leads until it is back; people get one critical alert.
+about: >-
+  The leader dies after both standbys were down, so neither has the latest writes. There is no primary until it returns, and one critical
+  alert fires.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

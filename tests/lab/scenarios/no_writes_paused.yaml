@@ -1,4 +1,4 @@
-about: The leader's Postgres dies in a pause. Nobody takes over, and people get one critical alert.
+about: The leader's Postgres is killed while the group is paused. There is no failover, and one critical alert fires.
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

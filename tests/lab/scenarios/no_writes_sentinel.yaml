@@ -1,4 +1,4 @@
-about: All Redis servers of a group that Sentinel leads are gone. People get one critical alert.
+about: All Redis servers of a group that Sentinel manages are killed. One critical alert fires.
 engine: sentinel
 steps:
   - {at: 1s, fault: kill_service, host: [h1, h2, h3]}

@@ -1,4 +1,4 @@
-about: The leader's host dies while another voter is away, so the one that is left has no quorum. People get one critical alert.
+about: The leader's host dies while another voter is down, so the remaining one has no quorum. One critical alert fires.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -8,7 +8,7 @@ steps:
   - at: 10s
     host: h2
     shell: |
-      refused quorate recover main --to h2 --assume-down h1 --yes --accept-data-loss  # h1 has not been silent for a minute
+      refused quorate recover main --to h2 --assume-down h1 --yes --accept-data-loss  # h1 has not yet been unreachable for a minute
       refused quorate recover main --to h2 --yes --accept-data-loss
   - at: 30s
     host: h2

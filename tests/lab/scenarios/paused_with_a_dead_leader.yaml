@@ -1,4 +1,6 @@
-about: The leader's Postgres dies in a pause, so nobody takes over. Every agent says so, for how long, and what to type; the history has the pause and the outage.
+about: >-
+  The leader's Postgres is killed while the group is paused, so there is no failover. Every agent reports the outage, its duration and the
+  command that ends it. The history records both the pause and the outage.
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,6 +1,6 @@
 about: >-
-  Nothing from the other hosts reaches the primary's, everything from it reaches them, and clients see both sides. Answers to its renewals are
-  lost although some may be committed - it is fenced by its own reckoning, and the others wait longer.
+  The primary can send to the other hosts but receives nothing from them, and clients reach both sides. Some of its lease renewals may be
+  committed, but the responses are lost. It fences itself at its own deadline, and the others wait longer than that.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,4 +1,6 @@
-about: Nothing from the primary's host reaches the other hosts, everything from them reaches it, and clients see both sides. Like a full cut.
+about: >-
+  The primary receives packets from the other hosts but cannot send to them, and clients reach both sides. The result is the same as in a
+  full partition.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

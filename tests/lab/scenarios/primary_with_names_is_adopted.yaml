@@ -1,4 +1,6 @@
-about: A primary that serves clients, with synchronous_standby_names in its postgresql.conf, gets its first agents (async). It runs on, and keeps its unlogged rows.
+about: >-
+  The agents adopt a running primary that has synchronous_standby_names in its postgresql.conf (async). It is not restarted, so it keeps its
+  unlogged rows.
 start: {leader: h1}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 settings: {synchronous_standby_names: "*"}

@@ -1,4 +1,6 @@
-about: quorate is taken off all hosts. Postgres runs on as a plain primary with its standbys, and a restart by hand takes writes (sync).
+about: >-
+  quorate is removed from all hosts. Postgres keeps running as an ordinary primary with standbys, and accepts writes after a manual restart
+  (sync).
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

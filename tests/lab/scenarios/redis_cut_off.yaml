@@ -1,5 +1,6 @@
 about: >-
-  The master's host is cut off from the other hosts, but clients reach both sides. Clients take Redis' own word: what it took alone is lost.
+  The master is partitioned from the other hosts, but clients reach both sides. Clients do not use WAIT, so writes that only the old master
+  accepted are lost.
 engine: redis
 start: {leader: h1, consul_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}

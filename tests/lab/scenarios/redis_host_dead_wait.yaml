@@ -1,4 +1,4 @@
-about: Everything on the master's host dies at once. Clients ask for one replica (WAIT 1).
+about: The master's host loses power. Clients wait for one replica (WAIT 1).
 engine: redis
 start: {leader: h1, consul_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}

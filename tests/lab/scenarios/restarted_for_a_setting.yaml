@@ -1,4 +1,4 @@
-about: Each member is restarted for a setting that needs it, the leader last; it hands the lead over first (sync).
+about: Each member is restarted to apply a setting. The leader is restarted last, after a switchover (sync).
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

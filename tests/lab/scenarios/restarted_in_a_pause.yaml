@@ -1,4 +1,6 @@
-about: An operator pauses the group and restarts the leader's Postgres by hand. It takes writes again, and keeps its unlogged rows; after the pause all is as before.
+about: >-
+  An operator pauses the group and restarts the leader's Postgres manually. It accepts writes again and keeps its unlogged rows. After the
+  pause, it is sealed again and failover works.
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

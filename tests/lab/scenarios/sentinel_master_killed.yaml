@@ -1,4 +1,4 @@
-about: Sentinel fails a Redis over whose master was killed. The VIP follows its choice.
+about: The Redis master is killed, and Sentinel fails over. The VIP moves to the new master.
 engine: sentinel
 start: {leader: h1, consul_leader: h2}
 group: {vip: 192.0.2.100/24}

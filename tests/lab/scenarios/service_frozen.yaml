@@ -1,4 +1,6 @@
-about: Postgres of the primary is frozen, every process of it, while its agent lives. The agent finds that out and kills it; clients reach it all the time.
+about: >-
+  All processes of the primary's Postgres are frozen, but its agent is not. The agent detects this and kills Postgres. The host remains
+  reachable for clients throughout.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

@@ -1,4 +1,6 @@
-about: max_connections is raised on one member, which then leads; the other one has it lower, follows all the same, and takes over (sync).
+about: >-
+  max_connections is raised on one member, which then becomes the primary. The other member has a lower value, but still follows it and
+  later takes over (sync).
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}

@@ -1,5 +1,6 @@
 about: >-
-  The host on which it runs alone is cut off from all; it is killed there at the deadline, before another one starts.
+  A service runs on the leader only, and that host is partitioned from all others. The service is killed at the deadline, before it starts
+  on another member.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

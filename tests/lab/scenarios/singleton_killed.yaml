@@ -1,5 +1,4 @@
-about: >-
-  A service that runs on the leader alone is killed; another member starts its own.
+about: A service that runs on the leader only is killed. Another member takes over and starts it.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

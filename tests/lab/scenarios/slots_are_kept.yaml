@@ -1,4 +1,6 @@
-about: A server outside the group has a slot on the leader. Every member keeps it, so that it is there after a failover, and no disk fills up (sync).
+about: >-
+  A server outside the group has a replication slot on the leader. Every member maintains that slot, so it exists after a failover, and no
+  disk fills up (sync).
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, postgres: {keep_slots: [dr_site]}}
 steps:

@@ -1,4 +1,6 @@
-about: A standby's whole host dies and it led Consul, too. The primary keeps its lease by the promise of the one that is left.
+about: >-
+  The host of a standby loses power, and it also ran Consul's leader. The primary keeps its lease through failsafe acknowledgements from the
+  remaining standby.
 start: {leader: h1, consul_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

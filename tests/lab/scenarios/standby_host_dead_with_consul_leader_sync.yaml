@@ -1,7 +1,7 @@
 about: >-
-  The same in sync: commits wait for the dead standby until the set shrinks without it. Its silence counts, not Postgres' own timeout of a
-  minute; Consul must take writes again before the smaller set can be recorded. So the outage is the longer of the two, sync_timeout (here
-  3 s) or Consul's election, and a little more; never their sum.
+  The host of the synchronous standby loses power, and it also ran Consul's leader. Commits wait until that standby is removed from the sync
+  set. That happens after sync_timeout (here 3 s), not after Postgres' own timeout of a minute, and only once Consul accepts writes again.
+  So the outage is slightly more than the longer of sync_timeout and Consul's election, and never their sum.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, sync_timeout: 3s, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

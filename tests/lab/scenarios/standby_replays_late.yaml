@@ -1,4 +1,6 @@
-about: One standby replays ten minutes late, on purpose, and is started anew. It is left alone until it may go on, and nobody is alarmed (async).
+about: >-
+  One standby has a deliberate replay delay of ten minutes, and is restarted. The agent waits for it instead of reporting failed commands
+  (async).
 start: {leader: h1}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

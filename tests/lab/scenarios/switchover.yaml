@@ -1,4 +1,5 @@
-about: An operator asks for another leader. The old one stops cleanly and names its heir, so that nobody waits out a lease.
+about: >-
+  An operator requests a switchover. The old leader stops cleanly and names its successor, which need not wait for the lease to expire.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -1,4 +1,5 @@
-about: An operator wants the standby to lead for which no commit waits. The sync set is changed first, then the lead (sync).
+about: >-
+  An operator requests a switchover to the standby that is not synchronous. The sync set is changed first, and then the leader (sync).
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:

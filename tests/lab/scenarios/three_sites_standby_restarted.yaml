@@ -1,6 +1,6 @@
 about: >-
-  The synchronous standby is in the leader's site, and its host reboots. A member of the other site stands in, and afterwards the role
-  returns, so that commits do not wait for the long link for good.
+  The synchronous standby is in the leader's site, and its host reboots. A member of the other site replaces it temporarily. Afterwards the
+  role moves back, so that commits do not keep waiting for the slow link.
 hosts: {e1: {site: east}, e2: {site: east}, w1: {site: west}, w2: {site: west}, n1: {site: north, witness: true}}
 links:
   - {between: [east, west], round_trip: 50ms}

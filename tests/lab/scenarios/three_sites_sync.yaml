@@ -1,6 +1,6 @@
 about: >-
-  The synchronous standby is in the other site. While that site is down, the leader's own site stands in, and afterwards the role returns.
-  Then the leader's site loses power. The other site takes over without an operator, and no row is lost.
+  The synchronous standby is in the other site. While that site is down, a member in the leader's site replaces it temporarily. Then the
+  leader's site loses power. The other site takes over without an operator, and no row is lost.
 hosts: {e1: {site: east}, e2: {site: east}, w1: {site: west}, w2: {site: west}, n1: {site: north, witness: true}}
 links:
   - {between: [east, west], round_trip: 50ms}

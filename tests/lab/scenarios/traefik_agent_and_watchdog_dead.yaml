@@ -1,5 +1,4 @@
-about: >-
-  Agent and watchdog of the leader die together and stay dead; Traefik lives. The address leaves the host by itself.
+about: The leader's agent and watchdog are killed and not restarted, while Traefik keeps running. The VIP expires on that host by itself.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

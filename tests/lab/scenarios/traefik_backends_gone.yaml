@@ -1,5 +1,4 @@
-about: >-
-  Traefik of the leader is fine by its own /ping, but nothing answers behind it any more.
+about: The leader's Traefik still responds to /ping, but its backend is dead.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

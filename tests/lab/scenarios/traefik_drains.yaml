@@ -1,5 +1,5 @@
 about: >-
-  Traefik of the leader is asked to end, as for an upgrade: it says that it drains, and the address leaves while it still answers.
+  The leader's Traefik gets SIGTERM, as in an upgrade. It reports that it is draining, and the VIP moves while it still serves requests.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

@@ -1,5 +1,4 @@
-about: >-
-  Everything on the leader's host dies at once; the lease is half a second long.
+about: The leader's host loses power. The lease lasts half a second.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

@@ -1,5 +1,4 @@
-about: >-
-  The same with a lease of two seconds.
+about: The leader's host loses power, as in traefik_host_dead, but the lease lasts two seconds.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

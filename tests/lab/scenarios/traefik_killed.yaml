@@ -1,5 +1,4 @@
-about: >-
-  Traefik of the leader is killed; its agent gives up and starts it again.
+about: The leader's Traefik is killed. Its agent releases the lease and restarts it.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

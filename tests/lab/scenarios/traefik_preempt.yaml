@@ -1,6 +1,6 @@
 about: >-
-  The leader's agent alone dies, which nobody notices; then its backends. They come back, and the lead goes back to the preferred member once
-  that one has been well for two seconds.
+  The leader's agent is killed, which clients do not notice. Then its backend dies and returns. Leadership moves back to the preferred
+  member once that has been healthy for two seconds.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, consul_leader: h3}

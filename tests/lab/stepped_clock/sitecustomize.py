@@ -1,7 +1,7 @@
-"""Python imports this first on a host whose wall clock the lab steps: `time.sleep` works there, too.
+"""Makes `time.sleep` work on a host whose wall clock the lab moves. Python imports this module at startup.
 
-libfaketime 0.9.10 refuses every sleep until a moment (clock_nanosleep with TIMER_ABSTIME: "Invalid argument") when it is told to leave the
-monotonic clock alone. An agent that cannot sleep cannot fence.
+If libfaketime 0.9.10 is configured to leave the monotonic clock alone, it fails every clock_nanosleep with TIMER_ABSTIME with "Invalid
+argument". An agent that cannot sleep cannot fence.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import time
 
 
 def sleep(seconds: float) -> None:
-    """The same, by waiting for nothing."""
+    """Sleep by calling select without file descriptors."""
     select.select([], [], [], seconds)
 
 

@@ -1,8 +1,9 @@
-"""Real Consul servers for tests: one server, and a cluster of them, on loopback addresses or inside network namespaces.
+"""Real Consul servers and clusters for tests, on loopback addresses or inside network namespaces.
 
-A server is a `ServerPlan` (what) and a `ConsulServer` (the process). `prefix` is the command that it is started by and asked through, such
-as `("ip", "netns", "exec", "h1")`; all its ports are on `address`, so two servers may share their ports. It keeps its raft log in `folder`:
-started again there, it is the same server. Each process is a child of the test, ended by `stop` (SIGTERM) or `kill`.
+A `ServerPlan` describes a server, and a `ConsulServer` is its process. `prefix` is the command through which it is started and queried,
+such as `("ip", "netns", "exec", "h1")`. All its ports are bound to `address`, so two servers can use the same port numbers. The Raft log is
+in `directory`, so a server that restarts there keeps its identity. Each process is a child of the test, and is ended by `stop` (SIGTERM) or
+`kill`.
 """
 
 from __future__ import annotations
@@ -38,23 +39,23 @@ body = sys.argv[4].encode() or None
 request = urllib.request.Request(sys.argv[1], headers={"X-Consul-Token": sys.argv[2]}, method=sys.argv[3], data=body)
 sys.stdout.buffer.write(opener.open(request, timeout=float(sys.argv[5])).read())
 """
-"""Asks one address from inside a namespace."""
+"""Sends one HTTP request from inside a namespace."""
 
 
 class ConsulNotReady(Exception):
-    """It did not get ready in time; the text holds the end of its log."""
+    """Consul did not become ready in time. The message contains the end of its log."""
 
 
 @dataclass(frozen=True, slots=True)
 class Acl:
-    """Access control on: everything is denied without a token; this one may do everything."""
+    """Enables ACLs. Everything is denied without a token, and the management token is allowed everything."""
 
     management_token: str = field(default_factory=lambda: str(uuid.uuid4()))
 
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """HTTPS on port `https`, beside plain HTTP on the same address."""
+    """Enables HTTPS on `port`, in addition to plain HTTP on the same address."""
 
     ca_file: Path
     cert: Path
@@ -65,7 +66,11 @@ class Tls:
 
 @dataclass(frozen=True, slots=True)
 class ServerPlan:
-    """One server. `join`: addresses of the others (its own does no harm). `leave_on_stop`: SIGTERM leaves the cluster for good."""
+    """The settings of one server.
+
+    `join` has the addresses of the other servers, and may include its own. With `leave_on_stop`, SIGTERM makes it leave the cluster
+    permanently.
+    """
 
     name: str
     folder: Path
@@ -76,21 +81,21 @@ class ServerPlan:
     raft_multiplier: int = 1
     http_port: int = 8500
     dns_port: int = -1
-    """-1: it answers no DNS."""
+    """-1 disables DNS."""
     acl: Acl | None = None
     tls: Tls | None = None
     prefix: tuple[str, ...] = ()
     leave_on_stop: bool = False
     quick_gossip: bool = True
     cleans_up: bool = True
-    """Whether Consul removes a dead server by itself after some 10 s, and with it all sessions of its host: Consul's default."""
+    """Whether Consul removes a dead server, and all sessions of its host, after about 10 s. This is Consul's default."""
 
     @property
     def url(self) -> str:
         return f"http://{_in_url(self.address)}:{self.http_port}"
 
     def configuration(self) -> dict[str, object]:
-        """What Consul reads. Small and fast: no gRPC, no WAN, no mesh; quick gossip notices a death within a second."""
+        """Return a minimal configuration without gRPC, WAN or service mesh. With `quick_gossip`, a failure is detected within a second."""
         base: dict[str, object] = {
             "node_name": self.name,
             "data_dir": str(self.folder / "data"),
@@ -140,7 +145,7 @@ class ServerPlan:
 
 
 class ConsulServer:
-    """The process of one plan. Started anew, it goes on with what its folder holds."""
+    """The process of one server. After a restart it continues with the data in its directory."""
 
     def __init__(self, plan: ServerPlan) -> None:
         self.plan = plan
@@ -152,7 +157,7 @@ class ConsulServer:
 
     @property
     def pid(self) -> int:
-        """Of the process that was started: with a `prefix` that replaces itself (ip netns exec) it is Consul's own."""
+        """The pid of the started process. It is Consul's own pid if `prefix` ends in an exec, as `ip netns exec` does."""
         assert self._process is not None, "never started"
         return self._process.pid
 
@@ -161,7 +166,7 @@ class ConsulServer:
         return self.plan.folder / "consul.log"
 
     def start(self) -> None:
-        """Start the process; `ConsulCluster.wait_leader` waits for it."""
+        """Start the process without waiting for it; see `ConsulCluster.wait_leader`."""
         assert not self.running, f"{self.plan.name} runs"
         self.plan.folder.mkdir(parents=True, exist_ok=True)
         file = self.plan.folder / "consul.json"
@@ -174,7 +179,7 @@ class ConsulServer:
             )
 
     def stop(self) -> None:
-        """End it cleanly (SIGTERM); by force when that takes too long."""
+        """Stop the server with SIGTERM, and kill it if that takes too long."""
         if self._process is None:
             return
         with suppress(ProcessLookupError):
@@ -185,7 +190,7 @@ class ConsulServer:
             self.kill()
 
     def kill(self) -> None:
-        """SIGKILL, and wait until it is gone."""
+        """Kill the server and wait until it has exited."""
         if self._process is None:
             return
         with suppress(ProcessLookupError):
@@ -193,15 +198,15 @@ class ConsulServer:
         self._process.wait(STOP_TIMEOUT_S)
 
     def freeze(self) -> None:
-        """It accepts connections (its kernel does) and never answers."""
+        """Freeze the process. The kernel still accepts connections, but there is no response."""
         freeze(self.pid)
 
     def thaw(self) -> None:
-        """It goes on."""
+        """Resume the frozen process."""
         os.kill(self.pid, signal.SIGCONT)
 
     def ask(self, path: str, method: str = "GET", body: str = "", timeout_s: float = ASK_TIMEOUT_S) -> bytes:
-        """Consul's answer to one HTTP question. Raises OSError when there is none, or none that is well."""
+        """Send one HTTP request and return the response body. Raise OSError if there is no response, or an error status."""
         token = "" if self.plan.acl is None else self.plan.acl.management_token
         if self.plan.prefix:
             arguments = (f"{self.plan.url}{path}", token, method, body, str(timeout_s))
@@ -222,7 +227,7 @@ class ConsulServer:
                 raise OSError(f"{self.plan.name} {path}: {error.code} {error.read()[:300].decode(errors='replace')}") from error
 
     def end_of_log(self, lines: int = 15) -> str:
-        """For a failure's message."""
+        """Return the last lines of the log, for an error message."""
         return "\n".join(self.log.read_text(encoding="utf-8", errors="replace").splitlines()[-lines:]) if self.log.exists() else "no log"
 
 
@@ -241,13 +246,13 @@ class ConsulCluster:
         return self.servers[0].plan.acl
 
     def start(self) -> None:
-        """Start every server that does not run."""
+        """Start every server that is not running."""
         for server in self.servers:
             if not server.running:
                 server.start()
 
     def stop(self) -> None:
-        """End all of them at once, cleanly."""
+        """Stop all servers cleanly at the same time."""
         for server in self.servers:
             if server.running:
                 os.kill(server.pid, signal.SIGTERM)
@@ -255,12 +260,12 @@ class ConsulCluster:
             server.stop()
 
     def kill(self) -> None:
-        """End all of them at once, by force."""
+        """Kill all servers."""
         for server in self.servers:
             server.kill()
 
     def leader(self) -> ConsulServer | None:
-        """The server that a majority of those that answer calls leader; None: none."""
+        """Return the server that a majority of all servers reports as leader, or None."""
         said = [address for server in self.servers if server.running and (address := _leader_said_by(server))]
         for server in self.servers:
             if said.count(f"{_in_url(server.plan.address)}:8300") * 2 > len(self.servers):
@@ -268,7 +273,10 @@ class ConsulCluster:
         return None
 
     def wait_leader(self, timeout_s: float = LEADER_TIMEOUT_S, among: Sequence[ConsulServer] | None = None) -> ConsulServer:
-        """Poll until there is a leader (one of `among`) that takes a write, and a session on each server: it needs that server's node."""
+        """Wait for a leader (one of `among`, if given) that accepts writes, and return it.
+
+        Also wait until every running server is in the catalogue, because a session can only be created on a registered node.
+        """
         deadline_s = time.monotonic() + timeout_s
         while time.monotonic() < deadline_s:
             leader = self.leader()
@@ -279,7 +287,7 @@ class ConsulCluster:
         raise ConsulNotReady(f"no leader within {timeout_s:g} s\n{ends}")
 
     def _are_registered(self, leader: ConsulServer) -> bool:
-        """Whether each running server's node is in the catalogue: a new leader puts them there some moments after its first write."""
+        """Return whether every running server is in the catalogue. A new leader registers them shortly after its first write."""
         try:
             nodes = json.loads(leader.ask("/v1/catalog/nodes?consistent", timeout_s=1.0))
         except OSError:
@@ -287,7 +295,7 @@ class ConsulCluster:
         return {server.plan.name for server in self.servers if server.running} <= {node["Node"] for node in nodes}
 
     def make_leader(self, wanted: ConsulServer, timeout_s: float = LEADER_TIMEOUT_S) -> None:
-        """Hand the leadership over to this server."""
+        """Transfer the leadership to this server."""
         deadline_s = time.monotonic() + timeout_s
         while (leader := self.wait_leader(timeout_s)) is not wanted:
             with suppress(OSError, StopIteration):
@@ -302,7 +310,7 @@ class ConsulCluster:
         return peers
 
     def token_for(self, rules: str, description: str = "quorate's tests") -> str:
-        """A new token with exactly these rules."""
+        """Create a token with exactly these ACL rules."""
         server = self.wait_leader()
         name = f"policy-{secrets.token_hex(4)}"
         server.ask("/v1/acl/policy", "PUT", json.dumps({"Name": name, "Rules": rules}))
@@ -313,7 +321,7 @@ class ConsulCluster:
 def plans_of(
     names: Sequence[str], addresses: Sequence[str], folder: Path, binary: Path, acl: Acl | None = None, tls: Tls | None = None
 ) -> tuple[ServerPlan, ...]:
-    """Plans of servers that find one another."""
+    """Return the plans of servers that join each other."""
     return tuple(
         ServerPlan(name, folder / name, binary, address, tuple(addresses), len(names), acl=acl, tls=tls)
         for name, address in zip(names, addresses, strict=True)
@@ -329,9 +337,9 @@ def loopback_cluster(
     addresses: Sequence[str] = (),
     raft_multiplier: int = 1,
 ) -> Iterator[ConsulCluster]:
-    """A running cluster on loopback addresses of its own (or on these); killed at the end, and its folder is removed.
+    """Run a cluster on `addresses`, or on free loopback addresses. At the end it is killed and its directory is removed.
 
-    On a machine that is busy with other tests a `raft_multiplier` of 1 gives elections for nothing: more costs a second at the start.
+    On a busy machine a `raft_multiplier` of 1 causes spurious elections. A higher value adds a second to the startup.
     """
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="q-consul-")))
@@ -346,7 +354,7 @@ def loopback_cluster(
 
 
 def free_loopback_addresses(count: int) -> tuple[str, ...]:
-    """Loopback addresses on which none of Consul's ports is taken: each cluster has its own, whoever else runs beside it."""
+    """Return loopback addresses on which Consul's ports are free, so that concurrent clusters do not conflict."""
     while True:
         block = f"127.{1 + secrets.randbelow(250)}.{secrets.randbelow(250)}"
         addresses = tuple(f"{block}.{last}" for last in range(1, count + 1))

@@ -1,4 +1,4 @@
-"""Fixtures that every tier shares. Servers live in tests/servers; here are only their shortest ways in."""
+"""Fixtures that all test tiers share. The servers themselves are in tests/servers."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ pytest_plugins = ["tests.plugins.left_out", "tests.plugins.selection"]
 needs.use_cache()  # before test modules are imported: some are parametrized by the Postgres versions that they find
 
 settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-"""How long an example takes says how busy the machine is, not what is right."""
+"""The duration of an example depends on the machine's load, so Hypothesis must not check it."""
 settings.load_profile("busy")
 
 
 def pytest_configure() -> None:
-    """`nohup` and a shell's `&` have signals ignored, and every child would inherit that. A handler that does nothing is not inherited."""
+    """Reset ignored signals. `nohup` and a shell's `&` ignore some, which every child would inherit, unlike an empty handler."""
     for number in (signal.SIGHUP, signal.SIGQUIT):
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, lambda *_: None)
@@ -35,7 +35,7 @@ def pytest_configure() -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """What is loaded by now stays. To look through it for garbage would stop a test's event loop, and its leases, again and again."""
+    """Freeze everything that collection loads. Otherwise the garbage collector's scans would stall tests' event loops and leases."""
     gc.disable()
     try:
         return (yield)
@@ -46,7 +46,7 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.fixture(scope="session")
 def postgres_bin() -> Path:
-    """Folder of the Postgres that tests use; a machine without one leaves them out, and says so."""
+    """The directory of the Postgres programs. On a machine without Postgres, the test is reported as left out."""
     from tests.plugins.left_out import left_out  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
 
     found = find_bin_dir()
@@ -57,14 +57,14 @@ def postgres_bin() -> Path:
 
 @pytest.fixture
 def make_postgres(postgres_bin: Path) -> Iterator[Callable[[], PostgresServer]]:
-    """Makes empty servers that are closed after the test: `copy_new_cluster(server)` or `base_backup_from(other)` comes next."""
+    """A factory for empty servers, which are closed after the test. Call `copy_new_cluster` or `base_backup_from` on each."""
     with ExitStack() as servers:
         yield lambda: servers.enter_context(PostgresServer(bin_dir=postgres_bin))
 
 
 @pytest.fixture
 def postgres(make_postgres: Callable[[], PostgresServer]) -> PostgresServer:
-    """A running primary of this test's own."""
+    """A running primary for this test alone."""
     server = make_postgres()
     copy_new_cluster(server)
     server.start()
@@ -73,7 +73,7 @@ def postgres(make_postgres: Callable[[], PostgresServer]) -> PostgresServer:
 
 @pytest.fixture(scope="session")
 def docker() -> Iterator[DockerServer]:
-    """A Docker Engine for all tests of this worker; each test makes containers of its own."""
+    """A Docker Engine that all tests of this worker share. Each test creates its own containers."""
     from tests.plugins.left_out import left_out, require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
 
     daemon = require_part("Docker")

@@ -1,4 +1,4 @@
-"""The guard of a test that is about something else: everything is permitted and nobody notes the steps."""
+"""A Guard for tests that are not about guards. It permits everything and ignores the steps."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from actions.base import Guard
 
 
 async def no_step(_: str) -> None:
-    """Nobody notes it."""
+    """Ignore the step."""
 
 
 GUARD = Guard(permit=lambda: None, step=no_step)

@@ -1,4 +1,4 @@
-"""The one place where a test waits: poll until something is so, fail when the time is over. A fixed sleep is a guess that flakes."""
+"""Polling helpers, which are the only way in which a test may wait. A fixed sleep would make it flaky."""
 
 from __future__ import annotations
 
@@ -14,16 +14,19 @@ T = TypeVar("T")
 POLL_S = 0.02
 LONGEST_REST_S = 0.25
 PATIENCE_S = 120.0
-"""The least that anything is waited for: a machine may be busy, and whoever asserts a duration measures it."""
+"""The minimum timeout of every wait, because the machine may be busy. A test that asserts a duration must measure it."""
 
 
 def limit_s(promised_s: float) -> float:
-    """How long something may have taken, in a test that is marked `timed`. `make lab` holds it to the promise; `make test` waits."""
+    """Return the time limit for a test that is marked `timed`: `target_s` under `make lab`, and a generous one under `make test`."""
     return promised_s if os.environ.get("QUORATE_TIMED") else PATIENCE_S
 
 
 def eventually(condition: Callable[[], T], within_s: float = PATIENCE_S, what: str = "") -> T:
-    """The first true answer of `condition`; AssertionError with `what` and the last answer after `within_s`. Its errors go through."""
+    """Poll `condition` and return its first true result. Exceptions from `condition` propagate.
+
+    Raise AssertionError with `what` and the last result after `within_s`, which is raised to at least WAIT_LIMIT_S.
+    """
     within_s = max(within_s, PATIENCE_S)
     deadline_s = (asked_s := time.monotonic()) + within_s
     while not (answer := condition()):
@@ -38,7 +41,7 @@ async def eventually_async(condition: Callable[[], Coroutine[Any, Any, T]], with
 @overload
 async def eventually_async(condition: Callable[[], T], within_s: float = PATIENCE_S, what: str = "") -> T: ...
 async def eventually_async(condition: Callable[[], object], within_s: float = PATIENCE_S, what: str = "") -> object:
-    """The same while the event loop runs on; `condition` may be a coroutine function, and one call of it may take `within_s` at most."""
+    """Like `eventually`, without blocking the event loop. `condition` may be async, and one call may take at most `within_s`."""
     within_s = max(within_s, PATIENCE_S)
     deadline_s = (asked_s := time.monotonic()) + within_s
     while not (answer := await _ask(condition, within_s)):
@@ -49,7 +52,7 @@ async def eventually_async(condition: Callable[[], object], within_s: float = PA
 
 
 def _rest_s(asked_s: float) -> float:
-    """Longer after a dear question: who starts psql again and again takes the processor from what it waits for."""
+    """Return the pause before the next poll. It is longer after a slow poll, so that polling does not starve what it waits for."""
     return max(POLL_S, min(3 * (time.monotonic() - asked_s), LONGEST_REST_S))
 
 
@@ -65,8 +68,8 @@ def _complaint(condition: Callable[[], object], within_s: float, what: str, answ
 
 
 async def holds_async(condition: Callable[[], object], for_s: float, what: str = "") -> None:
-    """Watch `condition` for `for_s` seconds; AssertionError with `what` as soon as it is false."""
+    """Poll `condition` for `for_s` seconds, and raise AssertionError with `what` as soon as it is false."""
     end_s = time.monotonic() + for_s
     while time.monotonic() < end_s:
-        assert await _ask(condition, PATIENCE_S), f"held not for {for_s} s: {what or getattr(condition, '__qualname__', condition)}"
+        assert await _ask(condition, PATIENCE_S), f"did not hold for {for_s} s: {what or getattr(condition, '__qualname__', condition)}"
         await asyncio.sleep(POLL_S)

@@ -1,9 +1,9 @@
-"""Runs the tiers of tests in order and sums them up: `python -m tests.run fast`, `default` (`make test`) or `all` (`make test-all`).
+"""Runs the test tiers in order and prints a summary: `python -m tests.run fast`, `default` (`make test`) or `all` (`make test-all`).
 
-Each tier is a pytest of its own, so that one broken tier hides no other. The simulator's, on virtual time, runs beside all others with what
-they leave of the processors. No test asserts a duration: that is what `make lab` does. The last lines are a table, the sum, and what was
-left out and how to get it. An empty tier is an error: it would look green. Only the standard library; ends with the first tier's exit code
-that was not 0.
+Each tier is a separate pytest process, so that one broken tier does not hide another. The simulator's tier uses virtual time, so it runs in
+the background at a low priority. No test asserts a duration; `make lab` does that. The summary has a table, the totals, and what was left
+out with how to get it. An empty tier is an error, because it would appear to pass. The exit code is the first nonzero one of any tier.
+Standard library only.
 """
 
 from __future__ import annotations
@@ -35,18 +35,18 @@ NOT_CONFIRMED = 2
 INTERRUPTED = 130
 CLEAN_UP_S = 60
 PATIENCE_S = 1800
-"""For one test of a tier that gets only what the others leave."""
+"""The timeout of one test in a background tier, which gets only the CPU time that the others leave."""
 
 
 @dataclass(frozen=True)
 class Tier:
-    """One folder of tests.
+    """One directory of tests.
 
-    `also`: further folders in the same pytest. Those that mostly wait leave the processors to the others.
-    `workers`: how many run side by side; more than there are processors where they mostly wait.
-    `is_patient`: however slow the machine is, it says the same. So it runs beside the others, at a low priority.
+    `extra_dirs`: further directories for the same pytest process. Tests that mostly wait leave the CPUs to the others.
+    `workers`: the number of parallel workers. It may exceed the number of CPUs if the tests mostly wait.
+    `in_background`: its results do not depend on the machine's speed, so it runs beside the other tiers at a low priority.
     `markers`: which of its tests run, as for pytest's `-m`.
-    `label`: its name in the report, if that is not the folder's.
+    `label`: its name in the report, if that differs from the directory's.
     `python`: the name of the part whose Python runs it, instead of this one. Without that part, the tier is left out.
     """
 
@@ -88,12 +88,15 @@ ALL = (
 
 
 LOW = ("nice", "-n", "10", "sh", "-c", 'echo 10 2>/dev/null > /proc/self/autogroup; exec "$@"', "sh")
-"""Of a session: Linux shares the processors out among sessions first, and heeds `nice` only within one. Lower, a busy loop starves it."""
+"""Lowers the priority of a whole session. Linux divides CPU time among sessions first, and applies `nice` only within one.
+
+At an even lower priority, a busy loop elsewhere would starve it.
+"""
 
 
 @dataclass(frozen=True)
 class Beside:
-    """Where a pytest writes that runs beside others, and the list that it is put on."""
+    """The output file of a pytest that runs in the background, and the list to which its process is added."""
 
     output: IO[bytes]
     began: list[subprocess.Popen[bytes]]
@@ -101,7 +104,7 @@ class Beside:
 
 @dataclass
 class Outcome:
-    """What one pytest run said."""
+    """The result of one pytest run."""
 
     name: str
     exit_code: int = 0
@@ -117,12 +120,12 @@ class Outcome:
 
     @property
     def failed(self) -> int:
-        """At least 1 when the run as a whole went wrong."""
+        """The number of failures. It is at least 1 if pytest exited with an error."""
         return max(self.total("failed"), int(self.exit_code != 0))
 
 
 def main() -> int:
-    """Run what the command line names; the exit code."""
+    """Run the tiers that the command line selects, and return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.run", description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("which", choices=("fast", "default", "all"))
     which = parser.parse_args().which
@@ -142,7 +145,7 @@ def main() -> int:
 
 
 def prepare_and_run(tiers: Sequence[Tier], parts: Sequence[Part], left_to_all: Sequence[str]) -> int:
-    """Get the parts, run the tiers and report; the exit code. Tests that need a part which is still being built run last."""
+    """Obtain the parts, run the tiers, report, and return the exit code. Tests whose part is still being built run last."""
     missing = needs.install_system_packages(parts, _say_of_parts)
     parts = [part for part in parts if part not in [each.part for each in missing]]
     to_build = [part for part in parts if part.is_built and part.find() is None]
@@ -163,7 +166,7 @@ def prepare_and_run(tiers: Sequence[Tier], parts: Sequence[Part], left_to_all: S
 
 
 def prepare(parts: Iterable[Part]) -> tuple[Missing, ...]:
-    """Get these parts; what could not be had."""
+    """Obtain these parts, and return those that are unavailable."""
     return tuple(missing for part in parts if (missing := needs.prepare_part(part, _say_of_parts)) is not None)
 
 
@@ -172,12 +175,12 @@ def _say_of_parts(sentence: str) -> None:
 
 
 def say(line: str) -> None:
-    """One line for the person who waits, in order with what pytest prints."""
+    """Print a line and flush it, so that it stays in order with pytest's output."""
     print(line, flush=True)
 
 
 def run_fast(tiers: Sequence[Tier]) -> Outcome:
-    """The same tiers in one pytest, without what is marked `slow`: for while one works. A tier without a test is an error."""
+    """Run the tiers in one pytest process without the `slow` tests, for use during development. An empty tier is an error."""
     folders = [folder for tier in tiers for folder in tier.folders]
     say(f"\n== fast: {', '.join(folder.name for folder in folders)} ({CORES} at a time)")
     side_by_side = ["-n", str(CORES), "--dist", "worksteal"]
@@ -190,7 +193,7 @@ def run_fast(tiers: Sequence[Tier]) -> Outcome:
 
 
 def run(tiers: Iterable[Tier]) -> list[Outcome]:
-    """One tier after the other; the patient ones beside them all."""
+    """Run the tiers one after another, with the background tiers running concurrently."""
     present = tuple(tiers)
     with ExitStack() as ends:
         patient = [tier for tier in present if tier.is_patient and tier.exists]
@@ -204,15 +207,15 @@ def run(tiers: Iterable[Tier]) -> list[Outcome]:
 
 
 def run_tier(tier: Tier) -> Outcome:
-    """All of one tier."""
+    """Run all tests of one tier."""
     say(f"\n== {', '.join((tier.label or tier.name, *tier.also))} ({tier.workers} at a time)")
     if not tier.exists:
-        return Outcome(tier.name, exit_code=1, complaint="there is no test file in its folder")
+        return Outcome(tier.name, exit_code=1, complaint="there is no test file in its directory")
     return _pytest(tier.label or tier.name, _selected(tier), python=tier.python)
 
 
 def run_postponed(tier: Tier, test_ids: Sequence[str]) -> Outcome:
-    """The tests of a tier that had to wait for a build."""
+    """Run the tests of a tier that had to wait for a build."""
     name = f"{tier.label or tier.name} (2)"
     say(f"\n== {name}: {len(test_ids)} tests that waited for a build")
     return _pytest(name, _selected(tier, sorted(test_ids)), python=tier.python)
@@ -220,7 +223,7 @@ def run_postponed(tier: Tier, test_ids: Sequence[str]) -> Outcome:
 
 @contextmanager
 def beside(tier: Tier) -> Iterator[Callable[[], Outcome]]:
-    """Begin a tier at a low priority; the function waits for its end and prints what it said."""
+    """Start a tier at a low priority. Yield a function that waits for it, prints its output and returns its outcome."""
     say(f"\n== {tier.name} begins, beside the others")
     began: list[subprocess.Popen[bytes]] = []
     with tempfile.TemporaryFile() as output, ThreadPoolExecutor(1) as thread, _ended_at_last(began):
@@ -229,7 +232,7 @@ def beside(tier: Tier) -> Iterator[Callable[[], Outcome]]:
 
         def finish() -> Outcome:
             say(f"\n== {tier.name} ({tier.workers} at a time, beside the others)")
-            for process in began:  # nobody is left to give way to
+            for process in began:  # the other tiers have finished, so restore the normal priority
                 with suppress(OSError):
                     Path(f"/proc/{process.pid}/autogroup").write_text("0", encoding="ascii")
             outcome = running.result()
@@ -242,7 +245,10 @@ def beside(tier: Tier) -> Iterator[Callable[[], Outcome]]:
 
 @contextmanager
 def _ended_at_last(began: Sequence[subprocess.Popen[bytes]]) -> Iterator[None]:
-    """A Ctrl-C does not reach a session of its own. What runs there has no server to end, and hears nothing while the machine is busy."""
+    """Kill the processes at the end, because Ctrl-C does not reach their sessions.
+
+    SIGKILL is safe, since they start no servers. On a busy machine they would be slow to handle any other signal.
+    """
     try:
         yield
     finally:
@@ -257,7 +263,7 @@ def _selected(tier: Tier, test_ids: Sequence[str] = ()) -> list[str]:
 
 
 def _pytest(name: str, arguments: list[str], aside: Beside | None = None, python: str = "") -> Outcome:
-    """Run pytest with the tally plugin and read what it counted."""
+    """Run pytest with the tally plugin, and return its results."""
     began_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="q-tally-") as folder:
         tally = Path(folder) / "tally.json"
@@ -275,7 +281,7 @@ def _pytest(name: str, arguments: list[str], aside: Beside | None = None, python
 
 
 def _wait(process: subprocess.Popen[bytes]) -> int:
-    """Its exit code. On Ctrl-C pytest gets it too, and the time to end the servers that it started."""
+    """Wait for pytest and return its exit code. On Ctrl-C, which pytest also receives, give it time to stop its servers."""
     try:
         return process.wait()
     except KeyboardInterrupt:
@@ -287,7 +293,7 @@ def _wait(process: subprocess.Popen[bytes]) -> int:
 
 
 def report(outcomes: list[Outcome], missing: tuple[Missing, ...], left_to_all: Sequence[str] = ()) -> int:
-    """Print the table, the sum and what was left out; the exit code."""
+    """Print the table, the totals and what was left out. Return the exit code."""
     say(f"\n{'tier':<16}{'passed':>8}{'failed':>8}{'skipped':>9}{'seconds':>9}")
     for outcome in outcomes:
         complaint = f"  {outcome.complaint}" if outcome.complaint else ""
@@ -308,7 +314,7 @@ def report(outcomes: list[Outcome], missing: tuple[Missing, ...], left_to_all: S
 
 
 def left_out_line(outcomes: Iterable[Outcome], missing: Iterable[Missing]) -> str:
-    """Everything that this machine could not run, once each, and how to get it; empty if there is nothing."""
+    """Return a line with everything that this machine could not run and how to get it, or an empty string."""
     reasons = {each.part.left_out: each.part.how for each in missing}
     for outcome in outcomes:
         reasons |= outcome.left_out

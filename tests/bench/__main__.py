@@ -47,7 +47,7 @@ def main() -> int:
     arguments = _arguments()
     contenders = [CONTENDERS[name] for name in arguments.only]
     cells = [(contender, fault) for contender in contenders for fault in contender.faults if fault.value in arguments.faults]
-    if arguments.what == "run":
+    if arguments.command == "run":
         try:
             available = _available(contenders)
         except CannotObtain as error:
@@ -77,14 +77,14 @@ def main() -> int:
 
 
 def say(line: str) -> None:
-    """Report progress."""
+    """Print a progress message to standard error."""
     sys.stderr.write(f"bench: {line}\n")
     sys.stderr.flush()
 
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.bench", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("what", choices=("run", "table"))
+    parser.add_argument("command", choices=("run", "table"))
     parser.add_argument("--runs", type=_positive, default=3, help="runs per cell (default 3)")
     parser.add_argument("--only", type=_names(CONTENDERS), default=list(CONTENDERS), help=f"some of {', '.join(CONTENDERS)}")
     faults = [fault.value for fault in Fault]
@@ -118,7 +118,7 @@ def _names(known: Iterable[str]) -> Callable[[str], list[str]]:
 
 
 def _available(contenders: Sequence[Contender]) -> list[Contender]:
-    """Obtain the programs, and return the contenders that have theirs."""
+    """Obtain the required programs, and return the contenders for which all are available."""
     missing = parts.prepare(contenders, say)
     if (impossible := why_impossible()) is not None:
         raise CannotObtain(impossible)
@@ -128,7 +128,7 @@ def _available(contenders: Sequence[Contender]) -> list[Contender]:
 
 
 def _remaining(cells: Sequence[Cell], arguments: argparse.Namespace) -> list[Cell]:
-    """One entry for each missing run. The runs of one cell are far apart, so that a slow minute of the machine affects only one."""
+    """Return one entry for each missing run. The runs of one cell are far apart, so that a slow minute affects only one."""
     done = results.by_cell(results.kept(arguments.folder))
     return [
         (contender, fault)

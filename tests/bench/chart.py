@@ -29,7 +29,7 @@ STYLE = (
 
 
 def draw(cells: Cells) -> str:
-    """Both panels have the same linear scale."""
+    """Return the chart as SVG. Both panels have the same linear scale."""
     contenders = [each for each in contenders_of(POSTGRES) if not each.is_sync]
     medians_s = {(each.name, fault): table.median_s(cells[each.name, fault]) for each in contenders for fault in PANELS}
     longest_s = max(table.BOUND_S if value == math.inf else value for value in medians_s.values())

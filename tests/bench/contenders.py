@@ -1,7 +1,7 @@
 """The tools that the benchmark compares, each with its default settings and with tuned ones. Only values; the drivers apply them.
 
 Every class of settings has `period_s`, the interval of the tool's loop, over which the moment of the fault is spread, and `timeout_s`,
-after which the tool regards a silent primary as dead.
+after which the tool regards an unresponsive primary as dead.
 """
 
 from __future__ import annotations
@@ -191,7 +191,7 @@ class Contender:
         return tuple(fault for fault in Fault if self.uses_consul or fault is not Fault.HOST_DEAD_CONSUL_LEADER)
 
     def runs_alone(self, fault: Fault) -> bool:
-        """Whether the result may be so short, or a timeout so tight, that other runs on the machine would distort it."""
+        """Return whether the outage may be so short, or a timeout so tight, that concurrent runs would distort the result."""
         if fault.is_about_safety:
             return self.settings.timeout_s < 1
         return self.product is Product.QUORATE or self.settings.timeout_s < 5 or (self.is_tuned and fault is Fault.SERVICE_KILLED)

@@ -28,7 +28,7 @@ STEPS = {
     "service.promoted": "set the synchronous standby and promote",
     "route.changed": "assign the VIP",
 }
-"""By the event that ends each."""
+"""The steps of a failover, by the log event that ends each one."""
 LATE_S = 0.5
 """How long after the first write an agent may still report a step."""
 SAMPLE_S = 0.05
@@ -39,7 +39,7 @@ Ticks = dict[float, tuple[int, int]]
 
 
 def run(logs: Path) -> Ticks:
-    """A slow run fails the scenario's expectations, but is part of the profile."""
+    """Run the scenario once, and return the CPU samples. A slow run fails the scenario's expectations, but still counts here."""
     command = [sys.executable, "-m", "tests.lab", "run", "tests/lab/scenarios/service_killed.yaml", "--logs", str(logs)]
     ticks = {}
     with ThreadPoolExecutor(1) as thread:

@@ -1,4 +1,4 @@
-"""What every contender's driver promises, so that one loop runs them all."""
+"""The interface of a contender's driver, so that one loop can run all contenders."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ START_WITHIN_S = 90.0
 
 
 class Driver(ABC):
-    """One product on one stage, for one run. Close it, or use it as a context: nothing of it is left then."""
+    """Runs one product for one benchmark run. Call `close`, or use it as a context manager, to remove everything."""
 
     @abstractmethod
     def start(self) -> None:
-        """Returns when the first host leads, all others stand by, every part says that it is well, and the client is served."""
+        """Start everything. Wait until the first host is the primary, all others are healthy standbys, and the client can write."""
 
     @property
     @abstractmethod
     def ledger(self) -> Path:
-        """What the client was acknowledged."""
+        """The file with the client's acknowledged writes."""
 
     @property
     @abstractmethod
     def samples(self) -> Sequence[Path]:
-        """Who took writes, or had the address, and when; some may not be there yet."""
+        """The files that record when each member accepted writes or had the VIP. Some may not exist yet."""
 
     @abstractmethod
     def present(self, name: str) -> frozenset[int] | None:
-        """The acknowledged rows that this member has; None: it does not say, or nothing is kept."""
+        """Return the IDs of the client's rows on this member, or None if it does not respond or the service stores no rows."""
 
     @abstractmethod
     def do(self, fault: Fault) -> None:
-        """Break the first leader's host in this way."""
+        """Inject the fault on the host of the initial primary."""
 
     @abstractmethod
     def close(self) -> None:
-        """End and remove everything."""
+        """Stop all processes and remove all files."""
 
     def __enter__(self) -> Self:
         return self

@@ -1,4 +1,4 @@
-"""Which driver runs a contender, and on which stage. Programs are looked up here, so that the drivers themselves know no paths."""
+"""Selects the driver and the environment for a contender. Programs are looked up here, so the drivers contain no paths."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ from tests.install import needs
 from tests.lab.network import LabFailed
 
 OTHER = "h2"
-"""Leads Consul when the primary's host does not."""
+"""The host of Consul's leader, unless the fault requires that to be the primary's host."""
 
 
 def driver_of(contender: Contender, fault: Fault) -> Driver:
-    """Its stage stands, its Consul runs; LabFailed when a program is gone."""
+    """Return the contender's driver with its hosts created. Raise LabFailed if a program is missing."""
     consul_leader = LEADER if fault is Fault.HOST_DEAD_CONSUL_LEADER else OTHER
     match contender.settings:
         case QuorateSettings() as settings:

@@ -1,4 +1,4 @@
-"""Measures what a fleet of agents costs, and what it asks of Consul: `python -m tests.bench.fleet [AGENTS ...] [--duration-s 30]`.
+"""Measures the resource usage of a fleet of agents, and its load on Consul: `python -m tests.bench.fleet [AGENTS ...] [--duration-s 30]`.
 
 For each size (5 and 50 by default), the agents share one configuration and one Consul server, in groups of five with the default lease.
 Everything runs in a new network namespace, so the bytes on its loopback interface are the fleet's traffic, including TCP/IP headers.
@@ -36,7 +36,7 @@ from tests.polling import PATIENCE_S, eventually_async
 
 GROUP_SIZE = 5
 RENEW_S = 1.0
-"""The default, which is also the interval of heartbeats."""
+"""The default renewal interval, which is also the heartbeat interval."""
 FIRST_PORT = 20_000
 WARM_UP_S = 10
 MIN_CADENCE = 0.9
@@ -44,7 +44,7 @@ OUTER_NAMESPACE = "QUORATE_BENCH_OUTER_NAMESPACE"
 
 
 class FleetConsul(ServerPlan):
-    """Consul accepts 200 connections from one address by default, and here all agents have the same."""
+    """A Consul server with a higher connection limit. The default is 200 per client address, and here all agents share one."""
 
     def configuration(self) -> dict[str, object]:
         return super().configuration() | {"limits": {"http_max_conns_per_client": 5000}}
@@ -63,7 +63,7 @@ def running_consul() -> Iterator[ConsulServer]:
 
 
 def count_connections(port: int) -> int:
-    """Established connections to this port."""
+    """Return the number of established connections to this port."""
     rows = (line.split() for line in Path("/proc/net/tcp").read_text(encoding="ascii").splitlines()[1:])
     return sum(remote.endswith(f":{port:04X}") and state == "01" for _, _, remote, state, *_ in rows)
 
@@ -95,7 +95,7 @@ def read_totals(consul: ConsulServer, pids: Sequence[int] = ()) -> Totals:
 
 
 async def start_fleet(agents: ServiceAgents, consul: ConsulServer, names: Sequence[str]) -> None:
-    """One group after the other, so that the start of one does not starve the leaders of the others."""
+    """Start the groups one at a time, so that the startup of one does not starve the leaders of the others."""
     key = agents.folder / "peer.key"
     key.write_text(os.urandom(16).hex(), encoding="ascii")
     key.chmod(0o600)
@@ -114,7 +114,7 @@ async def start_fleet(agents: ServiceAgents, consul: ConsulServer, names: Sequen
 
 
 async def measure(size: int, duration_s: float) -> dict[str, str]:
-    """One column of the table."""
+    """Measure a fleet of this size, and return its column of the table."""
     names = [f"n{number}" for number in range(size)]
     with running_consul() as consul:
         async with service_agents() as agents:

@@ -2,7 +2,7 @@
 
 All contenders run at the same time and request the same number of URLs from one server, at the same interval. Each check opens a new
 connection, as both tools always do; the server counts requests and connections, and the table shows both. blackbox_exporter's own
-clients keep their connections and ask for no compression. They stand for Prometheus, and their CPU time is not counted.
+clients keep their connections and ask for no compression. They simulate Prometheus, and their CPU time is not counted.
 
 quorate is counted in full: scheduling, rise and fall, history and metrics, and on a node in a group also the check worker and the group.
 """
@@ -86,7 +86,7 @@ class Round(NamedTuple):
 
 @dataclass
 class Contender:
-    """One program under the supervisor, by its `name`."""
+    """One program under test. `name` is its name in the supervisor."""
 
     name: str
     title: str
@@ -156,7 +156,7 @@ class Bench:
 
 
 async def is_ready(contender: Contender) -> bool:
-    """Whether it listens, and for quorate whether all checks are healthy."""
+    """Return whether the program is listening and, for quorate, whether all its checks are healthy."""
     if contender.is_quorate:
         status = await client.fetch_status(contender.address)
         return status is not None and all(check.status == "healthy" for check in status.checks)

@@ -1,6 +1,6 @@
-"""keepalived on the bench: one on each of two hosts, as its documentation sets up an address for a service: VRRP and a track_script.
+"""The keepalived driver. It runs on two hosts with VRRP and a track_script, as keepalived's documentation describes for a VIP.
 
-The script asks the service for the page that the clients ask for, and so does quorate's check. Nobody starts the service again.
+The script requests the same page as the clients and as quorate's check. A killed service is not restarted.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ STANDS_BY = "Entering BACKUP STATE"
 
 
 def configuration(settings: KeepalivedSettings, *, first: bool) -> str:
-    """What keepalived reads. `first`: on the host that is to have the address while both are well."""
-    state, priority = ("MASTER", 101) if first else ("BACKUP", 100)
-    version = 2 if float(settings.advert_int_s).is_integer() else 3  # the older one is the default, and rounds to whole seconds
+    """Return keepalived.conf. `is_preferred` is true for the host that should have the VIP while both are healthy."""
+    state = "MASTER" if first else "BACKUP"
+    priority = 101 if first else 100
+    version = 2 if float(settings.advert_int_s).is_integer() else 3  # VRRP version 2 is the default, but rounds to whole seconds
     return f"""\
 global_defs {{
     script_user root
@@ -57,7 +58,7 @@ vrrp_instance pair {{
 
 
 class Keepalived(LabPeer):
-    """Two of them, each beside its own service."""
+    """Two hosts, each with keepalived and the service."""
 
     def __init__(self, settings: KeepalivedSettings, binary: Path) -> None:
         super().__init__(PROXY_PAIR)
@@ -65,25 +66,25 @@ class Keepalived(LabPeer):
         self._binary = binary
 
     def start_service(self) -> None:
-        """The services first: a script that fails at the start is a failover."""
+        """Start the services before keepalived, because a script that fails at startup would cause a failover."""
         for host in self.lab.members():
             self.lab.engine.start_beside(host, {})
             command = ["env", f"--chdir={directory(host)}", *program(host)]
             host.host.keep("service", command, host.folder / "service.log", restart=False)
         for host in self.lab.members():
-            eventually(lambda host=host: _answers(host), START_WITHIN_S, f"the service of {host.name} answers")
+            eventually(lambda host=host: _answers(host), START_WITHIN_S, f"the service of {host.name} responds")
             self._start(host)
         eventually(lambda: self.lab.primary() is self.lab.hosts[LEADER], START_WITHIN_S, "the first host has the address")
         others = [host for host in self.lab.members() if host.name != LEADER]
         eventually(
-            lambda: all(STANDS_BY in _log(host).read_text(encoding="utf-8") for host in others), START_WITHIN_S, "the other stands by"
+            lambda: all(STANDS_BY in _log(host).read_text(encoding="utf-8") for host in others), START_WITHIN_S, "the other is a backup"
         )
 
     def kill_agent(self, host: LabHost) -> None:
         """Stop all its processes first. Otherwise the VRRP process may see its parent die, and remove the address before it is killed."""
         pids = service_pids(str(_folder(host)), 0)
         for number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
-            with contextlib.suppress(ProcessLookupError):  # the script has ended
+            with contextlib.suppress(ProcessLookupError):  # the track script has exited
                 os.kill(pid, number)
 
     def _start(self, host: LabHost) -> None:
@@ -92,10 +93,10 @@ class Keepalived(LabPeer):
         file = folder / "keepalived.conf"
         file.write_text(configuration(self._settings, first=host.name == LEADER), encoding="utf-8")
         tested = host.host.run([str(self._binary), f"--config-test={folder / 'test.log'}", "--use-file", str(file)])
-        if tested.returncode != 0:  # it would go on with something else than the row says
-            raise LabFailed(f"keepalived does not take its settings: {(folder / 'test.log').read_text(encoding='utf-8')[-500:]}")
+        if tested.returncode != 0:  # otherwise it would run with different settings than the table states
+            raise LabFailed(f"keepalived rejects its configuration: {(folder / 'test.log').read_text(encoding='utf-8')[-500:]}")
         options = ["--vrrp", "--dont-fork", "--log-console", "--log-detail", "--use-file", str(file)]
-        pids = ["--pid", str(folder / "pid"), "--vrrp_pid", str(folder / "vrrp.pid")]  # the file system is one for all hosts
+        pids = ["--pid", str(folder / "pid"), "--vrrp_pid", str(folder / "vrrp.pid")]  # all hosts share one file system
         host.host.keep("keepalived", ["env", f"--chdir={folder}", str(self._binary), *options, *pids], _log(host), restart=False)
 
 

@@ -1,8 +1,8 @@
-"""Drivers whose stage is a whole lab: the service, its client and the faults are the lab's own (tests/lab/engines), whoever fails it over.
+"""Base classes for drivers that run in a full lab, with the lab's own service, client and faults (tests/lab/engines).
 
-The lab is made from a scenario without steps; the bench does the faults itself, so that their moment and their end are decided by one rule
-for all. quorate runs so for every service; so do the peers of all services but Postgres, which make their data directories themselves
-(scene.py).
+The lab is built from a scenario without steps. The benchmark injects the faults itself, so that the same rules decide their timing for
+every contender. quorate runs this way for every service, and so do the other tools except those for Postgres, which create their own data
+directories (see scene.py).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ VIP = "192.0.2.100/24"
 
 
 class BenchLab(Lab):
-    """A lab whose Consul is the bench's."""
+    """A lab whose Consul servers have the benchmark's settings."""
 
     consul_settings = ConsulSettings()
 
@@ -37,7 +37,7 @@ class BenchLab(Lab):
 
 
 def scenario_of(service: Service, group: dict[str, JsonValue], consul_leader: str | None = None) -> Scenario:
-    """The service's stage, nothing happening on it. `group`: what quorate.yaml says beside the service itself."""
+    """Return a scenario without steps for the service. `group` has further settings for quorate.yaml."""
     start = Start(leader=LEADER, consul_leader=consul_leader)
     if not service.behind_vip:
         return Scenario(engine=service.engine, start=start, group=group)
@@ -46,19 +46,19 @@ def scenario_of(service: Service, group: dict[str, JsonValue], consul_leader: st
         hosts={LEADER: HostPart(), "h2": HostPart(), "h3": HostPart(witness=True)},
         start=start,
         group={**group, "vip": VIP},
-        expect=Expect(vip_overlap_s_max=0),  # has every member note when it has the address
+        expect=Expect(vip_overlap_s_max=0),  # makes every member record when it has the VIP
     )
 
 
 class LabDriver(Driver):
-    """Everything but who fails over."""
+    """The parts of a driver that do not depend on the failover tool."""
 
     def __init__(self, scenario: Scenario) -> None:
         self.lab = BenchLab(scenario, lambda _line: None)
 
     @abstractmethod
     def kill_agent(self, host: LabHost) -> None:
-        """SIGKILL to all that decides about a failover on this host; nobody starts it again."""
+        """Kill every process of the failover tool on this host, without restarting it."""
 
     @property
     def ledger(self) -> Path:
@@ -88,7 +88,7 @@ class LabDriver(Driver):
 
 
 class LabPeer(LabDriver):
-    """A peer of quorate's: neither Consul nor agents run beside it."""
+    """A driver for a tool other than quorate. Neither Consul nor quorate's agents run."""
 
     def __init__(self, service: Service) -> None:
         super().__init__(scenario_of(service, {}))
@@ -102,4 +102,4 @@ class LabPeer(LabDriver):
 
     @abstractmethod
     def start_service(self) -> None:
-        """On the members, which are prepared: the service and what fails it over; returns when all of it is well."""
+        """Start the service and the failover tool on the prepared members, and wait until they are healthy."""

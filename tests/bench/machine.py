@@ -25,7 +25,7 @@ def describe() -> Machine:
 
 
 def _version(*command: str) -> str:
-    """The first version number in the command's output."""
+    """Return the first version number in the command's output."""
     done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=240)
     found = re.search(r"\d+\.\d+(\.\d+)?", done.stdout + done.stderr)
     return found.group() if found else "of unknown version"

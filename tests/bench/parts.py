@@ -20,7 +20,7 @@ def parts_of(contender: Contender) -> list[str]:
 
 
 def prepare(contenders: Sequence[Contender], say: Say) -> dict[str, Missing]:
-    """Obtain what they need, and return the parts that are not available. Raises system.NotConfirmed."""
+    """Obtain the programs that the contenders need, and return those that are unavailable. May raise system.NotConfirmed."""
     os.environ["PG_BIN"] = str(POSTGRES_BIN)
     needs.use_cache()
     wanted = {name for contender in contenders for name in parts_of(contender)}

@@ -1,7 +1,7 @@
-"""Patroni on a scene: its files, its start, and how one knows that it is well.
+"""The Patroni driver: its configuration, startup and health check.
 
-Plain Patroni as its documentation sets it up: one per host, talking to the Consul server of its own host, slots on, no watchdog device
-(this machine has none, and Patroni runs without by default).
+Patroni is set up as its documentation describes. Each host runs one, which uses the local Consul server and replication slots. There is no
+watchdog device, because this machine has none and Patroni does not require one by default.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ WELL = {"running", "streaming"}
 
 
 def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir: Path, *, is_sync: bool) -> dict[str, object]:
-    """What Patroni reads on this host; the dynamic part counts on the one that bootstraps."""
+    """Return Patroni's configuration for this host. The dynamic part takes effect only on the host that bootstraps."""
     parameters = {name: value for name, value in POSTGRES_SETTINGS.items() if name != "listen_addresses"}
     dynamic = {
         "ttl": settings.ttl_s,
@@ -53,7 +53,7 @@ def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir
 
 
 class Patroni(PostgresPeer):
-    """Three of them."""
+    """Three hosts with Patroni."""
 
     agent_units = ("patroni",)
 
@@ -64,7 +64,7 @@ class Patroni(PostgresPeer):
         self._is_sync = is_sync
 
     def start_service(self) -> None:
-        """The first alone, so that it is the one that bootstraps and leads."""
+        """Start the first host alone, so that it bootstraps the cluster and becomes the primary."""
         self._start(self.scene.hosts[LEADER])
         eventually(lambda: self.scene.psql(LEADER, "SELECT pg_is_in_recovery()") == "f", START_WITHIN_S, "Patroni's first primary")
         self.make_tables()
@@ -72,7 +72,7 @@ class Patroni(PostgresPeer):
             if name != LEADER:
                 self._start(host)
         self.wait_streaming()
-        eventually(self._says_well, START_WITHIN_S, "Patroni calls all three well")
+        eventually(self._says_well, START_WITHIN_S, "Patroni reports all three as healthy")
 
     def _start(self, host: Host) -> None:
         folder = self.scene.folder / host.name

@@ -1,4 +1,4 @@
-"""What the drivers of Postgres' peers share: they run on a scene, and are asked by psql."""
+"""The base class for the drivers of other Postgres failover tools. They run on a testbed, and are queried with psql."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ROLES_SQL = ("CREATE ROLE plain LOGIN", "CREATE ROLE quorate_rewind LOGIN")
 
 
 class PostgresPeer(Driver):
-    """A peer on a scene. `agent_units`: the units whose death is the agent's death."""
+    """Drives a Postgres failover tool. `agent_units` are the units that the fault `agent_killed` kills."""
 
     agent_units: tuple[str, ...]
 
@@ -32,7 +32,7 @@ class PostgresPeer(Driver):
 
     @abstractmethod
     def start_service(self) -> None:
-        """All of `start` but the client."""
+        """Do everything that `start` does, except starting the client."""
 
     @property
     def ledger(self) -> Path:
@@ -53,7 +53,7 @@ class PostgresPeer(Driver):
         self.scene.close()
 
     def make_tables(self) -> None:
-        """The ledger and the sampler's row, on the first primary."""
+        """Create the ledger table and the sampler's row on the initial primary."""
         for statement in (*ROLES_SQL, *SQL):
             if self.scene.psql(LEADER, statement) is None:
                 raise LabFailed(f"the primary refused: {statement[:60]}")

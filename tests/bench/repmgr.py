@@ -1,7 +1,7 @@
-"""repmgrd on a scene: its files, its start, and how one knows that it is well.
+"""The repmgrd driver: its configuration, startup and health check.
 
-As its documentation sets it up for automatic failover. Postgres is started by pg_ctl and by nobody again (Debian's
-unit does not restart it either). It uses no Consul, no lease and no fence of its own.
+It is set up for automatic failover as its documentation describes. Postgres is started with pg_ctl and never restarted, as with Debian's
+unit. repmgrd uses no Consul, lease or fencing.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from tests.lab.network import Host, LabFailed
 from tests.polling import eventually
 
 CONNECT_TIMEOUT_S = 2
-"""As the documentation's own examples say."""
+"""The value in the examples of repmgr's documentation."""
 WATCHES = "starting monitoring of node"
 WATCHES_UPSTREAM = "monitoring upstream node"
 
 
 def configuration(host: Host, settings: RepmgrSettings, data_dir: Path, bin_dir: Path) -> str:
-    """What repmgr and repmgrd read on this host."""
+    """Return repmgr.conf for this host."""
     file = data_dir.parent / "repmgr.conf"
     values = {
         "node_id": str(MEMBERS[host.name]),
@@ -42,7 +42,7 @@ def configuration(host: Host, settings: RepmgrSettings, data_dir: Path, bin_dir:
 
 
 class Repmgr(PostgresPeer):
-    """Three Postgres, three repmgrd."""
+    """Three hosts, each with Postgres and repmgrd."""
 
     agent_units = ("repmgrd",)
 
@@ -51,7 +51,7 @@ class Repmgr(PostgresPeer):
         self._settings = settings
 
     def start_service(self) -> None:
-        """Primary, clones, registration, daemons, in the documentation's order."""
+        """Start the primary, clone and register the standbys, and start the daemons, in the documentation's order."""
         for host in self.scene.hosts.values():
             self._folder(host).mkdir()
             text = configuration(host, self._settings, self._folder(host) / "data", self.scene.bin_dir)

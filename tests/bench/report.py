@@ -22,7 +22,7 @@ HEADLINE = {
 
 
 def sections(results: Published) -> dict[str, dict[str, str]]:
-    """The generated text, by page and by the name of its marks."""
+    """Return the generated text, by page and by marker name."""
     return {"README.md": {"failover-times": headline(results)}, "docs/measurements.md": {"comparison": comparison(results)}}
 
 

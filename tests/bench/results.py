@@ -46,7 +46,7 @@ class Run:
 
 @dataclass(frozen=True)
 class Machine:
-    """Where the runs were made."""
+    """The machine on which the runs were made."""
 
     cores: int
     memory_gib: int
@@ -72,14 +72,14 @@ def keep(folder: Path, run: Run) -> None:
 
 
 def kept(folder: Path) -> list[Run]:
-    """All runs in this directory, without a last line that is incomplete."""
+    """Return all runs saved in this directory. An incomplete last line is ignored."""
     file = folder / FILE
     content = file.read_bytes() if file.exists() else b""
     return [loads(Run, line) for line in content[: content.rfind(b"\n") + 1].splitlines()]
 
 
 def publish(results: Published, file: Path = PUBLISHED) -> None:
-    """Write one run on each line."""
+    """Write the results as JSON, with one run on each line."""
     runs = ",\n".join(json.dumps(to_json(run)) for run in results.runs)
     file.write_text(f'{{"machine": {json.dumps(to_json(results.machine))}, "runs": [\n{runs}\n]}}\n', encoding="utf-8")
 
@@ -89,7 +89,7 @@ def published(file: Path = PUBLISHED) -> Published | None:
 
 
 def by_cell(runs: Iterable[Run]) -> dict[tuple[str, Fault], list[Run]]:
-    """The runs that count, by contender and fault."""
+    """Group the valid runs by contender and fault."""
     cells: dict[tuple[str, Fault], list[Run]] = {}
     for run in runs:
         if run.counts:

@@ -1,6 +1,6 @@
-"""One run: build the scene, wait until all is well, break it once, watch until it is over or the time is, and read the figures.
+"""One benchmark run: start the hosts, wait until they are healthy, inject one fault, watch the result, and compute the figures.
 
-The figures are the lab's: tests/lab/measures.py over what the client's host wrote down.
+The figures are computed by tests/lab/measures.py from what the client recorded.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ DriverOf = Callable[[Contender, Fault], Driver]
 
 @dataclass(frozen=True)
 class Sight:
-    """What the client's host has written down up to now."""
+    """What the client and the samplers have recorded so far."""
 
     ledger: list[Acknowledged]
     samples: Samples
@@ -61,21 +61,21 @@ class Sight:
         return (self.at_ns - max((row.at_ns for row in self.ledger), default=0)) / 1e9
 
     def taken_lately_by(self) -> set[str]:
-        """Members that took a write, or had the address, within the last half second."""
+        """Return the members that accepted a write, or had the VIP, within the last half second."""
         return {name for name, spans in self.samples.spans.items() if spans and self.at_ns - spans[-1].last_answered_ns < 500_000_000}
 
     def failover_ns(self, fault_ns: int) -> int | None:
-        """When another member accepted its first write after the fault."""
+        """Return when another member accepted its first write after the fault, or None if none has."""
         after_s = measures.new_primary_after_s(self.samples, LEADER, fault_ns)
         return None if after_s is None else fault_ns + int(after_s * 1e9)
 
     def newest_leader(self) -> str | None:
-        """Of the members that accept writes, the one that began last."""
+        """Return the writable member that started accepting writes last."""
         return max(self.taken_lately_by(), key=lambda name: self.samples.spans[name][0].first_sent_ns, default=None)
 
 
 def run(contender: Contender, fault: Fault, driver_of: DriverOf) -> Run:
-    """Raises LabFailed, ConsulNotReady or AssertionError if the environment does not start."""
+    """Perform one run. Raise LabFailed, ConsulNotReady or AssertionError if the environment does not start."""
     with driver_of(contender, fault) as driver:
         driver.start()
         _wait(WRITES_BEFORE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
@@ -109,7 +109,7 @@ def _is_healthy(seen: Sight) -> bool:
 
 
 def is_decided(seen: Sight, fault: Fault, fault_ns: int, timeout_s: float) -> bool:
-    """Whether the run can end. `timeout_s` is the tool's own."""
+    """Return whether the result is known, so that the run can end. `timeout_s` is the tool's own failure timeout."""
     elapsed_s = (seen.at_ns - fault_ns) / 1e9
     if elapsed_s > WATCH_S + OVERLAP_SHOWN_S:
         return True
@@ -127,7 +127,7 @@ def _has_no_gap(seen: Sight) -> bool:
 
 
 def judge(driver: Driver, contender: Contender, fault: Fault, fault_ns: int, seen: Sight) -> Run:
-    """The figures at the end of the watch."""
+    """Compute the figures from the final observation."""
     newest = seen.newest_leader()
     present = None if newest is None else driver.present(newest)
     return Run(
@@ -147,5 +147,5 @@ def judge(driver: Driver, contender: Contender, fault: Fault, fault_ns: int, see
 
 
 def _wait(seconds: float) -> None:
-    """Let real time pass; the bench is about nothing else."""
+    """Sleep. Unlike the tests, the benchmark has to let real time pass."""
     _never.wait(seconds)

@@ -1,7 +1,6 @@
-"""The peers' stage: three hosts, a Consul server on each, the client's host with writer and sampler, and the faults. Built on tests/lab.
+"""The testbed for the other Postgres failover tools: three hosts with a Consul server each, the client's host, and the faults.
 
-One scene is one run: it is made, broken once, measured and removed. Postgres has the lab's settings. The hosts end with this
-process.
+It is built on tests/lab, and serves one run. Postgres has the lab's settings. The hosts exit with this process.
 """
 
 from __future__ import annotations
@@ -30,16 +29,16 @@ from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerP
 MEMBERS: Mapping[str, int] = {"h1": 11, "h2": 12, "h3": 13}
 CLIENT_NUMBER = 100
 LEADER = "h1"
-"""Every run begins with this one as the primary."""
+"""The initial primary of every run."""
 PORT = 5432
 POSTGRES_SETTINGS: Mapping[str, str] = {
     **THROWAWAY_SETTINGS,
     "listen_addresses": "*",
-    "unix_socket_directories": "",  # the file system is one for all hosts
+    "unix_socket_directories": "",  # all hosts share one file system
     "wal_log_hints": "on",
     "max_connections": "100",
 }
-"""Of every Postgres of the bench, whoever runs it."""
+"""The settings of Postgres under every tool of the benchmark."""
 HBA = (
     "local all all trust",
     "host all all 192.0.2.0/24 trust",
@@ -49,12 +48,12 @@ HBA = (
 
 
 def with_settings(plan: ServerPlan, settings: ConsulSettings) -> ServerPlan:
-    """Gossip has Consul's default timing, on which serfHealth depends."""
+    """Apply the benchmark's Consul settings to a plan. Gossip keeps Consul's default timing, on which serfHealth depends."""
     return dataclasses.replace(plan, quick_gossip=False, raft_multiplier=settings.raft_multiplier, cleans_up=settings.cleanup_dead_servers)
 
 
 class HostedServer(ConsulServer):
-    """A Consul server that a host's process 1 runs: it dies with the host."""
+    """A Consul server that runs as a unit of a lab host, and so dies with that host."""
 
     def __init__(self, plan: ServerPlan, host: Host) -> None:
         super().__init__(plan)
@@ -75,7 +74,7 @@ class HostedServer(ConsulServer):
 
 
 class Scene:
-    """Hosts, Consul, client. Close it, or use it as a context."""
+    """The hosts, Consul and the client. Call `close`, or use it as a context manager."""
 
     def __init__(self, bin_dir: Path) -> None:
         self.bin_dir = bin_dir
@@ -85,10 +84,10 @@ class Scene:
         self.client = self.network.add("client", CLIENT_NUMBER)
         self.client_folder = self.folder / "measured"
 
-    # ------------------------------------------------------------------ what runs
+    # ------------------------------------------------------------------ services
 
     def start_consul(self, binary: Path, leader: str, settings: ConsulSettings) -> ConsulCluster:
-        """Three servers; the one of `leader` leads them. Returns when it takes writes."""
+        """Start three Consul servers, and wait until the one on `leader` is their leader and accepts writes."""
         addresses = [host.address for host in self.hosts.values()]
         plans = plans_of(list(self.hosts), addresses, self.folder / "consul", binary)
         servers = []
@@ -101,7 +100,7 @@ class Scene:
         return cluster
 
     def start_client(self) -> None:
-        """Writer and sampler: both go to the members' own addresses, the writer from one to the next until one takes its row."""
+        """Start the writer and the sampler. Both use the members' own addresses, and the writer tries them in turn."""
         self.client_folder.mkdir()
         members = {name: self.conninfo(name) for name in self.hosts}
         plan = Plan(
@@ -119,7 +118,7 @@ class Scene:
         return f"host={self.hosts[name].address} port={PORT} user=plain dbname=postgres sslmode=disable gssencmode=disable"
 
     def psql(self, name: str, sql: str, timeout_s: float = 10.0) -> str | None:
-        """A superuser's question on the member's own host; None: no answer."""
+        """Run SQL as the superuser on the member's own host. Return the output, or None on failure."""
         host = self.hosts[name]
         if not host.is_up:
             return None
@@ -128,14 +127,14 @@ class Scene:
         return done.stdout.strip() if done.returncode == 0 else None
 
     def streaming(self) -> int:
-        """How many standbys the first primary sends to; 0 also when it does not answer."""
+        """Return how many standbys stream from the initial primary, or 0 if it does not respond."""
         answer = self.psql(LEADER, "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND NOT pg_is_in_recovery()")
         return int(answer or 0)
 
-    # ------------------------------------------------------------------ what is done to it
+    # ------------------------------------------------------------------ faults
 
     def do(self, fault: Fault, agent_units: tuple[str, ...]) -> None:
-        """Break the first primary's host in this way. `agent_units`: what decides there, for the fault that kills it."""
+        """Inject the fault on the initial primary's host. `agent_units` are the units that `agent_killed` kills."""
         host = self.hosts[LEADER]
         others = [name for name in self.hosts if name != LEADER]
         if fault is Fault.SERVICE_KILLED:
@@ -159,7 +158,7 @@ class Scene:
 
 
 def kill_postgres(host: Host) -> None:
-    """SIGKILL to every process of Postgres on the host; three times, for what was being forked."""
+    """Send SIGKILL to every Postgres process on the host. It makes three passes, to catch processes that were being forked."""
     killed = 0
     for _ in range(3):
         for pid in host.processes():
@@ -172,6 +171,6 @@ def kill_postgres(host: Host) -> None:
 
 
 def as_postgres() -> list[str]:
-    """What a command is put behind so that it is not root and yet may read and write what root made: Postgres refuses to run as root."""
+    """Return a command prefix that appears to run as the user postgres but keeps access to root's files. Postgres refuses root."""
     account = pwd.getpwnam("postgres")
     return ["unshare", "--user", f"--map-user={account.pw_uid}", f"--map-group={account.pw_gid}", "--"]

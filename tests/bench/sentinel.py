@@ -1,7 +1,7 @@
-"""Redis Sentinel on the bench: a Redis and a Sentinel on each of three hosts, quorum 2, as its documentation sets it up.
+"""The Redis Sentinel driver. Three hosts each run a Redis and a Sentinel with a quorum of 2, as the documentation describes.
 
-Redis has the lab's settings, and nobody starts one again (tests/lab/engines/sentinel.py). The clients ask the members, not the Sentinels,
-as they do under quorate.
+Redis has the lab's settings and is not restarted (see tests/lab/engines/sentinel.py). As under quorate, the client connects to the members
+directly, without querying the Sentinels.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from tests.polling import eventually
 
 
 class Sentinel(LabPeer):
-    """Three Redis, three Sentinels."""
+    """Three hosts, each with Redis and Sentinel."""
 
     def __init__(self, settings: SentinelSettings) -> None:
         super().__init__(REDIS)
         self._settings = settings
 
     def start_service(self) -> None:
-        """The master, its replicas; when they stream, the Sentinels."""
+        """Start the master and its replicas. Once they replicate, start the Sentinels."""
         master = self.lab.hosts[LEADER]
         members = self.lab.members()
         for host in members:

@@ -15,13 +15,13 @@ from agent.demo.supervisor import Program, Supervisor
 
 
 def group_of(members: Sequence[str]) -> dict[str, object]:
-    """The configuration of a group that elects a leader with the default lease, and manages no process or address."""
+    """Return the configuration of a group that elects a leader with the default lease, and manages no process or address."""
     return {"engine": "service", "members": {name: {} for name in members}, "service": {"runs": "everywhere"}}
 
 
 @dataclass
 class ServiceAgents:
-    """Each agent runs under the supervisor by the name of its node."""
+    """The running agents. The supervisor knows each one by its node name."""
 
     folder: Path
     supervisor: Supervisor
@@ -39,7 +39,7 @@ class ServiceAgents:
         self.supervisor.start(Program(node, [*quorate, "agent", "--config", str(file), "--node", node], self.folder / f"{node}.log"))
 
     def pid(self, name: str) -> int:
-        """Of a program that has run without a restart."""
+        """Return the pid of a program, and assert that it has never restarted."""
         program = self.supervisor.programs[name]
         assert not program.restarts, f"{name} has exited:\n{program.log.read_text(encoding='utf-8')[-2000:]}"
         assert program.pid is not None
@@ -48,7 +48,7 @@ class ServiceAgents:
 
 @contextlib.asynccontextmanager
 async def service_agents() -> AsyncIterator[ServiceAgents]:
-    """Ends all programs afterwards."""
+    """Yield an empty set of agents, and stop all programs afterwards."""
     with tempfile.TemporaryDirectory(prefix="q-bench-") as name:
         agents = ServiceAgents(Path(name), Supervisor())
         try:

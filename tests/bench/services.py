@@ -14,7 +14,7 @@ class Service:
     engine: str
     part: str
     behind_vip: bool = False
-    """Two members without data, a VIP and a witness. Otherwise there are three members, and the client tries each one's address."""
+    """If true, there are two stateless members, a VIP and a witness. Otherwise there are three members, which the client tries in turn."""
 
 
 POSTGRES = Service("postgres", "Postgres", "postgres", "repmgr")

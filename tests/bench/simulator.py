@@ -1,6 +1,6 @@
-"""How fast the simulator is: `python -m tests.bench.simulator [--runs 60] [--profile]`. Measured and told, never asserted.
+"""Measures the simulator's speed: `python -m tests.bench.simulator [--runs 60] [--profile]`. It asserts nothing.
 
-One process, one core, the same seeds each time; `--profile` adds where the time goes (which makes it slower by half).
+It uses one process and the same seeds each time. `--profile` also shows where the time goes, which makes it about 50 % slower.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ TOP = 15
 
 @dataclass(frozen=True, slots=True)
 class Speed:
-    """What some runs cost. `cpu_s`: seconds of one core; `seconds`: by the wall."""
+    """The cost of a number of runs. `cpu_s` is CPU time, and `seconds` is wall-clock time."""
 
     runs: int
     cpu_s: float
@@ -40,7 +40,7 @@ class Speed:
 
 
 def measure(runs: int, first: int = FIRST) -> Speed:
-    """Run these seeds one after the other."""
+    """Run consecutive seeds, and return their cost."""
     tally = RunTotals()
     began_s = time.monotonic()
     with run.quiet():
@@ -50,7 +50,7 @@ def measure(runs: int, first: int = FIRST) -> Speed:
 
 
 def profiled(runs: int) -> tuple[Speed, str]:
-    """The same, and the functions that took most of the time."""
+    """Measure under the profiler. Also return a list of the functions that took the most time."""
     profile = cProfile.Profile()
     speed = profile.runcall(measure, runs)
     told = io.StringIO()
@@ -59,10 +59,10 @@ def profiled(runs: int) -> tuple[Speed, str]:
 
 
 def main() -> int:
-    """Measure and tell; the exit code."""
+    """Measure the speed, print it, and return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.simulator", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--runs", type=int, default=RUNS, help=f"how many (default {RUNS})")
-    parser.add_argument("--profile", action="store_true", help=f"the {TOP} functions that take most of the time, too")
+    parser.add_argument("--runs", type=int, default=RUNS, help=f"the number of runs (default {RUNS})")
+    parser.add_argument("--profile", action="store_true", help=f"also list the {TOP} functions that take the most time")
     arguments = parser.parse_args()
     speed, told = profiled(arguments.runs) if arguments.profile else (measure(arguments.runs), "")
     sys.stdout.write(f"simulator: {speed}\n{told}")

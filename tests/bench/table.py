@@ -12,17 +12,17 @@ from tests.bench.results import Cells, Run
 from tests.bench.services import Service
 
 BOUND_S = 60.0
-"""An outage without an end was watched for longer than this."""
+"""An outage that did not end was watched for longer than this."""
 NOT_MEASURED = "-"
 
 
 def downtimes_s(runs: Iterable[Run]) -> list[float]:
-    """In ascending order. An outage without an end is infinite."""
+    """Return the downtimes in ascending order. An outage that did not end is infinite."""
     return sorted(run.outage_s if run.recovered else math.inf for run in runs)
 
 
 def median_s(runs: Iterable[Run]) -> float:
-    """Rounded as it is shown."""
+    """Return the median downtime, rounded as the table shows it."""
     median = statistics.median(downtimes_s(runs))
     return round(median, 2 if median < 10 else 1)
 
@@ -32,7 +32,7 @@ def seconds(value: float) -> str:
 
 
 def outage_cell(runs: Sequence[Run], unit: str = "") -> str:
-    """`median (min-max)`."""
+    """Format the downtime as `median (min-max)`."""
     if not runs:
         return NOT_MEASURED
     least = seconds(min(downtimes_s(runs)))
@@ -41,14 +41,14 @@ def outage_cell(runs: Sequence[Run], unit: str = "") -> str:
 
 
 def overlap_cell(runs: Sequence[Run]) -> str:
-    """The worst run's split brain, because a median says nothing about safety."""
+    """Format the split brain of the worst run, because a median says nothing about safety."""
     worst = max(runs, key=lambda run: (run.overlap_went_on, run.overlap_s))
     duration = f"{worst.overlap_s:.{1 if worst.overlap_s >= 0.1 else 3}f}" if worst.overlap_s else "0"
     return f"{'> ' if worst.overlap_went_on else ''}{duration} s"
 
 
 def loss_cell(runs: Sequence[Run]) -> str:
-    """The worst run's lost rows."""
+    """Format the lost rows of the worst run."""
     known = [run.lost for run in runs if run.lost is not None]
     if len(known) == len(runs):
         return str(max(known))
@@ -63,12 +63,12 @@ def safety_cell(runs: Sequence[Run], service: Service) -> str:
 
 
 def runs_of(contender: Contender, fault: Fault, cells: Cells) -> Sequence[Run]:
-    """For a tool without Consul, it makes no difference where the Consul leader is."""
+    """Return the runs of a cell. For a tool without Consul, the fault with Consul's leader is the same as `host_dead`."""
     return cells.get((contender.name, fault if fault in contender.faults else Fault.HOST_DEAD), ())
 
 
 def advantage(fault: Fault, peer: Sequence[Run], quorate: Sequence[Run]) -> str:
-    """How the other tool's runs are better than quorate's; empty if they are not."""
+    """Describe how the other tool's runs are better than quorate's, or return an empty string if they are not."""
     if not peer or not quorate:
         return ""
     if not fault.is_about_safety:
@@ -83,7 +83,7 @@ def advantage(fault: Fault, peer: Sequence[Run], quorate: Sequence[Run]) -> str:
 
 
 def _damage(runs: Sequence[Run]) -> tuple[float, bool, float]:
-    """The worst split brain, whether an outage had no end, and the worst loss. A loss that could not be counted is no advantage."""
+    """Return the worst split brain, whether an outage did not end, and the worst loss. An unknown loss counts as infinite."""
     lost = max(math.inf if run.lost is None else run.lost for run in runs)
     return max(run.overlap_s for run in runs), not all(run.recovered for run in runs), lost
 
@@ -99,7 +99,7 @@ def _cell(contender: Contender, fault: Fault, cells: Cells) -> str:
 
 
 def comparison(service: Service, cells: Cells) -> str:
-    """The service's table, with a row for each contender that has a run."""
+    """Return the service's table, with a row for each contender that has a run."""
     damage = "duplicate VIP" if service.behind_vip else "split brain, rows"
     headings = [f"{fault.heading}: {damage if fault.is_about_safety else 'downtime in s'}" for fault in Fault]
     rows = []

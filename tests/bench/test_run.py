@@ -1,4 +1,4 @@
-"""What a run concludes from what the samplers wrote. Starts nothing."""
+"""A run draws the right conclusions from the samples. These tests start no process."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_who_has_stopped_leads_no_more() -> None:
 
 
 def watched(elapsed_s: float, *, old_until_s: float, new_from_s: float | None = None) -> Sight:
-    """The fault is at 0. The client writes every 0.1 s while a member accepts writes."""
+    """Return an observation `elapsed_s` after the fault. The client writes every 0.1 s while a member accepts writes."""
     spans_s = {"h1": (-1.0, min(old_until_s, elapsed_s))} | ({} if new_from_s is None else {"h2": (new_from_s, elapsed_s)})
     ticks = {name: range(round(first_s * 10), round(last_s * 10) + 1) for name, (first_s, last_s) in spans_s.items()}
     took = [(name, FAULT_NS + tick * SECOND_NS // 10) for name, each in ticks.items() for tick in each]

@@ -50,7 +50,7 @@ def test_the_default_rows_change_no_timing_of_consul() -> None:
 
 @pytest.mark.parametrize("contender", [each for each in CONTENDERS.values() if each.product is Product.PATRONI], ids=lambda each: each.name)
 def test_patroni_keeps_its_own_rule_of_times(contender: Any) -> None:
-    """Patroni silently changes what breaks it: ttl >= 20 and loop_wait + 2 * retry_timeout <= ttl."""
+    """Patroni silently changes settings that violate ttl >= 20 or loop_wait + 2 * retry_timeout <= ttl."""
     settings = contender.settings
     assert settings.ttl_s >= 20
     assert settings.loop_wait_s + 2 * settings.retry_timeout_s <= settings.ttl_s

@@ -1,4 +1,4 @@
-"""From runs to the tables, the README's section and the chart. Starts nothing."""
+"""The tables, the README's section and the chart are generated correctly from runs. These tests start no process."""
 
 from __future__ import annotations
 

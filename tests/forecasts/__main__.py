@@ -13,7 +13,7 @@ from tests.forecasts.series import KINDS, PREDICTABLE, Generator
 from tests.install import needs
 
 SEEDS = (2001, 2002, 2003, 2004, 2005)
-"""No constant of the rules was chosen with these. Use others for tuning."""
+"""The rules' constants were not tuned on these seeds. Use other seeds for tuning."""
 EACH = 40
 LATENCIES = 240
 FIXED_LIMIT = "quorate_headroom_ratio < 0.1"

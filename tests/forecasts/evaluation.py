@@ -25,7 +25,7 @@ def groups() -> dict[str, dict[str, Any]]:
 
 
 def shipped(alert: str) -> str:
-    """The alert as one expression. Prometheus runs no recording rules on imported samples, so they become subqueries."""
+    """Return the shipped alert as one expression. Recording rules do not run on imported samples, so they become subqueries."""
     rules = groups()["quorate-forecasts"]["rules"]
 
     def inline(match: re.Match[str]) -> str:
@@ -46,7 +46,7 @@ def _seconds(duration: str) -> int:
 
 
 def _samples(metric: str, rows: Values) -> Iterator[str]:
-    """They precede the evaluations by a second, so that none is on the edge of a range, which Prometheus 2 and 3 treat differently."""
+    """Yield the samples, each a second before an evaluation. Prometheus 2 and 3 treat a sample on the edge of a range differently."""
     for number, row in enumerate(rows):
         series = f'{metric}{{check="c",row="{number}"}}'
         yield from (f"{series} {value} {START_S + STEP_S * at - 1}\n" for at, value in enumerate(row[:END].tolist()))
@@ -54,7 +54,7 @@ def _samples(metric: str, rows: Values) -> Iterator[str]:
 
 @contextmanager
 def serving(binary: Path, promtool: Path, free: Values, latency: Values) -> Iterator[Prometheus]:
-    """A Prometheus with these series, which belong to one critical check."""
+    """Run a Prometheus that contains these series, all of which belong to one critical check."""
 
     def lines() -> Iterator[str]:
         yield from _samples("quorate_headroom_ratio", free)
@@ -69,7 +69,7 @@ def serving(binary: Path, promtool: Path, free: Values, latency: Values) -> Iter
 
 
 def firing(prometheus: Prometheus, expression: str, rows: int) -> dict[str, Mask]:
-    """Where in the scored days the expression has a result, by the label `within`. The key "" is for any result."""
+    """Return where the expression has a result in the scored days, by the label `within`. The key "" covers all results."""
     found = {"": np.zeros((rows, END), bool)}
     period = {"start": START_S + STEP_S * BEGIN, "end": START_S + STEP_S * (END - 1), "step": STEP_S}
     for series in prometheus.get("query_range", query=expression, **period)["result"]:

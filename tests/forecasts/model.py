@@ -12,7 +12,7 @@ def _offset(values: Values, samples: int) -> Values:
 
 
 def _lowest(values: Values, width: int) -> Values:
-    """The minimum of the last `width` samples."""
+    """Return the rolling minimum of the last `width` samples."""
     covered = 1
     while covered < width:
         step = min(covered, width - covered)
@@ -26,7 +26,7 @@ def _highest(values: Values, width: int) -> Values:
 
 
 def runs_out(free: Values) -> dict[str, Mask]:
-    """When QuorateRunsOut fires, by its label `within`."""
+    """Return when QuorateRunsOut fires, by its label `within`."""
     is_new_low = (free < 0.8 * _offset(_lowest(free, 7 * DAY), 6 * HOUR)) | (free < 0.05)
     is_not_enlarged = free < _offset(_highest(free, DAY), DAY)
     scales = {"3h": (HOUR // 2, 5, is_new_low), "18h": (4 * HOUR, 4.5, is_new_low), "2d": (DAY, 2, is_not_enlarged)}
@@ -39,7 +39,7 @@ def runs_out(free: Values) -> dict[str, Mask]:
 
 
 def is_slower(latency: Values) -> Mask:
-    """When QuorateCheckSlower fires."""
+    """Return when QuorateCheckSlower fires."""
     floor = _lowest(latency, HOUR // 2)
     usual = np.fmax.reduce([_offset(_highest(floor, 4 * HOUR), days * DAY - 2 * HOUR) for days in range(1, 8)])
     return (floor > 1.5 * usual) & (floor > 0.01)

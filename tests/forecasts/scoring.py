@@ -16,7 +16,7 @@ USEFUL_LEAD = HOUR
 
 @dataclass
 class Score:
-    """Totals over any number of series. `leads_h` has an entry for each event that was found."""
+    """Totals over any number of series. `leads_h` has the lead time of each detected event."""
 
     true: int = 0
     false: int = 0
@@ -38,7 +38,10 @@ class Score:
         return self.false_on_healthy / max(1, self.healthy) * 30 * DAY / (END - BEGIN)
 
     def add_exhaustions(self, free: Values, firing: Mask) -> None:
-        """A warning is true if the resource runs out within 72 h. An exhaustion is found if a true warning came at least 1 h before."""
+        """Score exhaustion warnings.
+
+        A warning is true if the resource runs out within 72 h. An exhaustion is detected if a true warning came at least 1 h before.
+        """
         for row, fires in zip(free, firing, strict=True):
             out = next(iter(np.flatnonzero(row <= 0).tolist()), None)
             if out is not None and out <= BEGIN:
@@ -51,7 +54,7 @@ class Score:
                 self.leads_h += [lead / HOUR for lead in leads[:1] if lead >= USEFUL_LEAD]
 
     def add_slowdowns(self, slowed: Mask, firing: Mask) -> None:
-        """A warning is true if it begins during the slowdown. Its lead is negative."""
+        """Score slowdown warnings. A warning is true if it begins during the slowdown, so its lead time is negative."""
         for row, fires in zip(slowed, firing, strict=True):
             warnings = _warnings(fires)
             leads = [int(row.argmax()) - start for start in warnings if row[start]]
@@ -67,6 +70,6 @@ class Score:
 
 
 def _warnings(fires: Mask) -> list[int]:
-    """The sample at which each warning in the scored days begins."""
+    """Return the sample at which each warning in the scored days begins."""
     at = BEGIN + np.flatnonzero(fires[BEGIN:END])
     return at[np.diff(at, prepend=0) > SAME_WARNING].tolist()

@@ -31,7 +31,7 @@ def _ramp(start: float, length: float) -> Values:
 
 
 class Generator:
-    """Draws series. Each kind of resource is a method that returns the used share."""
+    """Generates random series. Each kind of resource is a method that returns the used share over time."""
 
     def __init__(self, seed: int) -> None:
         self._random = np.random.default_rng(seed)
@@ -41,7 +41,7 @@ class Generator:
         return float(np.exp(self._uniform(np.log(low), np.log(high))))
 
     def _noise(self, width: int = 1) -> Values:
-        """Noise with a standard deviation of 1, correlated over `width` samples."""
+        """Return noise with a standard deviation of 1, correlated over `width` samples."""
         return np.convolve(self._random.normal(size=LENGTH + width - 1), np.ones(width), "valid") / np.sqrt(width)
 
     def _day_cycle(self) -> Values:
@@ -51,11 +51,11 @@ class Generator:
         return (T + self._uniform(0, DAY)) % DAY
 
     def _work(self) -> Values:
-        """Accumulated work: 1 for each sample on average, but uneven, and faster by day."""
+        """Return the accumulated work. It grows by 1 per sample on average, but unevenly, and faster during the day."""
         return np.cumsum(np.maximum(1 + self._uniform(0, 0.7) * self._day_cycle() + 0.25 * self._noise(6), 0))
 
     def _since_cleanup(self, period: float, until: float = LENGTH) -> Values:
-        """The work since the last run of a periodic cleanup, in periods."""
+        """Return the work since the last run of a periodic cleanup, in periods."""
         work = self._work()
         phase = self._uniform(0, period)
         cleanup = (np.minimum(T, until) + phase) // period * period - phase
@@ -65,7 +65,7 @@ class Generator:
         return int(self._uniform(BEGIN + 3 * DAY, END - DAY))
 
     def _with_leak(self, base: Values, shortest: float, longest: float, power: float = 1) -> Values:
-        """Add a leak that takes between `shortest` and `longest` to use up what the peaks of `base` leave."""
+        """Add a leak that takes between `shortest` and `longest` samples to use up the headroom above the peaks of `base`."""
         full = self._exhaustion()
         work = self._work()
         start = max(0, int(full - self._log_uniform(shortest, longest)))
@@ -146,11 +146,14 @@ class Generator:
         return self._with_leak(0.85 * self.flat(), 2, HOUR)
 
     def headroom(self, kinds: Sequence[Callable[[Generator], Values]], each: int) -> Values:
-        """The free share, with `each` rows of each kind."""
+        """Return the free share over time, with `rows_per_kind` rows for each kind."""
         return np.array([1 - np.clip(kind(self) + 0.001 * self._noise(), 0, 1) for kind in kinds for _ in range(each)])
 
     def latency(self, rows: int) -> tuple[Values, Mask]:
-        """Seconds with a daily cycle, spikes and sometimes a nightly job; and where they were slowed down, which is in every other row."""
+        """Return latencies in seconds, and a mask of the slowdowns, which occur in every other row.
+
+        The latencies have a daily cycle, spikes, and sometimes a nightly job.
+        """
         values = np.empty((rows, LENGTH))
         slowed = np.zeros((rows, LENGTH), bool)
         for row in range(rows):

@@ -1,4 +1,4 @@
-"""The forecast rules, recording rules included, on series that are too long to write out for `promtool test rules`."""
+"""Tests the forecast rules and their recording rules on series that are too long to write out for `promtool test rules`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ DAY = 24 * 60
 
 
 def assert_firing(folder: Path, series: Mapping[str, list[float]], step_min: int, expected: Mapping[tuple[int, int], list[str]]) -> None:
-    """`expected`: for each period, from minute to minute, the checks that have an alert at some time in it."""
+    """Assert which checks have an alert in each period. The keys of `expected` are the start and end of a period, in minutes."""
     severity = groups()["quorate-checks"]["rules"][0]
     rules = {"groups": [{"name": "forecasts", "rules": [severity, *groups()["quorate-forecasts"]["rules"]]}]}
     queries = [

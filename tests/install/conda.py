@@ -1,4 +1,4 @@
-"""Parts from conda-forge: a program with the libraries it needs, in a folder of its own in the cache. Only the standard library."""
+"""Installs programs from conda-forge, each with its libraries in its own directory in the cache. Standard library only."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from tests.install.parts import CannotObtain, cache_bin, link_into_cache, run
 
 
 def install_program(name: str, *packages: str) -> None:
-    """Put conda-forge's packages (that of this name, if none are named) into the cache, and a link to the program beside the others.
+    """Install packages from conda-forge into the cache, and link the program `name` into the cache's `bin`.
 
-    Needs micromamba.
+    Without `packages`, the package `name` is installed. This needs micromamba.
     """
     if shutil.which("micromamba") is None:
         raise CannotObtain("there is no micromamba")

@@ -1,4 +1,4 @@
-"""Debian packages, unpacked into the cache. Needs no root and changes nothing else: apt works with package lists of its own.
+"""Debian packages, unpacked into the cache. Needs no root and changes nothing else: apt uses private package lists.
 
 A package is unpacked together with the dependencies that this machine lacks. Its programs get a library search path relative to their own
 location, so they need no wrapper or environment variable, and the tree can be copied. Only the standard library.
@@ -30,12 +30,12 @@ NO_HOOKS = """\
 
 
 def tree_of(package: str) -> Path:
-    """The directory that stands for `/` to an unpacked package."""
+    """Return the directory that serves as `/` for an unpacked package."""
     return cache_bin().parent / "debian" / package
 
 
 def find_file(package: str, pattern: str) -> Path | None:
-    """A file of the package, installed or else unpacked. `pattern` is a glob relative to `/`."""
+    """Find a file of the package, in the system or else in the cache. `pattern` is a glob relative to `/`."""
     return next((path for root in (Path("/"), tree_of(package)) for path in sorted(root.glob(pattern))), None)
 
 
@@ -56,7 +56,7 @@ def unpack(packages: Sequence[str], programs: Sequence[str] = (), *, on_path: bo
 
 
 def has_libraries(program: Path) -> bool:
-    """False for an unpacked program that needs a library which has been removed from the machine since."""
+    """Return False for an unpacked program that needs a library which has since been removed from the machine."""
     if not program.resolve().is_relative_to(tree_of("").resolve()):
         return True
     return "not found" not in _ldd(program.resolve())
@@ -68,7 +68,7 @@ def _ldd(program: Path) -> str:
 
 @functools.cache
 def for_all_users(path: Path) -> Path:
-    """`path`, or its counterpart in a temporary copy of its tree if root's cache is closed to the user that a server runs as."""
+    """Return a path that all users can read: `path` itself or, if root's cache is private, the same file in a temporary copy."""
     trees = tree_of("").resolve()
     real = path.resolve()
     if os.geteuid() != 0 or not real.is_relative_to(trees) or all(each.stat().st_mode & stat.S_IXOTH for each in real.parents):
@@ -87,7 +87,7 @@ def for_all_users(path: Path) -> Path:
 
 @contextmanager
 def _apt() -> Iterator[tuple[str, ...]]:
-    """An apt-get command that writes only to the cache. One process uses it at a time."""
+    """Yield an apt-get command that writes only to the cache. A lock ensures that one process uses it at a time."""
     if shutil.which("apt-get") is None:
         raise CannotObtain("this machine has no apt-get")
     state = cache_bin().parent / "apt"
@@ -164,7 +164,7 @@ def make_tree(place: Path, release: str, *packages: str) -> None:
 
 
 def extend_tree(tree: Path, place: Path, *packages: str) -> None:
-    """A copy of such a tree with more packages. This machine's apt fetches them, for the tree has no index."""
+    """Copy a tree from `make_tree`, and install more packages in it. This machine's apt downloads them, as the tree has no index."""
     half = place.with_name(f".{place.name}.{os.getpid()}")
     try:
         run("cp", "-a", str(tree), str(half))

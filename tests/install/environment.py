@@ -1,8 +1,8 @@
-"""Makes `.venv` with quorate (editable), its demo's Postgres and its test tools: what `make install` runs.
+"""Creates `.venv` with an editable quorate, the demo's Postgres and the test tools. This is what `make install` runs.
 
-Runs on the machine's own Python before anything is installed, so it imports only the standard library. It must never touch anything
-outside the checkout and its cache, never need root, and be quick when nothing changed: a stamp in `.venv` names what it was made from.
-Everything it says goes to standard error: `make demo ARGS="--output json"` has standard output to itself.
+It runs on the machine's own Python before anything is installed, so it imports only the standard library. It needs no root, and changes
+nothing outside the checkout and its cache. A stamp file in `.venv` identifies the inputs, so it is quick when nothing has changed. All
+messages go to standard error, so that `make demo ARGS="--output json"` prints only JSON on standard output.
 """
 
 from __future__ import annotations
@@ -39,18 +39,18 @@ UNREACHABLE = re.compile(
     r"|name resolution|ProxyError|Cannot connect to proxy|SSLError|SSLCertVerificationError|Connection refused|Network is unreachable"
     r"|Connection to \S+ timed out|Connection aborted|HTTP error \d+|\d{3} (?:Server|Client) Error"
 )
-"""What pip prints when it cannot fetch, as opposed to: what it asked for does not exist."""
+"""Matches pip's messages about network failures, as opposed to a package that does not exist."""
 
 REASON = re.compile(r"\[Errno -?\d+\] [\w ]+|\[SSL: \w+\]")
-"""The system's own word for it, inside pip's."""
+"""Matches the operating system's error within pip's message."""
 
 
 class InstallError(Exception):
-    """The environment cannot be made; the text is for a person and says what to do."""
+    """The environment cannot be created. The message tells the user what to do."""
 
 
 def main() -> int:
-    """Make or renew the environment; 0 when it is there."""
+    """Create or update the environment, and return the exit code."""
     parser = argparse.ArgumentParser(description="Make .venv with quorate and its test tools.")
     parser.add_argument("--renew-lock", action="store_true", help="choose the newest versions and write requirements.lock")
     parser.add_argument("--venv", type=Path, default=VENV, help="make this environment instead")
@@ -74,12 +74,12 @@ def main() -> int:
 
 
 def say(sentence: str) -> None:
-    """One line of progress."""
+    """Print a progress message to standard error."""
     print(f"install: {sentence}", file=sys.stderr, flush=True)
 
 
 def install(venv: Path) -> None:
-    """Bring the environment up to what pyproject.toml and requirements.lock say; nothing when it is."""
+    """Update the environment to match pyproject.toml and requirements.lock, unless it already does."""
     stamp = venv / "made-from"
     wanted = fingerprint()
     if is_current(venv):
@@ -97,13 +97,13 @@ def install(venv: Path) -> None:
 
 
 def is_current(venv: Path) -> bool:
-    """Whether the environment works, and was made from today's pyproject.toml and requirements.lock."""
+    """Return whether the environment works and was built from the current pyproject.toml and requirements.lock."""
     stamp = venv / "made-from"
     return stamp.is_file() and stamp.read_text(encoding="utf-8") == fingerprint() and _works(venv)
 
 
 def fingerprint() -> str:
-    """Names what the environment is made from: the two files, and where the checkout is (an editable install points there)."""
+    """Return a hash of the two input files and the checkout's path, to which an editable install points."""
     digest = hashlib.sha256(str(ROOT).encode())
     for path in MADE_FROM:
         digest.update(path.read_bytes())
@@ -111,7 +111,7 @@ def fingerprint() -> str:
 
 
 def renew_lock() -> None:
-    """Install without constraints into a throwaway environment and write down what came."""
+    """Install without constraints into a temporary environment, and write the resulting versions to requirements.lock."""
     with tempfile.TemporaryDirectory(prefix="q-lock-") as folder:
         venv = Path(folder) / "venv"
         _make_venv(venv)
@@ -134,18 +134,18 @@ def _require_python() -> None:
 
 @contextmanager
 def _alone() -> Iterator[None]:
-    """Two makes at once: the second waits for the first and then finds everything done."""
+    """Serialise concurrent installations. The second one waits for the first, and then finds nothing to do."""
     with MADE_FROM[0].open("rb") as held:
         try:
             fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            say("another one is running here; waiting for it")
+            say("another installation is running here; waiting for it")
             fcntl.flock(held, fcntl.LOCK_EX)
         yield
 
 
 def _works(venv: Path) -> bool:
-    """Whether the environment's Python runs, is new enough and has pip."""
+    """Return whether the environment's Python runs, is new enough and has pip."""
     python = venv / "bin/python"
     probe = f"import sys, pip; sys.exit(sys.version_info < {OLDEST!r})"
     try:
@@ -167,12 +167,12 @@ def _make_venv(venv: Path) -> None:
 
 
 def _pip(venv: Path, *arguments: str, constraints: Path | None) -> None:
-    """Run pip with a line of progress every two seconds; InstallError with the cause in one line."""
+    """Run pip, and report its progress every two seconds. Raise InstallError with a one-line cause if it fails."""
     environment = os.environ | {"PIP_DISABLE_PIP_VERSION_CHECK": "1", "PIP_NO_INPUT": "1"}
     environment.setdefault("PIP_RETRIES", "2")
     environment.setdefault("PIP_CACHE_DIR", str(Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "quorate", "pip")))
     if constraints is not None:
-        environment["PIP_CONSTRAINT"] = str(constraints)  # the variable also holds for the build's own tools; -c does not
+        environment["PIP_CONSTRAINT"] = str(constraints)  # unlike -c, the variable also applies to build dependencies
     command = [str(venv / "bin/python"), "-m", "pip", *arguments, "--progress-bar", "off"]
     said: deque[str] = deque(maxlen=200)
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment, cwd=ROOT) as pip:
@@ -197,14 +197,14 @@ def _report_progress(lines: Iterator[str], said: deque[str]) -> None:
 
 
 def _cause(said: deque[str]) -> str:
-    """What went wrong, from pip's own words."""
+    """Summarise why pip failed, from its output."""
     unreachable = [line for line in said if UNREACHABLE.search(line)]
     if unreachable:
         reason = REASON.search(unreachable[-1]) or UNREACHABLE.search(unreachable[-1])
         words = reason.group() if reason else unreachable[-1]
         return f"the package index cannot be reached; check the network or pip's own settings. pip said: {words}"
     errors = [line for line in said if line.lower().startswith("error:")] or list(said)[-1:]
-    return f"pip could not do it: {' '.join(errors)[:600]}"
+    return f"pip failed: {' '.join(errors)[:600]}"
 
 
 def _pinned() -> int:

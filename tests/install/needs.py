@@ -1,9 +1,10 @@
-"""The parts that tests need beside Python: where they are, why they are needed, and how they come onto this machine.
+"""The programs and files ("parts") that the tests need besides Python: where they are, what for, and how to obtain them.
 
-`find` only looks; `prepare` also fetches, and says what and why. A part is first looked for on the machine, then in the cache
-(${XDG_CACHE_HOME:-~/.cache}/quorate). A missing one is unpacked from Debian's packages (debian.py), taken from conda-forge (conda.py) or
-built from source (golang.py), all into the cache. A few parts of `make test-all` need system packages (system.py).
-Only the standard library. `python -m tests.install.needs [NAME ...]` gets all parts, or the named ones.
+`find` only searches, and `prepare` also fetches what is missing. A part is looked for on the machine first, and then in the cache
+(${XDG_CACHE_HOME:-~/.cache}/quorate). A missing one is put into the cache from Debian's packages (debian.py), from conda-forge (conda.py)
+or from source (golang.py). A few parts of `make test-all` need system packages (system.py).
+
+`python -m tests.install.needs [NAME ...]` obtains all parts, or the named ones. Standard library only.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ DEFAULT_PARTS = (
     "pgBackRest",
     "restic",
 )
-"""What `make test` gets. A test that needs another part belongs to `make test-all`: see tests/extended.py."""
+"""The parts that `make test` obtains. A test that needs any other belongs to `make test-all`; see tests/extended.py."""
 DEBIAN_TREE = cache_bin().parent / "debian-tree"
 DEBIAN_PYTHONS = ("3.11", "3.13")
 HOST_PACKAGES = "systemd systemd-sysv dbus python3 postgresql redis-server iproute2 procps logrotate"
@@ -56,12 +57,12 @@ POSTGRES_BIN = "usr/lib/postgresql/15/bin"
 
 
 def find(name: str) -> Path | None:
-    """Where the part of this name is on this machine; None: nowhere. Never installs."""
+    """Return the location of the named part, or None if it is missing. This never installs anything."""
     return PARTS[name].find()
 
 
 def use_cache() -> None:
-    """Let this process and its children find what is in the cache, as the product and the tests' scripts look: on PATH and by PG_BIN."""
+    """Make the cached programs available to this process and its children, through PATH and PG_BIN."""
     path = os.environ.get("PATH", os.defpath).split(os.pathsep)
     os.environ["PATH"] = os.pathsep.join(dict.fromkeys((*path, *SBIN.split(":"), str(cache_bin()))))
     postgres = _find_postgres_15()
@@ -70,7 +71,7 @@ def use_cache() -> None:
 
 
 def prepare(say: Say, names: tuple[str, ...] = ()) -> tuple[Missing, ...]:
-    """Look for every part (or these) and get what is not there; what could not be had and has no stand-in."""
+    """Obtain the named parts, or all, if they are missing. Return those that are unavailable and have no fallback."""
     parts = [part for part in PARTS.values() if not names or part.name in names]
     unavailable = install_system_packages(parts, say)
     found = [prepare_part(part, say) for part in parts if part not in [each.part for each in unavailable]]
@@ -78,7 +79,10 @@ def prepare(say: Say, names: tuple[str, ...] = ()) -> tuple[Missing, ...]:
 
 
 def install_system_packages(parts: Iterable[Part], say: Say) -> tuple[Missing, ...]:
-    """Install what the missing parts need, after one question for all; the parts for which that failed. Raises system.NotConfirmed."""
+    """Install the system packages of the missing parts, after one confirmation for all.
+
+    Return the parts for which that failed. Raise system.NotConfirmed if the user declines.
+    """
     lacking = [part for part in parts if part.system_packages and part.find() is None]
     if not lacking:
         return ()
@@ -95,7 +99,7 @@ def install_system_packages(parts: Iterable[Part], say: Say) -> tuple[Missing, .
 
 
 def prepare_part(part: Part, say: Say) -> Missing | None:
-    """Look for this part and get it if it is not there; why it could not be had, if it has no stand-in. Installs no system package."""
+    """Obtain the part if it is missing, without installing system packages. Return a Missing if that fails and it has no fallback."""
     if (place := part.find()) is not None:
         say(f"{part.name}: {place}")
         return None
@@ -104,7 +108,7 @@ def prepare_part(part: Part, say: Say) -> Missing | None:
     try:
         part.obtain(say)
         if (place := part.find()) is None:
-            raise CannotObtain("it was fetched but is not where it should be")
+            raise CannotObtain("it was fetched, but is not in the expected location")
     except CannotObtain as error:
         return _do_without(part, str(error), say)
     say(f"{part.name}: {place} (took {time.monotonic() - began_s:.0f} s)")
@@ -113,9 +117,9 @@ def prepare_part(part: Part, say: Say) -> Missing | None:
 
 def _do_without(part: Part, cause: str, say: Say) -> Missing | None:
     if part.stand_in is not None:
-        say(f"{part.name} cannot be had: {cause}. Instead: {part.stand_in}")
+        say(f"{part.name} is unavailable: {cause}. Instead: {part.stand_in}")
         return None
-    say(f"{part.name} cannot be had: {cause}")
+    say(f"{part.name} is unavailable: {cause}")
     return Missing(part, cause)
 
 
@@ -131,7 +135,7 @@ def _find_postgres_15() -> Path | None:
 
 
 def _find_faketime() -> Path | None:
-    """Postgres inherits LD_PRELOAD from the agent, and runs as another user."""
+    """Return libfaketime at a path that all users can read, because Postgres inherits LD_PRELOAD and runs as another user."""
     library = debian.find_file(FAKETIME, "usr/lib/*/faketime/libfaketimeMT.so.1")
     return None if library is None else debian.for_all_users(library)
 
@@ -145,7 +149,7 @@ def powerdns_file(pattern: str) -> Path | None:
 
 
 def _find_kubernetes() -> Path | None:
-    """The API server, if what it cannot do without lies beside it."""
+    """Return the API server, provided that etcd and the scheduler are in the same directory."""
     program = find_program("kube-apiserver")
     beside = program.resolve().parent if program is not None else Path()
     return program if (beside / "etcd").exists() and (beside / "kube-scheduler").exists() else None
@@ -162,7 +166,7 @@ def _obtain_patroni(_: Say) -> None:
 
 
 def _find_repmgr() -> Path | None:
-    """It is an extension of the system's Postgres 15."""
+    """Find repmgr in the system's Postgres 15, of which it is an extension."""
     program = Path("/", POSTGRES_BIN, "repmgr")
     return program if program.exists() else None
 
@@ -177,7 +181,7 @@ def _obtain_newest_python(_: Say) -> None:
 
 
 def _obtain_wheels(_: Say) -> None:
-    """All that users install, for the Pythons of Debian 12 and 13."""
+    """Download the wheels of all runtime dependencies, for the Python versions of Debian 12 and 13."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     extras = [each for name, extra in project["optional-dependencies"].items() if name != "test" for each in extra]
     half = WHEELS.with_name(f".{WHEELS.name}")
@@ -188,7 +192,10 @@ def _obtain_wheels(_: Say) -> None:
 
 
 def _unpacked(name: str, purpose: str, packages: str, programs: str, also: Callable[[], Path | None] | None = None) -> Part:
-    """A part that is unpacked from Debian's packages. It is the first of `programs`; `also` finds a further file that it needs."""
+    """Define a part that is unpacked from Debian's packages.
+
+    Its location is the first of `programs`. `find_extra_file` locates a further file that it needs.
+    """
 
     def find_all() -> Path | None:
         found = [find_program(Path(program).name) for program in programs.split()]
@@ -206,7 +213,7 @@ def _unpacked(name: str, purpose: str, packages: str, programs: str, also: Calla
 
 
 def _installed(name: str, purpose: str, packages: str, find_it: Callable[[], Path | None]) -> Part:
-    """A part that works only from its place in the system."""
+    """Define a part that works only when it is installed as a system package."""
     return Part(
         name=name,
         purpose=purpose,
@@ -236,7 +243,7 @@ def _debian_host(version: int, release: str) -> Part:
 
 
 def _traefik(say: Say) -> None:
-    """From conda-forge, in seconds; built where there is no micromamba."""
+    """Install Traefik from conda-forge, which takes seconds. If that fails, build it from source."""
     try:
         install_program("traefik", f"traefik={TRAEFIK_VERSION}")
     except CannotObtain:
@@ -271,13 +278,13 @@ PARTS: Mapping[str, Part] = {
         _unpacked("Prometheus", "evaluate the alert rules and the dashboards", "prometheus", "usr/bin/prometheus"),
         _installed(
             "Alertmanager",
-            "hear the alerts of a real Alertmanager, and ask it back",
+            "send alerts through a real Alertmanager, and query it",
             "prometheus-alertmanager",
             lambda: find_program("prometheus-alertmanager"),
         ),
         _installed(
             "Chromium",
-            "see the status page as people do",
+            "test the web UI in a browser",
             "chromium chromium-driver",
             lambda: find_program("chromium") if find_program("chromedriver") else None,
         ),
@@ -293,7 +300,7 @@ PARTS: Mapping[str, Part] = {
         Part(
             name="Traefik",
             purpose="check a real Traefik",
-            how=f"put Traefik {TRAEFIK_VERSION} on PATH, or micromamba, which gets it from conda-forge, or let make test-all build it (Go)",
+            how=f"put Traefik {TRAEFIK_VERSION} on PATH, or micromamba (for conda-forge), or let make test-all build it (Go)",
             find=lambda: find_program("traefik", TRAEFIK_VERSION),
             obtain=_traefik,
             cost=f"micromamba create traefik={TRAEFIK_VERSION}, or building it (about 6 min on 2 cores); into the cache, once",
@@ -303,7 +310,7 @@ PARTS: Mapping[str, Part] = {
             "nginx", "send clients to the leader through a real nginx", "nginx libnginx-mod-stream", "usr/sbin/nginx", nginx_stream_module
         ),
         _unpacked("PgBouncer", "send clients to the leader through a real PgBouncer", "pgbouncer", "usr/sbin/pgbouncer"),
-        _unpacked("keepalived", "have a real keepalived hold a VIP where the leader is", "keepalived", "usr/sbin/keepalived"),
+        _unpacked("keepalived", "keep a VIP on the leader with a real keepalived", "keepalived", "usr/sbin/keepalived"),
         Part(
             name="Patroni",
             purpose="compare its failovers with quorate's",
@@ -313,7 +320,7 @@ PARTS: Mapping[str, Part] = {
             cost=f"pip install {PATRONI} (into its own virtualenv in the cache, about 20 s)",
         ),
         _installed("repmgr", "compare its failovers with quorate's", "postgresql-15 postgresql-15-repmgr", _find_repmgr),
-        _installed("Docker", "have containers led and fenced by a real Docker Engine", "docker.io", lambda: find_program("dockerd")),
+        _installed("Docker", "fail over and fence containers in a real Docker Engine", "docker.io", lambda: find_program("dockerd")),
         Part(
             name="Compose",
             purpose="bring compose.yaml up",
@@ -324,7 +331,7 @@ PARTS: Mapping[str, Part] = {
         ),
         Part(
             name="wheels",
-            purpose="install quorate where no package index is reached",
+            purpose="install quorate without a package index",
             how="let make test-all fetch them from PyPI",
             find=lambda: WHEELS if WHEELS.is_dir() else None,
             obtain=_obtain_wheels,
@@ -344,7 +351,7 @@ PARTS: Mapping[str, Part] = {
         ),
         Part(
             name="Valkey",
-            purpose="check and lead a real Valkey",
+            purpose="check and fail over a real Valkey",
             how="put valkey-server on PATH, or micromamba, which gets it from conda-forge",
             find=lambda: find_program("valkey-server"),
             obtain=lambda _: install_program("valkey-server"),
@@ -366,10 +373,10 @@ PARTS: Mapping[str, Part] = {
             obtain=_obtain_newest_python,
             cost=f"micromamba create python={NEWEST_PYTHON} (into the cache), and an environment in .venv (about two minutes)",
         ),
-        _unpacked("BIND", "turn DNS names by dynamic updates on a real server", "bind9 bind9-dnsutils", "usr/sbin/named usr/bin/nsupdate"),
+        _unpacked("BIND", "send dynamic DNS updates to a real server", "bind9 bind9-dnsutils", "usr/sbin/named usr/bin/nsupdate"),
         _unpacked(
             "PowerDNS",
-            "turn DNS names by the API of a real server",
+            "update DNS records through the API of a real server",
             "pdns-server pdns-backend-sqlite3",
             "usr/sbin/pdns_server usr/bin/pdnsutil",
             lambda: powerdns_file(SQLITE_SCHEMA),
@@ -380,7 +387,7 @@ PARTS: Mapping[str, Part] = {
             "systemd",
             lambda: find_program("systemctl") if Path("/lib/systemd/systemd").exists() else None,
         ),
-        _unpacked("nftables", "hold leases in the kernel, and part the lab's hosts from one another", "nftables", "usr/sbin/nft"),
+        _unpacked("nftables", "test the kernel fence, and partition the lab's hosts", "nftables", "usr/sbin/nft"),
         _unpacked("iproute2", "make the lab's hosts", "iproute2", "bin/ip"),
         Part(
             name=FAKETIME,
@@ -394,13 +401,13 @@ PARTS: Mapping[str, Part] = {
 }
 TREE_WITH_OTHERS = Part(
     name="Debian tree with other tools",
-    purpose="move from them to quorate",
+    purpose="migrate from them to quorate",
     how="as root, on Debian: make walks",
     find=lambda: OTHERS_TREE if OTHERS_TREE.is_dir() else None,
     obtain=lambda _: debian.extend_tree(host_tree(12), OTHERS_TREE, *OTHERS.split()),
     cost="a copy of the Debian tree with their packages (600 MB into the cache, about a minute)",
 )
-"""Only the tests marked `walk` need it, and they get it themselves."""
+"""Only the end-to-end tests (marker `walk`) need this part, and they obtain it themselves."""
 
 
 def _tell(line: str) -> None:
@@ -409,7 +416,7 @@ def _tell(line: str) -> None:
 
 
 def main(names: tuple[str, ...]) -> int:
-    """Get these parts, or all. Exit code: 0 all is there, 1 a part could not be had, 2 there is no part of that name."""
+    """Obtain the named parts, or all. Return 0 on success, 1 if a part is unavailable, and 2 for an unknown name."""
     by_name = {name.casefold(): name for name in PARTS}
     if unknown := [name for name in names if name.casefold() not in by_name]:
         sys.stderr.write(f"needs: there is no part {', '.join(map(repr, unknown))}; there are: {', '.join(map(repr, PARTS))}\n")

@@ -1,6 +1,6 @@
-"""What a part is, and what every way of getting one needs: the cache, running a program, one clear line when it cannot be had.
+"""The definition of a part, and the helpers for obtaining one: the cache, running a program, and error reporting.
 
-Only the standard library.
+Standard library only.
 """
 
 from __future__ import annotations
@@ -19,56 +19,59 @@ SBIN = "/usr/sbin:/sbin"
 
 
 class CannotObtain(Exception):
-    """The part cannot be had here; the text says why."""
+    """The part cannot be obtained on this machine. The message gives the reason."""
 
 
 @dataclass(frozen=True)
 class Part:
-    """One thing that is no Python package. `purpose` completes "needed to ..."; `how` tells a person; `stand_in` is used without it."""
+    """A dependency of the tests that is not a Python package.
+
+    `purpose` completes the phrase "needed to ...". `hint` tells the user how to get it. `fallback` describes what is used without it.
+    """
 
     name: str
     purpose: str
     how: str
     find: Callable[[], Path | None]
     obtain: Callable[[Say], None]
-    """Fetch it; what takes long says how it goes on."""
+    """Fetches the part, and reports progress if that takes long."""
     cost: str
     stand_in: str | None = None
     is_built: bool = False
-    """It takes minutes, so tests/run.py gets it in the background and postpones the tests that need it."""
+    """Whether it takes minutes to obtain. If so, tests/run.py builds it in the background and postpones the tests that need it."""
     system_packages: tuple[str, ...] = ()
     """What has to be installed on the machine before `obtain` runs. Never set for a part of `make test`."""
 
     @property
     def left_out(self) -> str:
-        """What a run without it did not do."""
+        """The description of this part in the report of skipped tests."""
         return f"{self.name}, needed to {self.purpose}"
 
 
 @dataclass(frozen=True)
 class Missing:
-    """A part that could not be had, and why."""
+    """A part that could not be obtained, with the reason."""
 
     part: Part
     cause: str
 
 
 def cache_bin() -> Path:
-    """Folder of the programs that quorate's tests fetched."""
+    """Return the cache directory for the programs that the tests have fetched."""
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(base) / "quorate" / "bin"
 
 
 @contextmanager
 def scratch_directory() -> Iterator[Path]:
-    """A temporary directory in the cache, so that its contents can be renamed into place."""
+    """Yield a temporary directory in the cache, so that its contents can be renamed into place."""
     cache_bin().parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=".scratch-", dir=cache_bin().parent) as name:
         yield Path(name)
 
 
 def find_program(name: str, version: str | None = None, ask: tuple[str, ...] = ("version",)) -> Path | None:
-    """Where a program is: on PATH (also where only root's PATH looks) or in the cache. With `version`: one that names it when asked."""
+    """Find a program on PATH, in the sbin directories or in the cache. With `version`, its version output must contain that text."""
     on_path = shutil.which(name) or shutil.which(name, path=SBIN)
     candidates = [Path(each) for each in (on_path, shutil.which(name, path=str(cache_bin()))) if each is not None]
     return next((each for each in candidates if version is None or version in _said_by(each, ask)), None)
@@ -83,7 +86,7 @@ def _said_by(program: Path, ask: tuple[str, ...]) -> str:
 
 
 def put_into_cache(program: Path) -> None:
-    """Copy a program into the cache, whole or not at all."""
+    """Copy a program into the cache atomically."""
     cache_bin().mkdir(parents=True, exist_ok=True)
     half = cache_bin() / f".{program.name}.{os.getpid()}"
     shutil.copy2(program, half)
@@ -107,7 +110,10 @@ def run(
     error_mark: str = "E:",
     nice: bool = False,
 ) -> str:
-    """What a program said. Raises CannotObtain with its own lines about the error, or its last one. `nice`: at a low priority."""
+    """Run a program and return its output. With `nice`, it runs at a low priority.
+
+    If it fails, raise CannotObtain with the lines that start with `error_prefix`, or else with its last line.
+    """
     try:
         done = subprocess.run(
             ("nice", *command) if nice else command,

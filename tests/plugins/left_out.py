@@ -1,7 +1,8 @@
-"""The only ways in which a test may not run: `left_out(reason, how)`, which with CI=true is a failure, and `does_not_apply(reason)`.
+"""The only permitted ways to skip a test: `left_out(reason, hint)`, which fails with CI=true, and `does_not_apply(reason)`.
 
-A skip that nobody reads is a test that nobody has. What is left out travels with the report (user property `left_out`), also from xdist's
-workers; tests/run.py collects it from all tiers into its last line. tests/tidy forbids pytest.skip and its relatives everywhere else.
+A skip that goes unnoticed hides a gap in the tests. The reason is therefore attached to the report as the user property `left_out`, also on
+xdist workers, and tests/run.py lists all reasons at the end. tests/tidy forbids pytest.skip and similar functions everywhere else.
+
 PYTEST_DONT_REWRITE: fixtures import this module before pytest loads it as a plugin, and it asserts nothing.
 """
 
@@ -27,7 +28,7 @@ DEFAULT_ONLY = "QUORATE_DEFAULT_PARTS_ONLY"
 
 
 class LeftOut(Skipped):
-    """A test that this machine cannot run: why, and how to make it able to."""
+    """This machine cannot run the test. The exception has the reason, and a hint on how to fix that."""
 
     def __init__(self, reason: str, how: str) -> None:
         super().__init__(f"LEFT OUT: {reason} ({how})")
@@ -36,14 +37,14 @@ class LeftOut(Skipped):
 
 
 def left_out(reason: str, how: str) -> NoReturn:
-    """End the running test or fixture as left out. `reason`: what is missing and what it is for; `how`: what a person does to get it."""
+    """Skip the running test or fixture. `reason` states what is missing and what for, and `hint` how to get it."""
     if is_ci():
         pytest.fail(f"with CI=true nothing may be missing: {reason} ({how})", pytrace=False)
     raise LeftOut(reason, how)
 
 
 def require_part(name: str) -> Path:
-    """Where a part of tests/install/needs.py is; the test is left out when it is nowhere."""
+    """Return the location of a part from tests/install/needs.py, or skip the test if it is missing."""
     if os.environ.get(DEFAULT_ONLY) and name not in needs.DEFAULT_PARTS:
         pytest.fail(f"`make test` does not provide {name}; list this test in tests/extended.py", pytrace=False)
     found = needs.find(name)
@@ -56,12 +57,12 @@ def require_part(name: str) -> Path:
 
 
 def does_not_apply(reason: str) -> NoReturn:
-    """End a test of a shared suite whose promise this kind does not give. Nothing is missing, so it is skipped, with CI=true too."""
+    """Skip a test of a shared suite that does not apply to this implementation. Nothing is missing, so it is skipped even in CI."""
     raise Skipped(f"{DOES_NOT_APPLY}{reason}")
 
 
 def is_ci() -> bool:
-    """Whether a missing part is a failure."""
+    """Return whether this is a CI run, in which a missing part is a failure."""
     return os.environ.get("CI", "").lower() in {"1", "true"}
 
 

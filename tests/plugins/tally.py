@@ -1,6 +1,6 @@
-"""Counts the outcome of a pytest run by tier and writes it where QUORATE_TALLY says. tests/run.py loads it and sums up.
+"""Counts the results of a pytest run by tier, and writes them to the file in QUORATE_TALLY for tests/run.py.
 
-A set-up that failed and a file that could not be collected count as failed; under xdist only the controller counts.
+A failed setup and a file that cannot be collected count as failures. Under xdist, only the controller counts.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ VARIABLE = "QUORATE_TALLY"
 
 
 class Tally:
-    """What happened, as the reports say."""
+    """Collects the results from pytest's reports."""
 
     def __init__(self, target: Path) -> None:
         self.target = target
@@ -50,7 +50,7 @@ class Tally:
 
 
 def _left_out(report: pytest.TestReport) -> dict[str, str]:
-    """Why and how, as left_out() said; a skip by other means is told too, for it would be the only one that nobody hears of."""
+    """Return the reason and hint of a skipped test. A skip that bypasses left_out() is reported too, so that none goes unnoticed."""
     for name, value in report.user_properties:
         if name == PROPERTY and isinstance(value, (list, tuple)):
             reason, how = value

@@ -1,4 +1,4 @@
-"""The repository as the house rules see it: its files, and its Python modules as syntax trees. Reads files only; runs nothing of them."""
+"""Reads the repository's files and parses its Python modules, for the code style checks. It executes none of them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Module:
 
     @functools.cached_property
     def nodes(self) -> tuple[ast.AST, ...]:
-        """The whole tree, walked once for all rules."""
+        """All nodes of the syntax tree, collected once for all rules."""
         return tuple(ast.walk(self.tree))
 
     @property
@@ -43,25 +43,28 @@ class Module:
         return self.path.endswith("__init__.py")
 
     def at(self, node: ast.AST) -> str:
-        """`path:line` of a node, for messages."""
+        """Return `path:line` of a node, for messages."""
         return f"{self.path}:{getattr(node, 'lineno', 1)}"
 
 
 @functools.cache
 def ignored_patterns() -> tuple[str, ...]:
-    """What .gitignore lists, without the closing slashes; and git's own folder."""
+    """Return the patterns of .gitignore without their slashes, and `.git`."""
     lines = (ROOT / ".gitignore").read_text(encoding="utf-8").splitlines()
     return (".git", *(line.strip().rstrip("/").lstrip("/") for line in lines if line.strip() and not line.startswith("#")))
 
 
 def is_ignored(name: str) -> bool:
-    """Whether git would not keep a file or folder of this name."""
+    """Return whether git ignores a file or directory of this name."""
     return any(fnmatch.fnmatch(name, pattern) for pattern in ignored_patterns())
 
 
 @functools.cache
 def files() -> tuple[str, ...]:
-    """Every file that git would keep, relative to the repository. Walks, so that a checkout of another user works too."""
+    """Return the relative path of every file that git does not ignore.
+
+    It walks the tree instead of running git, which would refuse a checkout that another user owns.
+    """
     found = []
     for folder, folders, names in os.walk(ROOT):
         folders[:] = sorted(name for name in folders if not is_ignored(name))
@@ -71,30 +74,30 @@ def files() -> tuple[str, ...]:
 
 @functools.cache
 def modules(*folders: str) -> tuple[Module, ...]:
-    """The Python files below these folders that say anything."""
+    """Return the non-empty Python modules below these directories."""
     paths = [path for path in files() if path.endswith(".py") and path.split("/")[0] in folders]
     return tuple(module for module in map(module_at, paths) if module.text.strip())
 
 
 @functools.cache
 def module_at(path: str) -> Module:
-    """One file, read and parsed once for all rules."""
+    """Return the module at `path`. It is read and parsed once for all rules."""
     return Module(path, text_of(path))
 
 
 def module(path: str) -> Module:
-    """One module by its path; AssertionError if it is not there."""
+    """Return the module at `path`. Raise AssertionError if it does not exist."""
     return Module(path, existing_text(path))
 
 
 def existing_text(path: str) -> str:
-    """A file's text; AssertionError if it is not there."""
+    """Return a file's text. Raise AssertionError if it does not exist."""
     assert (ROOT / path).is_file(), f"{path} is missing"
     return text_of(path)
 
 
 def text_of(path: str) -> str:
-    """A file's text; what is not UTF-8, or was somebody's passing file, reads as nothing."""
+    """Return a file's text, or an empty string if it is not UTF-8 or has been deleted meanwhile."""
     try:
         return (ROOT / path).read_text(encoding="utf-8")
     except (UnicodeDecodeError, FileNotFoundError):
@@ -105,14 +108,14 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 def functions(module: Module) -> Iterator[Function]:
-    """Every function and method of a module."""
+    """Yield every function and method of a module."""
     for node in module.nodes:
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
             yield node
 
 
 def length(function: Function) -> int:
-    """Lines of a function from `def` to its end, without its docstring."""
+    """Return the number of lines of a function, excluding its docstring."""
     assert function.end_lineno is not None
     lines = function.end_lineno - function.lineno + 1
     first = function.body[0]
@@ -122,7 +125,7 @@ def length(function: Function) -> int:
 
 
 def imports(module: Module) -> Iterator[tuple[ast.AST, str]]:
-    """Every module that is imported anywhere in it, by its absolute name; `from a import b` is a.b where that is a module of ours."""
+    """Yield the absolute name of every imported module. `from a import b` yields a.b if that is a module of this project."""
     for node in module.nodes:
         if isinstance(node, ast.Import):
             yield from ((node, alias.name) for alias in node.names)
@@ -146,12 +149,12 @@ def _absolute(module: Module, node: ast.ImportFrom) -> str:
 
 
 def called_name(call: ast.Call) -> str:
-    """`time.sleep` for `time.sleep(1)`; empty for what has no dotted name."""
+    """Return the dotted name that is called, such as `time.sleep` for `time.sleep(1)`, or an empty string if there is none."""
     return dotted(call.func)
 
 
 def dotted(node: ast.AST) -> str:
-    """A dotted name as text; empty when the expression is something else."""
+    """Return a dotted name as text, or an empty string for any other expression."""
     if isinstance(node, ast.Name):
         return node.id
     if isinstance(node, ast.Attribute) and (base := dotted(node.value)):
@@ -160,7 +163,7 @@ def dotted(node: ast.AST) -> str:
 
 
 def origins(module: Module) -> dict[str, str]:
-    """What each imported name really is: {"sleep": "time.sleep"} after `from time import sleep`, {"t": "time"} after `import time as t`."""
+    """Map each imported name to its origin, such as {"sleep": "time.sleep"} after `from time import sleep`."""
     known: dict[str, str] = {}
     for node in module.nodes:
         if isinstance(node, ast.Import):
@@ -173,12 +176,12 @@ def origins(module: Module) -> dict[str, str]:
 
 
 def real_name(node: ast.AST, known: dict[str, str]) -> str:
-    """The dotted name of an expression with its first part replaced by what was imported under it; empty for what was not imported."""
+    """Return an expression's dotted name with import aliases resolved, or an empty string if it does not start with an import."""
     first, dot, rest = dotted(node).partition(".")
     return f"{known[first]}{dot}{rest}" if first in known else ""
 
 
 def want_none(complaints: Iterable[str]) -> None:
-    """Fail the test with all complaints, a line each, if there is one."""
+    """Fail the test if there are any problems, and list them one per line."""
     if found := list(complaints):
         pytest.fail("\n".join(found), pytrace=False)

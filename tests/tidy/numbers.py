@@ -1,4 +1,7 @@
-"""Prints the house numbers: `python -m tests.tidy.numbers`. The limits are tests (rules.py); the medians are for people to watch."""
+"""Prints statistics on the length of functions and modules: `python -m tests.tidy.numbers`.
+
+The limits are enforced by rules.py. The medians are only informational.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ MEDIAN_FUNCTION_LINES = 7
 
 
 def measure(*folders: str) -> str:
-    """One line: how many functions and modules, and how long they are."""
+    """Return a line with the number and length of the functions and modules in these directories."""
     modules = code.modules(*folders)
     functions = sorted(code.length(function) for module in modules for function in code.functions(module))
     lines = sorted(module.text.count("\n") for module in modules)
@@ -22,8 +25,8 @@ def measure(*folders: str) -> str:
 
 
 def main() -> None:
-    """The product, then the tests."""
-    print(f"house numbers (median function {MEDIAN_FUNCTION_LINES}, at most {rules.FUNCTION_LINES}; modules at most {rules.MODULE_LINES}):")
+    """Print the statistics of the product and of the tests."""
+    print(f"code size (median function {MEDIAN_FUNCTION_LINES}, at most {rules.FUNCTION_LINES}; modules at most {rules.MODULE_LINES}):")
     print(f"  product  {measure(*code.PRODUCT)}")
     print(f"  tests    {measure('tests')}")
 

@@ -14,13 +14,13 @@ END = "<!-- rules:end -->"
 
 
 def draw() -> str:
-    """The whole picture: how a turn goes, then one table a concern. Ends with a line break."""
+    """Return a flowchart of one loop iteration, followed by a table for each resource. The text ends with a newline."""
     parts = [_flow(), *(_section(concern) for concern in Resource)]
     return "\n\n".join(parts) + "\n"
 
 
 def redraw(page: str) -> str:
-    """The page with the current picture between its two marks. Raises ValueError when it has not exactly one pair of them."""
+    """Return the page with the current tables between its markers. Raise ValueError unless it has exactly one pair of markers."""
     if page.count(BEGIN) != 1 or page.count(END) != 1 or page.index(BEGIN) > page.index(END):
         raise ValueError(f"the page must have one {BEGIN} and then one {END}")
     before = page[: page.index(BEGIN)]
@@ -52,12 +52,12 @@ def _names(rule: Rule) -> str:
 
 
 def orders(rule: Rule) -> set[str]:
-    """The names of the commands that a row can order, as its code names them."""
+    """Return the names of the commands that a rule can issue, found by inspecting its code."""
     return {kind.stored_as for kind in _kinds(rule.commands, set())}
 
 
 def _kinds(function: Callable[..., object], seen: set[CodeType]) -> Iterator[type[Command]]:
-    """Walk a function, what is defined inside it and the functions of this package that it calls."""
+    """Yield the command types that a function refers to, including through nested functions and command builders."""
     code: CodeType = function.__code__
     scope: dict[str, object] = function.__globals__
     cells = [cell.cell_contents for cell in function.__closure__ or ()]
@@ -69,12 +69,12 @@ def _kinds(function: Callable[..., object], seen: set[CodeType]) -> Iterator[typ
 
 
 def _is_ours(value: object) -> bool:
-    """A function of command_builders.py: conditions only ask which commands are in flight."""
+    """Return whether the value is a function of command_builders.py. Other functions only test which commands are in flight."""
     return hasattr(value, "__code__") and getattr(value, "__module__", "") == "agent.decision.command_builders"
 
 
 def _named(code: CodeType, scope: dict[str, object], seen: set[CodeType]) -> Iterator[object]:
-    """What the names in a piece of code, and in the pieces inside it, stand for."""
+    """Yield the values of the global names that a code object and its nested code objects refer to."""
     if code in seen:
         return
     seen.add(code)

@@ -1,6 +1,6 @@
-"""The house rules that one module alone can break. Each takes a module and yields a line for each place where it is broken.
+"""The code style rules that apply to a single module. Each takes a module and yields a message for each violation.
 
-test_rules.py runs them over the repository, and each over a bad example: a rule that cannot fail is no rule.
+test_rules.py runs them over the repository, and also runs each over a bad example to prove that it can fail.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ CLOCK_READERS = re.compile(
     r"|random(\..+)?|secrets(\..+)?|uuid\.uuid[14]|os\.urandom|os\.getrandom"
 )
 CHECKS_READ = {"time.monotonic", "time.time"}
-"""A check has no Clock, so that a plugin needs nothing of the agent; the end of a certificate is a date."""
+"""A check has no Clock, so that plugins do not depend on the agent. It needs the wall clock for certificate expiry."""
 PRINT_HOMES = ("agent/cli/", "agent/__main__.py", "agent/watchdog/__main__.py")
 SKIPS = re.compile(
     r"pytest\.(skip|xfail|importorskip|mark\.(skip|skipif|xfail))|unittest\.(skip|skipIf|skipUnless|SkipTest|case\.SkipTest)"
@@ -49,22 +49,22 @@ def short_modules(module: Module) -> Iterator[str]:
 
 
 def docstring_on_top(module: Module) -> Iterator[str]:
-    """Every module says what it is for; for a unit test file, its name is enough."""
+    """Every module has a docstring, except unit test files, whose name is enough."""
     is_unit_test = module.path.startswith("tests/unit/") and "/test_" in module.path
     if not is_unit_test and not ast.get_docstring(module.tree):
-        yield f"{module.path}: no docstring on top (purpose, what it must never do, why)"
+        yield f"{module.path}: no module docstring (purpose, what it must never do, why)"
 
 
 def public_docstrings(module: Module) -> Iterator[str]:
-    """In a contract every public class and function says what is promised."""
+    """In a contract module, every public class and function has a docstring."""
     for node in module.tree.body:
         is_public = isinstance(node, (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)) and not node.name.startswith("_")
-        if is_public and not ast.get_docstring(node):  # type: ignore[arg-type]  # is_public says what it is
+        if is_public and not ast.get_docstring(node):  # type: ignore[arg-type]  # is_public checked the type
             yield f"{module.at(node)}: {node.name} is part of a contract and has no docstring"  # type: ignore[attr-defined]
 
 
 def no_clocks(module: Module) -> Iterator[str]:
-    """Only agent/toolkit/clock.py, the watchdog and the simulator read clocks or chance; a check may measure with time.monotonic."""
+    """Only agent/toolkit/clock.py, the watchdog and the simulator use clocks or randomness. A check may use time.monotonic."""
     if module.path.startswith(CLOCK_HOMES):
         return
     known = code.origins(module)
@@ -82,7 +82,7 @@ def no_clocks(module: Module) -> Iterator[str]:
 
 
 def no_prints(module: Module) -> Iterator[str]:
-    """Only the command line and the watchdog's start print."""
+    """Only the command line and the watchdog's entry point may print."""
     if module.path.startswith(PRINT_HOMES):
         return
     for node in module.nodes:
@@ -91,7 +91,7 @@ def no_prints(module: Module) -> Iterator[str]:
 
 
 def no_swallowed_errors(module: Module) -> Iterator[str]:
-    """`except Exception: pass` hides the error that was not thought of; so does contextlib.suppress(Exception)."""
+    """`except Exception: pass` and contextlib.suppress(Exception) are forbidden, because they hide unexpected errors."""
     broad = {"", "Exception", "BaseException"}
     for node in module.nodes:
         if isinstance(node, ast.ExceptHandler) and all(
@@ -117,7 +117,7 @@ def no_fixed_sleeps(module: Module) -> Iterator[str]:
     for node in module.nodes:
         name = code.real_name(node.func, known) if isinstance(node, ast.Call) else ""
         if name == "time.sleep" or (name == "asyncio.sleep" and isinstance(node, ast.Call) and _waits(node)):
-            yield f"{module.at(node)}: {name}: use tests.polling (eventually, eventually_async), or an Event that nobody sets"
+            yield f"{module.at(node)}: {name}: use tests.polling (eventually, eventually_async), or an Event that is never set"
 
 
 def _waits(call: ast.Call) -> bool:
@@ -125,7 +125,7 @@ def _waits(call: ast.Call) -> bool:
 
 
 def no_silent_skips(module: Module) -> Iterator[str]:
-    """A test is left out through tests/plugins/left_out.py, so that the run says so, or it is not left out."""
+    """Tests may be skipped only through tests/plugins/left_out.py, so that every skip is reported."""
     if module.path == SKIP_HOME:
         return
     known = code.origins(module)
@@ -135,20 +135,20 @@ def no_silent_skips(module: Module) -> Iterator[str]:
 
 
 def no_gifts(module: Module) -> Iterator[str]:
-    """Only actions/ownership.py gives files away: it follows no link. (actions/redis/files.py gives the draft that it has just made.)"""
+    """Only actions/ownership.py may change file owners, because it does not follow symbolic links."""
     if module.path in GIVING_HOMES:
         return
     known = code.origins(module)
     for node in module.nodes:
         if isinstance(node, (ast.Attribute, ast.Name)) and GIVERS.fullmatch(name := code.real_name(node, known)):
-            yield f"{module.at(node)}: {name}: use give or give_path of {GIVING_HOMES[0]}"
+            yield f"{module.at(node)}: {name}: use set_owner or set_path_owner of {GIVING_HOMES[0]}"
 
 
 EVERYWHERE: tuple[Rule, ...] = (short_functions, docstring_on_top, no_swallowed_errors, no_gifts)
-"""Rules of every Python file."""
+"""The rules for every Python file."""
 IN_PRODUCT: tuple[Rule, ...] = (short_modules, no_clocks, no_prints)
-"""Rules of what users install."""
+"""The rules for the installed packages."""
 IN_TESTS: tuple[Rule, ...] = (no_fixed_sleeps, no_silent_skips)
-"""Rules of tests/."""
+"""The rules for tests/."""
 IN_CONTRACTS: tuple[Rule, ...] = (public_docstrings,)
-"""Rules of the modules that others build on."""
+"""The rules for the modules that define interfaces."""

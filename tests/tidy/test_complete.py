@@ -1,4 +1,4 @@
-"""Nothing is half there: every command has an executor; every situation a scenario and a runbook heading; every queried metric exists."""
+"""Every command has an executor, every state has a scenario and a runbook heading, and every queried metric exists."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ METRIC_NAME = re.compile(r"quorate_[a-z][a-z0-9_]*[a-z0-9]")
 
 
 def commands() -> set[type[Command]]:
-    """Every command there is."""
+    """Return all command types."""
     found = (value for value in vars(command).values() if isinstance(value, type) and issubclass(value, Command))
     return {each for each in found if each is not Command}
 
 
 def metrics() -> set[str]:
-    """The names of the built-in measurements, and those in the table of metrics: whole strings, so that a search for one finds it."""
+    """Return the names of the built-in measurements and of the metric table. Those are whole string literals, so a search finds them."""
     measured = {describe(kind, each).metric for kind in known_kinds() for each in (HEADROOM, *load_kind(kind).measurements)}
     nodes = ast.walk(code.module(METRICS).tree)
     return measured | {
@@ -49,7 +49,7 @@ def test_every_command_has_an_executor() -> None:
 def test_every_command_is_a_frozen_value_with_a_resource() -> None:
     for each in commands():
         assert dataclasses.is_dataclass(each), each
-        assert each.__dataclass_params__.frozen, each  # type: ignore[attr-defined]  # dataclass's own record of how it was made
+        assert each.__dataclass_params__.frozen, each  # type: ignore[attr-defined]  # an internal attribute of dataclasses
         assert isinstance(each.resource, Resource), each
 
 
@@ -68,4 +68,4 @@ def test_every_situation_has_a_scenario() -> None:
 def test_alerts_and_panels_read_only_metrics_that_exist() -> None:
     read = {name for text in texts("alerts/", "grafana/") for name in METRIC_NAME.findall(text)}
     known = {f"{name}{suffix}" for name in metrics() for suffix in ("", "_total", "_bucket", "_sum", "_count", "_created")}
-    code.want_none(f"{name}: read by an alert or a panel, and nobody writes it" for name in sorted(read - known))
+    code.want_none(f"{name}: queried by an alert or a panel, but never exported" for name in sorted(read - known))

@@ -1,4 +1,4 @@
-"""The pages for people: links lead somewhere, nothing is named that is not here, and tables of what others rely on are whole."""
+"""The manual's links resolve, it names no missing page, and its reference tables are complete."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ NAMED = re.compile(r"[\w./-]*\w\.md\b")
 ROUTE = re.compile(r'"(GET|POST)", "(/[^"]*)"')
 API = "docs/api.md"
 OWN = {"/static/{name}", "/api/v1/peers/{group}/promise"}
-"""Routes that nobody else may rely on."""
+"""Routes that are not part of the public API."""
 
 
 def anchors(text: str) -> set[str]:
-    """What a page's headings are called in its address."""
+    """Return the anchors of a page's headings."""
     prose = re.sub(r"^```.*?^```", "", text, flags=re.DOTALL | re.MULTILINE)
     found: set[str] = set()
     for heading in re.findall(r"^#+ (.+)$", prose, re.MULTILINE):
@@ -36,7 +36,7 @@ def anchors(text: str) -> set[str]:
 
 
 def place(page: str, target: str) -> str:
-    """The file that a link on the page leads to."""
+    """Return the path of the file to which a link on the page points."""
     parts: list[str] = []
     for part in (PurePosixPath(page).parent / target).parts if target else PurePosixPath(page).parts:
         parts = parts[:-1] if part == ".." else [*parts, part]

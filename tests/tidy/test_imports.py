@@ -1,7 +1,7 @@
-"""The import rule: data goes one way (observe, share, decide, act, report), and the core knows nothing of the outside.
+"""The import rules: data flows one way (observe, share, decide, act, report), and the core does no I/O.
 
-FLOORS says which directories may import which. LAYERS restricts three kinds of code further: the pure modules, the watchdog and the
-simulator. Only the wiring imports the outermost modules (EDGES), and no module imports a package that pyproject.toml does not declare.
+ALLOWED_IMPORTS lists which directories may import which. LAYERS further restricts three kinds of code: the pure modules, the watchdog and
+the simulator. Only the wiring imports the outermost modules (EDGES), and no module imports a package that pyproject.toml does not declare.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ PURE = frozenset(
         ),
     }
 )
-"""The standard library without the outside: no files, no network, no clock, no chance, no threads."""
+"""The parts of the standard library that use no files, network, clock, randomness or threads."""
 STDLIB = frozenset(sys.stdlib_module_names)
 
 
 @dataclass(frozen=True)
 class Layer:
-    """A folder (or module) by dotted name, the libraries it may import, and the modules of ours."""
+    """A package or module by its dotted name, with the libraries and the project's modules that it may import."""
 
     home: str
     libraries: frozenset[str]
@@ -54,7 +54,7 @@ class Layer:
 
 
 def is_below(name: str, home: str) -> bool:
-    """Whether a dotted name is this module or one inside it."""
+    """Return whether a dotted name is this package or a module inside it."""
     return name == home or name.startswith(f"{home}.")
 
 
@@ -70,8 +70,11 @@ SIMULATED = (
     *("agent.engines.postgres.rules", "agent.engines.redis.rules", "agent.engines.service.rules", "agent.engines.rules"),
     "agent.watchdog.deadline",
 )
-"""The simulator runs the agent's own control loop and runners, so it may import what they are made of: never the edges that it replaces
-(app, web, cli, reporting, configuration, the watchdog's process, clients of real systems), for then it would run something else."""
+"""The simulator runs the agent's real control loop and runners, so it may import their modules.
+
+It must not import the parts that it replaces (app, web, cli, reporting, configuration, the watchdog's process, and clients of real
+systems), because it would then test something else.
+"""
 
 LAYERS = (
     Layer("agent.toolkit.instant", PURE),
@@ -120,7 +123,7 @@ EDGES = {
     "agent.app": ("agent.__main__", "agent.cli"),
     "agent.cli": ("agent.__main__",),
 }
-"""Who may import what stands at the outside: the wiring imports the pages, the command line the wiring."""
+"""Which modules may import each outermost module. The wiring imports the web server, and the command line imports the wiring."""
 
 
 FLOORS: Mapping[str, str] = {
@@ -150,17 +153,17 @@ FLOORS: Mapping[str, str] = {
 RISING: Mapping[str, frozenset[str]] = {
     "checks/docker.py": frozenset({"actions.base", "actions.docker_engine"}),
 }
-"""Imports that still go up, each by its module. Whoever turns one takes it off."""
+"""The remaining imports that violate ALLOWED_IMPORTS, by module. Remove an entry when its import is gone."""
 
 
 def floor_of(name: str) -> str:
-    """`decision` for agent.decision.rules, `checks` for checks.base; empty: a module right below agent."""
+    """Return a module's top-level directory: `decision` for agent.decision.rules, and `checks` for checks.base."""
     first, *rest = name.split(".")
     return first if first != "agent" else rest[0] if rest else ""
 
 
 def rising(module: Module) -> Iterator[tuple[str, str]]:
-    """Each import of a higher floor: where, and what."""
+    """Yield the location and name of each import that ALLOWED_IMPORTS does not permit."""
     allowed = FLOORS.get(floor_of(module.name))
     for node, name in code.imports(module) if allowed is not None else ():
         top = name.split(".", maxsplit=1)[0]
@@ -170,14 +173,14 @@ def rising(module: Module) -> Iterator[tuple[str, str]]:
 
 
 def broken_floors(module: Module) -> Iterator[str]:
-    """Imports that go up and are not known to."""
+    """Yield a message for each upward import that is not a listed exception."""
     for where, name in rising(module):
         if not any(is_below(name, each) for each in RISING.get(module.path, ())):
-            yield f"{where}: {floor_of(module.name)} stands below {name}"
+            yield f"{where}: {floor_of(module.name)} may not import {name}"
 
 
 def broken_layers(module: Module) -> Iterator[str]:
-    """What a module imports against the table."""
+    """Yield a message for each import that LAYERS forbids."""
     layers = [layer for layer in LAYERS if is_below(module.name, layer.home)]
     if not layers:
         return
@@ -188,7 +191,7 @@ def broken_layers(module: Module) -> Iterator[str]:
 
 
 def broken_edges(module: Module) -> Iterator[str]:
-    """Imports of the outermost parts by anybody but those who wire them."""
+    """Yield a message for each import of an outermost module that EDGES does not permit."""
     for node, name in code.imports(module):
         for edge, allowed in EDGES.items():
             if is_below(name, edge) and not any(is_below(module.name, home) for home in (edge, *allowed)):
@@ -196,7 +199,7 @@ def broken_edges(module: Module) -> Iterator[str]:
 
 
 def undeclared(module: Module) -> Iterator[str]:
-    """Libraries that came along with another one and may go with it."""
+    """Yield a message for each import of an undeclared library. A transitive dependency may disappear with an upgrade."""
     for node, name in code.imports(module):
         top = name.split(".", maxsplit=1)[0]
         if top not in STDLIB and top not in code.PRODUCT and IMPORT_NAMES.get(top, top) not in declared():
@@ -204,11 +207,11 @@ def undeclared(module: Module) -> Iterator[str]:
 
 
 IMPORT_NAMES = {"yaml": "pyyaml", "yarl": "aiohttp", "pydantic_core": "pydantic", "dns": "dnspython", "botocore": "boto3"}
-"""Import names that are not the package's own name: yarl's URL and others' errors are part of what their parents document."""
+"""The packages of import names that differ from the package name. yarl and others are part of their parents' documented API."""
 
 
 def declared() -> frozenset[str]:
-    """The names that pyproject.toml depends on, as imports spell them; what not everybody needs is an extra."""
+    """Return the dependencies in pyproject.toml, including the extras other than `test`, as import names."""
     project = tomllib.loads(code.text_of("pyproject.toml"))["project"]
     extras = (each for name, packages in project["optional-dependencies"].items() if name != "test" for each in packages)
     wanted = [*project["dependencies"], *extras]

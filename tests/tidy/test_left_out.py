@@ -25,21 +25,21 @@ LEAVES_OUT = 'from tests.plugins.left_out import left_out\n\ndef test_left_out()
 
 @pytest.fixture
 def house(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty repository that the runner works on; the plugins come from this one."""
+    """An empty repository for the runner to work on. The plugins are imported from the real one."""
     (tmp_path / "tests").mkdir()
     (tmp_path / "tests/conftest.py").write_text(CONFTEST, encoding="utf-8")
     (tmp_path / "pyproject.toml").write_text(CONFIGURATION, encoding="utf-8")
     monkeypatch.setattr(run, "ROOT", tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(code.ROOT))
     monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
-    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # a second less a run
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # saves a second per run
     for name in ("CI", BUILDING, DEFAULT_ONLY, "PYTEST_ADDOPTS", "PYTEST_XDIST_WORKER", "PYTEST_CURRENT_TEST"):
         monkeypatch.delenv(name, raising=False)
     return tmp_path
 
 
 def write(house: Path, tier: str, **texts: str) -> run.Tier:
-    """A tier with these test files."""
+    """Create a tier with these test files."""
     folder = house / "tests" / tier
     folder.mkdir(exist_ok=True)
     for name, text in texts.items():
@@ -48,7 +48,7 @@ def write(house: Path, tier: str, **texts: str) -> run.Tier:
 
 
 def closing(outcomes: list[run.Outcome], capfd: pytest.CaptureFixture[str], missing: tuple[Missing, ...] = ()) -> tuple[int, list[str]]:
-    """The exit code and the last two lines."""
+    """Return the exit code and the last two lines of the report."""
     capfd.readouterr()
     exit_code = run.report(outcomes, missing)
     return exit_code, capfd.readouterr().out.splitlines()[-2:]

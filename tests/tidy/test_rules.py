@@ -1,4 +1,4 @@
-"""Every module keeps the house rules (rules.py), and every rule can fail: each has an example that breaks it."""
+"""Every module follows the style rules in rules.py, and every rule fails on an example that violates it."""
 
 from __future__ import annotations
 

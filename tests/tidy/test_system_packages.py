@@ -22,7 +22,7 @@ case "$*" in *install*)
   test ! -e broken;;
 esac
 """
-"""Logs what the service policy answers, and enables a service as a package does."""
+"""A fake apt-get. It logs the exit code of the service policy, and enables a service as a package would."""
 
 
 class Terminal(io.StringIO):

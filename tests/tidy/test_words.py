@@ -1,4 +1,4 @@
-"""What must not be written anywhere: paths of one machine, hosts of package registries, anybody's tools."""
+"""No file contains a machine-specific path, the host of a package registry, or the name of a private tool."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def complaints(pattern: re.Pattern[str], why: str) -> Iterator[str]:
 
 @pytest.mark.parametrize(
     ("pattern", "why"),
-    [(MACHINE, "a path of one machine"), (REGISTRIES, "a registry's host: pip and apt know their own"), (TOOLING, "somebody's tools")],
+    [(MACHINE, "a machine-specific path"), (REGISTRIES, "a registry's host, which pip and apt configure"), (TOOLING, "a private tool")],
     ids=["machine", "registries", "tooling"],
 )
 def test_nothing_foreign_is_named(pattern: re.Pattern[str], why: str) -> None:

@@ -35,7 +35,7 @@ HELP_COLUMNS = 110
 
 
 def kinds() -> tuple[type[AnyCheck], ...]:
-    """The checks of this repository."""
+    """Return the built-in check types."""
     found = (load_kind(kind) for kind in known_kinds())
     return tuple(kind for kind in found if kind.__module__.startswith("checks."))
 
@@ -45,18 +45,18 @@ def followers(folder: Package) -> tuple[type[AnyEndpoint], ...]:
 
 
 def examples() -> str:
-    """One entry of the catalogue for each kind that has one."""
+    """Return an example configuration for each check type that has one."""
     return "".join(textwrap.indent(kind.example, "  ") for kind in kinds())
 
 
 def follower_examples() -> str:
-    """One entry of `follows_leader` for each kind, none of them in force."""
+    """Return a commented-out entry of `follows_leader` for each routing type."""
     text = "".join(kind.example for folder in (Package.DNS, Package.PROXIES) for kind in followers(folder))
     return textwrap.indent(re.sub(r"^( *)(?=[^ #\n])", r"\1#", text, flags=re.MULTILINE), FOLLOWER_INDENT)
 
 
 def table() -> str:
-    """The check types, with their levels."""
+    """Return a table of the check types with their levels."""
     rows = (f"| [`{kind.kind}`](check-types.md#{kind.kind}) | {kind.asks} | {_levels(kind)} |\n" for kind in kinds())
     return "| `type` | what it checks | levels (**default**) |\n| --- | --- | --- |\n" + "".join(rows)
 
@@ -71,7 +71,7 @@ def measurement_table(kind: type[AnyCheck]) -> str:
 
 
 def follower_table() -> str:
-    """The types of client routing."""
+    """Return a table of the types of client routing."""
     own = field_docstrings(FollowsLeaderEntry)
     rows = [(key, f"{own[key][0].lower()}{own[key][1:-1]}") for key in ("vip", "hook")]
     rows += [(f"dns: {{provider: {kind.kind}}}", kind.description) for kind in followers(Package.DNS)]
@@ -90,7 +90,7 @@ def metric_table() -> str:
 
 
 def command_reference() -> str:
-    """An index of the commands, and the help of each."""
+    """Return an index of the commands, followed by the help of each."""
     commands = list(_commands(whole_command(), None, "quorate"))
     index = "".join(f"| [{name}](#{name.replace(' ', '-')}) | {summary} |\n" for name, summary, _ in commands)
     sections = "".join(f"\n## {name}\n\n```text\n{text}\n```\n" for name, _, text in commands)
@@ -98,7 +98,7 @@ def command_reference() -> str:
 
 
 def _commands(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str, str]]:
-    """The full name, summary and help text of each visible command."""
+    """Yield the full name, summary and help text of each visible command."""
     context = command.context_class(command, parent, name, terminal_width=HELP_COLUMNS, max_content_width=HELP_COLUMNS)
     if not hasattr(command, "commands"):
         yield context.command_path, command.get_short_help_str(limit=200), command.get_help(context)
@@ -110,14 +110,14 @@ def _commands(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str, 
 
 
 def renewed(text: str, name: str, part: str) -> str:
-    """The file's text with this part between its marks."""
+    """Return the text with `part` between the markers of the named section."""
     marks = re.compile(rf"(^ *(?:#|<!--) written:begin {name}(?: -->)?\n).*?(^ *(?:#|<!--) written:end)", re.DOTALL | re.MULTILINE)
     assert len(marks.findall(text)) == 1, f"expected the marks written:begin {name} and written:end once"
     return marks.sub(lambda found: f"{found[1]}{part}{found[2]}", text)
 
 
 def files() -> Mapping[str, str]:
-    """Each file as it should be."""
+    """Return the expected contents of each file that has generated text."""
     parts = {
         "config/quorate.yaml": {"checks": examples(), "followers": follower_examples()},
         "docs/checks.md": {"checks": table()},

@@ -64,7 +64,11 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=RUNS, help=f"the number of runs (default {RUNS})")
     parser.add_argument("--profile", action="store_true", help=f"also list the {TOP} functions that take the most time")
     arguments = parser.parse_args()
-    speed, told = profiled(arguments.runs) if arguments.profile else (measure(arguments.runs), "")
+    if arguments.profile:
+        speed, told = profiled(arguments.runs)
+    else:
+        speed = measure(arguments.runs)
+        told = ""
     sys.stdout.write(f"simulator: {speed}\n{told}")
     return 0
 

@@ -408,7 +408,8 @@ class Lab:
 
     def _heard(self, host: str, message: dict[str, Any]) -> None:
         if message.get("ended") or message.get("started"):
-            unit, what = (message["ended"], "ended") if "ended" in message else (message["started"], "started")
+            what = "ended" if "ended" in message else "started"
+            unit = message[what]
             self.said.append(Said(int(message["at_ns"]), f"{host}: {unit} {what}"))
 
     def last_words(self) -> str:

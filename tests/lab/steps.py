@@ -136,10 +136,9 @@ def _parse_share(written: object) -> float:
 
 
 def _parse_step_of_time(written: object) -> float:
-    sign, rest = (written[:1], written[1:]) if isinstance(written, str) else ("", "")
-    if sign not in {"+", "-"}:
+    if not isinstance(written, str) or written[:1] not in {"+", "-"}:
         raise ValueError("expected a signed duration such as +1h")
-    return parse_duration_s(rest) * (-1 if sign == "-" else 1)
+    return parse_duration_s(written[1:]) * (-1 if written[0] == "-" else 1)
 
 
 def _check_point(written: str) -> str:

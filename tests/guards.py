@@ -5,8 +5,8 @@ from __future__ import annotations
 from actions.base import Guard
 
 
-async def no_step(_: str) -> None:
+async def ignore_step(_: str) -> None:
     """Ignore the step."""
 
 
-GUARD = Guard(permit=lambda: None, step=no_step)
+GUARD = Guard(permit=lambda: None, step=ignore_step)

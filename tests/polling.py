@@ -12,64 +12,66 @@ from typing import Any, TypeVar, overload
 T = TypeVar("T")
 
 POLL_S = 0.02
-LONGEST_REST_S = 0.25
-PATIENCE_S = 120.0
+MAX_PAUSE_S = 0.25
+WAIT_LIMIT_S = 120.0
 """The minimum timeout of every wait, because the machine may be busy. A test that asserts a duration must measure it."""
 
 
-def limit_s(promised_s: float) -> float:
+def limit_s(target_s: float) -> float:
     """Return the time limit for a test that is marked `timed`: `target_s` under `make lab`, and a generous one under `make test`."""
-    return promised_s if os.environ.get("QUORATE_TIMED") else PATIENCE_S
+    return target_s if os.environ.get("QUORATE_TIMED") else WAIT_LIMIT_S
 
 
-def eventually(condition: Callable[[], T], within_s: float = PATIENCE_S, what: str = "") -> T:
+def eventually(condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what: str = "") -> T:
     """Poll `condition` and return its first true result. Exceptions from `condition` propagate.
 
     Raise AssertionError with `what` and the last result after `within_s`, which is raised to at least WAIT_LIMIT_S.
     """
-    within_s = max(within_s, PATIENCE_S)
-    deadline_s = (asked_s := time.monotonic()) + within_s
-    while not (answer := condition()):
-        assert time.monotonic() < deadline_s, _complaint(condition, within_s, what, answer)
-        time.sleep(_rest_s(asked_s))
-        asked_s = time.monotonic()
-    return answer
+    within_s = max(within_s, WAIT_LIMIT_S)
+    deadline_s = (polled_s := time.monotonic()) + within_s
+    while not (result := condition()):
+        assert time.monotonic() < deadline_s, _timeout_message(condition, within_s, what, result)
+        time.sleep(_pause_s(polled_s))
+        polled_s = time.monotonic()
+    return result
 
 
 @overload
-async def eventually_async(condition: Callable[[], Coroutine[Any, Any, T]], within_s: float = PATIENCE_S, what: str = "") -> T: ...
+async def eventually_async(condition: Callable[[], Coroutine[Any, Any, T]], within_s: float = WAIT_LIMIT_S, what: str = "") -> T: ...
 @overload
-async def eventually_async(condition: Callable[[], T], within_s: float = PATIENCE_S, what: str = "") -> T: ...
-async def eventually_async(condition: Callable[[], object], within_s: float = PATIENCE_S, what: str = "") -> object:
+async def eventually_async(condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what: str = "") -> T: ...
+async def eventually_async(condition: Callable[[], object], within_s: float = WAIT_LIMIT_S, what: str = "") -> object:
     """Like `eventually`, without blocking the event loop. `condition` may be async, and one call may take at most `within_s`."""
-    within_s = max(within_s, PATIENCE_S)
-    deadline_s = (asked_s := time.monotonic()) + within_s
-    while not (answer := await _ask(condition, within_s)):
-        assert time.monotonic() < deadline_s, _complaint(condition, within_s, what, answer)
-        await asyncio.sleep(_rest_s(asked_s))
-        asked_s = time.monotonic()
-    return answer
+    within_s = max(within_s, WAIT_LIMIT_S)
+    deadline_s = (polled_s := time.monotonic()) + within_s
+    while not (result := await _evaluate(condition, within_s)):
+        assert time.monotonic() < deadline_s, _timeout_message(condition, within_s, what, result)
+        await asyncio.sleep(_pause_s(polled_s))
+        polled_s = time.monotonic()
+    return result
 
 
-def _rest_s(asked_s: float) -> float:
+def _pause_s(polled_s: float) -> float:
     """Return the pause before the next poll. It is longer after a slow poll, so that polling does not starve what it waits for."""
-    return max(POLL_S, min(3 * (time.monotonic() - asked_s), LONGEST_REST_S))
+    return max(POLL_S, min(3 * (time.monotonic() - polled_s), MAX_PAUSE_S))
 
 
-async def _ask(condition: Callable[[], object], within_s: float) -> object:
-    answer = condition()
-    if inspect.isawaitable(answer):
-        return await asyncio.wait_for(answer, within_s)
-    return answer
+async def _evaluate(condition: Callable[[], object], within_s: float) -> object:
+    result = condition()
+    if inspect.isawaitable(result):
+        return await asyncio.wait_for(result, within_s)
+    return result
 
 
-def _complaint(condition: Callable[[], object], within_s: float, what: str, answer: object) -> str:
-    return f"not within {within_s} s: {what or getattr(condition, '__qualname__', condition)}; the last answer was {answer!r}"
+def _timeout_message(condition: Callable[[], object], within_s: float, what: str, result: object) -> str:
+    return f"not within {within_s} s: {what or getattr(condition, '__qualname__', condition)}; the last answer was {result!r}"
 
 
 async def holds_async(condition: Callable[[], object], for_s: float, what: str = "") -> None:
     """Poll `condition` for `for_s` seconds, and raise AssertionError with `what` as soon as it is false."""
     end_s = time.monotonic() + for_s
     while time.monotonic() < end_s:
-        assert await _ask(condition, PATIENCE_S), f"did not hold for {for_s} s: {what or getattr(condition, '__qualname__', condition)}"
+        assert await _evaluate(condition, WAIT_LIMIT_S), (
+            f"did not hold for {for_s} s: {what or getattr(condition, '__qualname__', condition)}"
+        )
         await asyncio.sleep(POLL_S)

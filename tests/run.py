@@ -33,8 +33,8 @@ CORES = os.cpu_count() or 1
 NO_TESTS_COLLECTED = 5
 NOT_CONFIRMED = 2
 INTERRUPTED = 130
-CLEAN_UP_S = 60
-PATIENCE_S = 1800
+CLEANUP_TIMEOUT_S = 60
+BACKGROUND_TEST_TIMEOUT_S = 1800
 """The timeout of one test in a background tier, which gets only the CPU time that the others leave."""
 
 
@@ -52,32 +52,32 @@ class Tier:
 
     name: str
     workers: int
-    also: tuple[str, ...] = ()
-    is_patient: bool = False
+    extra_dirs: tuple[str, ...] = ()
+    in_background: bool = False
     markers: str = "not walk"
     label: str = ""
     python: str = ""
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         return ROOT / "tests" / self.name
 
     @property
-    def folders(self) -> tuple[Path, ...]:
-        return (*(self.folder.with_name(name) for name in self.also), self.folder)
+    def directories(self) -> tuple[Path, ...]:
+        return (*(self.directory.with_name(name) for name in self.extra_dirs), self.directory)
 
     @property
     def exists(self) -> bool:
-        return any(self.folder.rglob("test_*.py"))
+        return any(self.directory.rglob("test_*.py"))
 
 
 FAST = (
-    Tier("tidy", min(CORES, 2), also=("scenarios", "snapshots")),
+    Tier("tidy", min(CORES, 2), extra_dirs=("scenarios", "snapshots")),
     Tier("unit", min(CORES, 4)),
     Tier("contract", min(CORES + 3, 6)),
-    Tier("simulation", CORES, is_patient=True),
+    Tier("simulation", CORES, in_background=True),
 )
-_WITH_SERVERS = (*FAST, Tier("integration", 4, also=("forecasts",)), Tier("lab", 2))
+_WITH_SERVERS = (*FAST, Tier("integration", 4, extra_dirs=("forecasts",)), Tier("lab", 2))
 DEFAULT = tuple(replace(tier, markers="not extended") for tier in _WITH_SERVERS)
 ALL = (
     *_WITH_SERVERS,
@@ -87,7 +87,7 @@ ALL = (
 )
 
 
-LOW = ("nice", "-n", "10", "sh", "-c", 'echo 10 2>/dev/null > /proc/self/autogroup; exec "$@"', "sh")
+LOW_PRIORITY_PREFIX = ("nice", "-n", "10", "sh", "-c", 'echo 10 2>/dev/null > /proc/self/autogroup; exec "$@"', "sh")
 """Lowers the priority of a whole session. Linux divides CPU time among sessions first, and applies `nice` only within one.
 
 At an even lower priority, a busy loop elsewhere would starve it.
@@ -95,11 +95,11 @@ At an even lower priority, a busy loop elsewhere would starve it.
 
 
 @dataclass(frozen=True)
-class Beside:
+class BackgroundRun:
     """The output file of a pytest that runs in the background, and the list to which its process is added."""
 
     output: IO[bytes]
-    began: list[subprocess.Popen[bytes]]
+    processes: list[subprocess.Popen[bytes]]
 
 
 @dataclass
@@ -113,7 +113,7 @@ class Outcome:
     left_out: Mapping[str, str] = field(default_factory=dict)
     postponed: Sequence[str] = ()
     """The ids of the tests that need a part which was still being built."""
-    complaint: str = ""
+    error: str = ""
 
     def total(self, outcome: str) -> int:
         return sum(counts.get(outcome, 0) for counts in self.counts.values())
@@ -128,29 +128,29 @@ def main() -> int:
     """Run the tiers that the command line selects, and return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.run", description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("which", choices=("fast", "default", "all"))
-    which = parser.parse_args().which
+    selection = parser.parse_args().which
     try:
-        if which == "fast":
+        if selection == "fast":
             return report([run_fast(FAST)], ())
-        if which == "all":
+        if selection == "all":
             return prepare_and_run(ALL, tuple(needs.PARTS.values()), ())
         os.environ[DEFAULT_ONLY] = "1"
         return prepare_and_run(DEFAULT, [needs.PARTS[name] for name in needs.DEFAULT_PARTS], tuple(EXTENDED))
     except system.NotConfirmed as error:
-        say(str(error))
+        print_line(str(error))
         return NOT_CONFIRMED
     except KeyboardInterrupt:
-        say("interrupted")
+        print_line("interrupted")
         return INTERRUPTED
 
 
-def prepare_and_run(tiers: Sequence[Tier], parts: Sequence[Part], left_to_all: Sequence[str]) -> int:
+def prepare_and_run(tiers: Sequence[Tier], parts: Sequence[Part], extended_topics: Sequence[str]) -> int:
     """Obtain the parts, run the tiers, report, and return the exit code. Tests whose part is still being built run last."""
-    missing = needs.install_system_packages(parts, _say_of_parts)
-    parts = [part for part in parts if part not in [each.part for each in missing]]
+    missing = needs.install_system_packages(parts, _print_part_progress)
+    parts = [part for part in parts if part not in [entry.part for entry in missing]]
     to_build = [part for part in parts if part.is_built and part.find() is None]
     missing += prepare([part for part in parts if part not in to_build])
-    tiers = [tier for tier in tiers if tier.python not in [each.part.name for each in missing]]
+    tiers = [tier for tier in tiers if tier.python not in [entry.part.name for entry in missing]]
     needs.use_cache()
     with ThreadPoolExecutor(2) as threads:  # one build waits for the disk, the other computes
         builds = {part.name: threads.submit(prepare, [part]) for part in to_build}
@@ -159,92 +159,94 @@ def prepare_and_run(tiers: Sequence[Tier], parts: Sequence[Part], left_to_all: S
             outcomes = run(tiers)
         finally:
             del os.environ[BUILDING]
-        missing += tuple(each for build in builds.values() for each in build.result())
+        missing += tuple(entry for build in builds.values() for entry in build.result())
     for tier in tiers:
-        outcomes += [run_postponed(tier, each.postponed) for each in outcomes if each.name == (tier.label or tier.name) and each.postponed]
-    return report(outcomes, missing, left_to_all)
+        outcomes += [
+            run_postponed(tier, entry.postponed) for entry in outcomes if entry.name == (tier.label or tier.name) and entry.postponed
+        ]
+    return report(outcomes, missing, extended_topics)
 
 
 def prepare(parts: Iterable[Part]) -> tuple[Missing, ...]:
     """Obtain these parts, and return those that are unavailable."""
-    return tuple(missing for part in parts if (missing := needs.prepare_part(part, _say_of_parts)) is not None)
+    return tuple(missing for part in parts if (missing := needs.prepare_part(part, _print_part_progress)) is not None)
 
 
-def _say_of_parts(sentence: str) -> None:
-    say(f"needs: {sentence}")
+def _print_part_progress(sentence: str) -> None:
+    print_line(f"needs: {sentence}")
 
 
-def say(line: str) -> None:
+def print_line(line: str) -> None:
     """Print a line and flush it, so that it stays in order with pytest's output."""
     print(line, flush=True)
 
 
 def run_fast(tiers: Sequence[Tier]) -> Outcome:
     """Run the tiers in one pytest process without the `slow` tests, for use during development. An empty tier is an error."""
-    folders = [folder for tier in tiers for folder in tier.folders]
-    say(f"\n== fast: {', '.join(folder.name for folder in folders)} ({CORES} at a time)")
-    side_by_side = ["-n", str(CORES), "--dist", "worksteal"]
-    outcome = _pytest("fast", ["-m", "not slow and not extended", *side_by_side, *map(str, folders)])
-    empty = [folder.name for folder in folders if not outcome.counts.get(folder.name)]
+    directories = [directory for tier in tiers for directory in tier.directories]
+    print_line(f"\n== fast: {', '.join(directory.name for directory in directories)} ({CORES} at a time)")
+    xdist_args = ["-n", str(CORES), "--dist", "worksteal"]
+    outcome = _pytest("fast", ["-m", "not slow and not extended", *xdist_args, *map(str, directories)])
+    empty = [directory.name for directory in directories if not outcome.counts.get(directory.name)]
     if empty:
         outcome.exit_code = outcome.exit_code or 1
-        outcome.complaint = f"no test was found in {', '.join(empty)}"
+        outcome.error = f"no test was found in {', '.join(empty)}"
     return outcome
 
 
 def run(tiers: Iterable[Tier]) -> list[Outcome]:
     """Run the tiers one after another, with the background tiers running concurrently."""
-    present = tuple(tiers)
-    with ExitStack() as ends:
-        patient = [tier for tier in present if tier.is_patient and tier.exists]
-        finishes = [ends.enter_context(beside(tier)) for tier in patient]
-        outcomes = [run_tier(tier) for tier in present if tier not in patient]
+    all_tiers = tuple(tiers)
+    with ExitStack() as stack:
+        background_tiers = [tier for tier in all_tiers if tier.in_background and tier.exists]
+        finishes = [stack.enter_context(run_in_background(tier)) for tier in background_tiers]
+        outcomes = [run_tier(tier) for tier in all_tiers if tier not in background_tiers]
         outcomes += [finish() for finish in finishes]
     for outcome in outcomes:
         if outcome.exit_code == NO_TESTS_COLLECTED:
-            outcome.complaint = "no test was found in it"
+            outcome.error = "no test was found in it"
     return outcomes
 
 
 def run_tier(tier: Tier) -> Outcome:
     """Run all tests of one tier."""
-    say(f"\n== {', '.join((tier.label or tier.name, *tier.also))} ({tier.workers} at a time)")
+    print_line(f"\n== {', '.join((tier.label or tier.name, *tier.extra_dirs))} ({tier.workers} at a time)")
     if not tier.exists:
-        return Outcome(tier.name, exit_code=1, complaint="there is no test file in its directory")
-    return _pytest(tier.label or tier.name, _selected(tier), python=tier.python)
+        return Outcome(tier.name, exit_code=1, error="there is no test file in its directory")
+    return _pytest(tier.label or tier.name, _selection_args(tier), python=tier.python)
 
 
 def run_postponed(tier: Tier, test_ids: Sequence[str]) -> Outcome:
     """Run the tests of a tier that had to wait for a build."""
     name = f"{tier.label or tier.name} (2)"
-    say(f"\n== {name}: {len(test_ids)} tests that waited for a build")
-    return _pytest(name, _selected(tier, sorted(test_ids)), python=tier.python)
+    print_line(f"\n== {name}: {len(test_ids)} tests that waited for a build")
+    return _pytest(name, _selection_args(tier, sorted(test_ids)), python=tier.python)
 
 
 @contextmanager
-def beside(tier: Tier) -> Iterator[Callable[[], Outcome]]:
+def run_in_background(tier: Tier) -> Iterator[Callable[[], Outcome]]:
     """Start a tier at a low priority. Yield a function that waits for it, prints its output and returns its outcome."""
-    say(f"\n== {tier.name} begins, beside the others")
-    began: list[subprocess.Popen[bytes]] = []
-    with tempfile.TemporaryFile() as output, ThreadPoolExecutor(1) as thread, _ended_at_last(began):
-        whole = ["--timeout", str(PATIENCE_S), *_selected(tier)]
-        running = thread.submit(_pytest, tier.name, whole, Beside(output, began))
+    print_line(f"\n== {tier.name} begins, beside the others")
+    processes: list[subprocess.Popen[bytes]] = []
+    with tempfile.TemporaryFile() as output, ThreadPoolExecutor(1) as thread, _kill_on_exit(processes):
+        pytest_args = ["--timeout", str(BACKGROUND_TEST_TIMEOUT_S), *_selection_args(tier)]
+        running = thread.submit(_pytest, tier.name, pytest_args, BackgroundRun(output, processes))
 
         def finish() -> Outcome:
-            say(f"\n== {tier.name} ({tier.workers} at a time, beside the others)")
-            for process in began:  # the other tiers have finished, so restore the normal priority
+            print_line(f"\n== {tier.name} ({tier.workers} at a time, beside the others)")
+            for process in processes:  # the other tiers have finished, so restore the normal priority
                 with suppress(OSError):
                     Path(f"/proc/{process.pid}/autogroup").write_text("0", encoding="ascii")
             outcome = running.result()
             output.seek(0)
-            say(output.read().decode("utf-8", "replace"))
+            print_line(output.read().decode("utf-8", "replace"))
             return outcome
 
         yield finish
 
 
 @contextmanager
-def _ended_at_last(began: Sequence[subprocess.Popen[bytes]]) -> Iterator[None]:
+def _kill_on_exit(processes: Sequence[subprocess.Popen[bytes]]) -> Iterator[None]:
     """Kill the processes at the end, because Ctrl-C does not reach their sessions.
 
     SIGKILL is safe, since they start no servers. On a busy machine they would be slow to handle any other signal.
@@ -252,32 +254,34 @@ def _ended_at_last(began: Sequence[subprocess.Popen[bytes]]) -> Iterator[None]:
     try:
         yield
     finally:
-        for process in began:
+        for process in processes:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-def _selected(tier: Tier, test_ids: Sequence[str] = ()) -> list[str]:
-    side_by_side = ["-n", str(tier.workers), "--dist", "worksteal"] if tier.workers > 1 else ["-p", "no:xdist"]
-    return ["-m", tier.markers, *side_by_side, *(test_ids or map(str, tier.folders))]
+def _selection_args(tier: Tier, test_ids: Sequence[str] = ()) -> list[str]:
+    xdist_args = ["-n", str(tier.workers), "--dist", "worksteal"] if tier.workers > 1 else ["-p", "no:xdist"]
+    return ["-m", tier.markers, *xdist_args, *(test_ids or map(str, tier.directories))]
 
 
-def _pytest(name: str, arguments: list[str], aside: Beside | None = None, python: str = "") -> Outcome:
+def _pytest(name: str, arguments: list[str], background: BackgroundRun | None = None, python: str = "") -> Outcome:
     """Run pytest with the tally plugin, and return its results."""
     began_s = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="q-tally-") as folder:
-        tally = Path(folder) / "tally.json"
+    with tempfile.TemporaryDirectory(prefix="q-tally-") as directory:
+        tally = Path(directory) / "tally.json"
         command = [str(needs.find(python)) if python else sys.executable, "-m", "pytest", "-q", "-p", "tests.plugins.tally", *arguments]
         environment = os.environ | {"QUORATE_TALLY": str(tally)}
-        if aside is None:
+        if background is None:
             exit_code = _wait(subprocess.Popen(command, cwd=ROOT, env=environment))
         else:
-            command = [*LOW, *command]
-            process = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=aside.output, stderr=aside.output, start_new_session=True)
-            aside.began.append(process)
+            command = [*LOW_PRIORITY_PREFIX, *command]
+            process = subprocess.Popen(
+                command, cwd=ROOT, env=environment, stdout=background.output, stderr=background.output, start_new_session=True
+            )
+            background.processes.append(process)
             exit_code = process.wait()
-        said = json.loads(tally.read_text(encoding="utf-8")) if tally.exists() else {"counts": {}, "left_out": {}, "postponed": []}
-    return Outcome(name, exit_code, time.monotonic() - began_s, said["counts"], said["left_out"], said["postponed"])
+        tally_data = json.loads(tally.read_text(encoding="utf-8")) if tally.exists() else {"counts": {}, "left_out": {}, "postponed": []}
+    return Outcome(name, exit_code, time.monotonic() - began_s, tally_data["counts"], tally_data["left_out"], tally_data["postponed"])
 
 
 def _wait(process: subprocess.Popen[bytes]) -> int:
@@ -286,41 +290,41 @@ def _wait(process: subprocess.Popen[bytes]) -> int:
         return process.wait()
     except KeyboardInterrupt:
         try:
-            process.wait(CLEAN_UP_S)
+            process.wait(CLEANUP_TIMEOUT_S)
         except (KeyboardInterrupt, subprocess.TimeoutExpired):
             process.kill()
         raise
 
 
-def report(outcomes: list[Outcome], missing: tuple[Missing, ...], left_to_all: Sequence[str] = ()) -> int:
+def report(outcomes: list[Outcome], missing: tuple[Missing, ...], extended_topics: Sequence[str] = ()) -> int:
     """Print the table, the totals and what was left out. Return the exit code."""
-    say(f"\n{'tier':<16}{'passed':>8}{'failed':>8}{'skipped':>9}{'seconds':>9}")
+    print_line(f"\n{'tier':<16}{'passed':>8}{'failed':>8}{'skipped':>9}{'seconds':>9}")
     for outcome in outcomes:
-        complaint = f"  {outcome.complaint}" if outcome.complaint else ""
+        error = f"  {outcome.error}" if outcome.error else ""
         numbers = f"{outcome.total('passed'):>8}{outcome.failed:>8}{outcome.total('skipped'):>9}{outcome.seconds:>9.1f}"
-        say(f"{outcome.name:<16}{numbers}{complaint}")
-    unmet = [f"{each.part.name}: {each.cause}" for each in missing] if is_ci() else []
+        print_line(f"{outcome.name:<16}{numbers}{error}")
+    unmet = [f"{entry.part.name}: {entry.cause}" for entry in missing] if is_ci() else []
     for sentence in unmet:
-        say(f"with CI=true a missing part is a failure: {sentence}")
+        print_line(f"with CI=true a missing part is a failure: {sentence}")
     skipped = sum(outcome.total("skipped") for outcome in outcomes)
     failed = sum(outcome.failed for outcome in outcomes) + len(unmet)
-    closing = f"{sum(outcome.total('passed') for outcome in outcomes)} passed, {failed} failed"
-    say(f"{closing}, {skipped} skipped" if skipped else closing)
-    if left_to_all:
-        say("\n  - ".join(("Left to `make test-all` (tests/extended.py):", *left_to_all)))
-    if (line := left_out_line(outcomes, missing)) or not left_to_all:
-        say(line or "Nothing was left out.")
+    totals = f"{sum(outcome.total('passed') for outcome in outcomes)} passed, {failed} failed"
+    print_line(f"{totals}, {skipped} skipped" if skipped else totals)
+    if extended_topics:
+        print_line("\n  - ".join(("Left to `make test-all` (tests/extended.py):", *extended_topics)))
+    if (line := left_out_line(outcomes, missing)) or not extended_topics:
+        print_line(line or "Nothing was left out.")
     return next((outcome.exit_code for outcome in outcomes if outcome.exit_code), int(bool(unmet)))
 
 
 def left_out_line(outcomes: Iterable[Outcome], missing: Iterable[Missing]) -> str:
     """Return a line with everything that this machine could not run and how to get it, or an empty string."""
-    reasons = {each.part.left_out: each.part.how for each in missing}
+    reasons = {part_error.part.left_out: part_error.part.hint for part_error in missing}
     for outcome in outcomes:
         reasons |= outcome.left_out
     if not reasons:
         return ""
-    return "LEFT OUT: " + "; ".join(f"{reason} ({how})" for reason, how in reasons.items())
+    return "LEFT OUT: " + "; ".join(f"{reason} ({hint})" for reason, hint in reasons.items())
 
 
 if __name__ == "__main__":

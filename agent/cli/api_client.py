@@ -19,16 +19,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.cli.defaults import TOKEN_VARIABLE
-from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.errors import NoAgentReachable, Refused
 from agent.configuration.address import host_and_port
 from agent.configuration.document import Tree, UnreadableDocument, read_document
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import read_secret
 from agent.toolkit.tls import Tls, TlsError
 
-CONNECT_S = 2.0
-ANSWER_S = 8.0
-MAX_ANSWER_BYTES = 8 << 20
+CONNECT_TIMEOUT_S = 2.0
+RESPONSE_TIMEOUT_S = 8.0
+MAX_RESPONSE_BYTES = 8 << 20
 
 if TYPE_CHECKING:
     from agent.configuration.model import ApiTls, Configuration
@@ -48,10 +48,10 @@ class ApiResponse:
     def sentence(self) -> str:
         """Return the message of an error response."""
         try:
-            said = json.loads(self.body)["error"]
+            message = json.loads(self.body)["error"]
         except (ValueError, KeyError, TypeError):
             return f"HTTP status {self.status}"
-        return str(said)
+        return str(message)
 
     def parsed(self, kind: type[T]) -> T:
         """Parse the body as `kind`. Raises NoAgentReachable if it comes from an incompatible version, or not from an agent at all."""
@@ -60,7 +60,7 @@ class ApiResponse:
         try:
             return TypeAdapter(kind).validate_json(self.body)
         except ValidationError:
-            raise NobodyAnswered(f"this version cannot read the response from {self.node}") from None
+            raise NoAgentReachable(f"this version cannot read the response from {self.node}") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,89 +84,89 @@ class ApiClient:
         """Return a copy of this client that tries the given node first."""
         return replace(self, addresses=tuple(sorted(self.addresses, key=lambda address: address[0] != node)))
 
-    def answers(self, node: str, timeout_s: float) -> bool:
+    def is_alive(self, node: str, timeout_s: float) -> bool:
         """Return whether the node's agent passes its liveness probe within the timeout."""
         try:
-            _within(timeout_s, lambda: self.only(node).get("/livez"))
-        except (TimeoutError, NobodyAnswered, Refused):
+            _call_with_timeout(timeout_s, lambda: self.only(node).get("/livez"))
+        except (TimeoutError, NoAgentReachable, Refused):
             return False
         return True
 
-    def get(self, path: str, also: int = http.client.OK) -> ApiResponse:
+    def get(self, path: str, also_accept: int = http.client.OK) -> ApiResponse:
         """Return the first response with status 200 or `also_accept`.
 
         Raises Refused if an agent rejected the request, and NoAgentReachable if no agent could serve it.
         """
-        silent: list[str] = []
-        said_no: ApiResponse | None = None
+        failures: list[str] = []
+        refusal: ApiResponse | None = None
         for node, host, port in self.addresses:
             try:
-                answer = self._ask(node, host, port, "GET", path, None)
+                response = self._request(node, host, port, "GET", path, None)
             except (OSError, http.client.HTTPException) as error:
-                silent.append(f"{node}: {_why(error)}")
+                failures.append(f"{node}: {_describe_error(error)}")
                 continue
-            if answer.status in {http.client.OK, also}:
-                return answer
-            if answer.status < http.client.INTERNAL_SERVER_ERROR:
-                said_no = said_no or answer
+            if response.status in {http.client.OK, also_accept}:
+                return response
+            if response.status < http.client.INTERNAL_SERVER_ERROR:
+                refusal = refusal or response
             else:
-                silent.append(f"{node}: {answer.sentence}")
-        if said_no is not None:
-            raise Refused(f"{said_no.node} refused the request: {said_no.sentence}")
-        raise NobodyAnswered("cannot get an answer from any agent (" + "; ".join(silent) + ")")
+                failures.append(f"{node}: {response.sentence}")
+        if refusal is not None:
+            raise Refused(f"{refusal.node} refused the request: {refusal.sentence}")
+        raise NoAgentReachable("cannot get an answer from any agent (" + "; ".join(failures) + ")")
 
-    def read(self, kind: type[T], path: str, also: int = http.client.OK) -> T:
+    def read(self, kind: type[T], path: str, also_accept: int = http.client.OK) -> T:
         """Like `get`, but parse the body as `kind`."""
-        return self.get(path, also).parsed(kind)
+        return self.get(path, also_accept).parsed(kind)
 
-    def post(self, path: str, body: object, *, also: Collection[int] = (), is_repeatable: bool = False) -> ApiResponse:
+    def post(self, path: str, body: object, *, also_accept: Collection[int] = (), is_repeatable: bool = False) -> ApiResponse:
         """Send a write to the first node that accepts the connection. Raises like `get`, except for the statuses in `also_accept`.
 
         A write without a response may have been carried out, so it goes to the next node only if it `is_repeatable`.
         """
-        silent: list[str] = []
+        failures: list[str] = []
         for node, host, port in self.addresses:
             try:
-                answer = self._ask(node, host, port, "POST", path, json.dumps(body).encode())
+                response = self._request(node, host, port, "POST", path, json.dumps(body).encode())
             except (ConnectionRefusedError, _NotConnected) as error:
-                silent.append(f"{node}: {_why(error)}")
+                failures.append(f"{node}: {_describe_error(error)}")
                 continue
             except (OSError, http.client.HTTPException) as error:
                 if is_repeatable:
-                    silent.append(f"{node}: {_why(error)}")
+                    failures.append(f"{node}: {_describe_error(error)}")
                     continue
-                raise NobodyAnswered(
-                    f"{node} received the request but did not respond ({_why(error)}). It may have been carried out"
+                raise NoAgentReachable(
+                    f"{node} received the request but did not respond ({_describe_error(error)}). It may have been carried out"
                 ) from None
-            if answer.status < http.client.MULTIPLE_CHOICES or answer.status in also:
-                return answer
-            if answer.status < http.client.INTERNAL_SERVER_ERROR:
-                raise Refused(f"{node} refused the request: {answer.sentence}")
+            if response.status < http.client.MULTIPLE_CHOICES or response.status in also_accept:
+                return response
+            if response.status < http.client.INTERNAL_SERVER_ERROR:
+                raise Refused(f"{node} refused the request: {response.sentence}")
             if not is_repeatable:
-                raise NobodyAnswered(f"{node} reported an error: {answer.sentence}")
-            silent.append(f"{node}: {answer.sentence}")
-        raise NobodyAnswered("cannot get an answer from any agent (" + "; ".join(silent) + ")")
+                raise NoAgentReachable(f"{node} reported an error: {response.sentence}")
+            failures.append(f"{node}: {response.sentence}")
+        raise NoAgentReachable("cannot get an answer from any agent (" + "; ".join(failures) + ")")
 
-    def _ask(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> ApiResponse:
-        def ask() -> ApiResponse:
+    def _request(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> ApiResponse:
+        def send() -> ApiResponse:
             connection = self._connection(host, port)
             try:
                 _connect(connection)
                 connection.request(method, path, body, self._headers(body))
                 response = connection.getresponse()
-                content = response.read(MAX_ANSWER_BYTES + 1)
-                if len(content) > MAX_ANSWER_BYTES:
+                content = response.read(MAX_RESPONSE_BYTES + 1)
+                if len(content) > MAX_RESPONSE_BYTES:
                     raise http.client.HTTPException("the response is too large")
                 return ApiResponse(node, response.status, content)
             finally:
                 connection.close()
 
-        return _within(ANSWER_S, ask)
+        return _call_with_timeout(RESPONSE_TIMEOUT_S, send)
 
     def _connection(self, host: str, port: int) -> http.client.HTTPConnection:
         if self.tls is None:
-            return http.client.HTTPConnection(host, port, timeout=CONNECT_S)
-        return http.client.HTTPSConnection(host, port, timeout=CONNECT_S, context=self.tls)
+            return http.client.HTTPConnection(host, port, timeout=CONNECT_TIMEOUT_S)
+        return http.client.HTTPSConnection(host, port, timeout=CONNECT_TIMEOUT_S, context=self.tls)
 
     def _headers(self, body: bytes | None) -> dict[str, str]:
         headers = {} if body is None else {"Content-Type": "application/json"}
@@ -185,33 +185,33 @@ def _connect(connection: http.client.HTTPConnection) -> None:
     try:
         connection.connect()
     except OSError as error:
-        raise _NotConnected(_why(error)) from None
+        raise _NotConnected(_describe_error(error)) from None
     if connection.sock is not None:
-        connection.sock.settimeout(ANSWER_S)
+        connection.sock.settimeout(RESPONSE_TIMEOUT_S)
 
 
-def _within(seconds: float, work: Callable[[], T]) -> T:
+def _call_with_timeout(timeout_s: float, work: Callable[[], T]) -> T:
     """Run `work` in a thread and wait for a limited time, so that a server that sends one byte per second cannot block the caller."""
-    done: queue.Queue[tuple[T | None, Exception | None]] = queue.Queue(1)
+    results: queue.Queue[tuple[T | None, Exception | None]] = queue.Queue(1)
 
     def run() -> None:
         try:
-            done.put((work(), None))
+            results.put((work(), None))
         except Exception as error:  # noqa: BLE001 - raised again in the waiting thread
-            done.put((None, error))
+            results.put((None, error))
 
     threading.Thread(target=run, daemon=True).start()
     try:
-        result, error = done.get(timeout=seconds)
+        result, error = results.get(timeout=timeout_s)
     except queue.Empty:
-        raise _NoResponse(f"no response within {seconds:.0f} s") from None
+        raise _NoResponse(f"no response within {timeout_s:.0f} s") from None
     if error is not None:
         raise error
     assert result is not None
     return result
 
 
-def _why(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the certificate is not trusted: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
@@ -237,10 +237,10 @@ def client_at(api: Mapping[str, str], first: str | None, token_file: Path | None
     names = sorted(api, key=lambda name: (name != first, name))
     addresses = tuple((name, *host_and_port(api[name])) for name in names)
     token = (os.environ.get(TOKEN_VARIABLE) or None) if token_file is None else read_secret(token_file, trim=True)
-    return ApiClient(addresses, None if tls is None else _trust(tls), token)
+    return ApiClient(addresses, None if tls is None else _tls_context(tls), token)
 
 
-def _trust(tls: ApiTls) -> ssl.SSLContext:
+def _tls_context(tls: ApiTls) -> ssl.SSLContext:
     """Return a TLS context that trusts the system's CAs, the configured CA, and the agents' certificate (which may be self-signed)."""
     extra_ca = (tls.cert,) if tls.client_ca is None else (tls.client_ca, tls.cert)
     client = Tls(extra_ca=extra_ca) if tls.client_ca is None else Tls(cert=tls.cert, key=tls.key, extra_ca=extra_ca)
@@ -261,14 +261,14 @@ class KnownAgents:
     groups: tuple[str, ...]
     splits: tuple[str, ...] = ()
 
-    def first(self, node: str | None) -> str | None:
+    def preferred_node(self, node: str | None) -> str | None:
         """Return the node to try first: the local node, or None if it cannot be determined."""
         host = socket.gethostname().lower()
-        named = (node, os.environ.get("QUORATE_NODE"), host, host.partition(".")[0])
-        return next((name for name in named if name in self.api), None)
+        candidates = (node, os.environ.get("QUORATE_NODE"), host, host.partition(".")[0])
+        return next((name for name in candidates if name in self.api), None)
 
 
-def agents_in(path: Path) -> KnownAgents | None:
+def read_known_agents(path: Path) -> KnownAgents | None:
     """Read the agents' addresses without validating the file.
 
     Return None if the full configuration model is needed: the file uses TLS, omits an address, or contains an error.
@@ -280,11 +280,13 @@ def agents_in(path: Path) -> KnownAgents | None:
     nodes, groups, api = (document.values.get(key) or {} for key in ("nodes", "groups", "api"))
     if document.problems or not isinstance(nodes, dict) or not isinstance(groups, dict) or not isinstance(api, dict) or "tls" in api:
         return None
-    found = {name: _address(node) for name, node in nodes.items()}
-    known = {name: address for name, address in found.items() if address is not None}
+    addresses = {name: _address(node) for name, node in nodes.items()}
+    valid_addresses = {name: address for name, address in addresses.items() if address is not None}
     traffic = document.values.get("traffic")
     splits = tuple(traffic) if isinstance(traffic, dict) else ()
-    return KnownAgents(known, tuple(sorted(groups)), splits) if known and len(known) == len(found) else None
+    return (
+        KnownAgents(valid_addresses, tuple(sorted(groups)), splits) if valid_addresses and len(valid_addresses) == len(addresses) else None
+    )
 
 
 def _address(node: Tree) -> str | None:

@@ -12,22 +12,22 @@ import typer
 
 from actions.base import ActionError
 from agent.cli.defaults import DEFAULT_FILE
-from agent.cli.errors import NO, NobodyAnswered, Refused
+from agent.cli.errors import EXIT_FAILURE, NoAgentReachable, Refused
 from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.operator_requests import DetachOption, ReasonOption
 from agent.cli.options import (
-    Asked,
+    ClientOptions,
     ConfigOption,
     GroupArgument,
     NodeOption,
     Output,
-    asking,
+    client_command,
+    echo,
+    echo_json,
+    echo_stderr,
     load_configuration,
-    note,
-    own_node,
-    refuse_unknown,
-    say,
-    say_json,
+    local_node,
+    require_known,
 )
 from agent.configuration.model import Configuration
 from agent.reporting.backup_status import RepositoryStatus, utc_text
@@ -60,41 +60,41 @@ def setup(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: NodeO
     Example: quorate backup setup pg-main
     """
     configuration = load_configuration(config)
-    _refuse_unconfigured(configuration, group)
-    here = own_node(configuration, node)
+    _require_backups_configured(configuration, group)
+    node_name = local_node(configuration, node)
     members = configuration.groups[group].members
-    if here not in members:
-        raise UsageError(f"{here} is not a member of {group}; run this command on each of {', '.join(members)}")
+    if node_name not in members:
+        raise UsageError(f"{node_name} is not a member of {group}; run this command on each of {', '.join(members)}")
     try:
-        is_ready = asyncio.run(_set_up(_tool(configuration, group, here)))
+        is_ready = asyncio.run(_set_up(_backup_tool(configuration, group, node_name)))
     except ActionError as error:
         raise Refused(str(error)) from None
     if not is_ready:
-        raise typer.Exit(NO)
+        raise typer.Exit(EXIT_FAILURE)
 
 
 async def _set_up(tool: BackupTool) -> bool:
     await tool.begin_command()
     for notice in await tool.require_ownership():
-        note(notice)
+        echo_stderr(notice)
     unmet = await tool.unmet_requirements()
     for requirement in unmet:
-        say(f"{requirement.problem}{':' if requirement.lines else ''}")
+        echo(f"{requirement.problem}{':' if requirement.lines else ''}")
         for line in requirement.lines:
-            say(f"    {line}")
+            echo(f"    {line}")
     if unmet:
-        say(f"{tool.node} is not ready for backups. Correct this, and run the command again")
+        echo(f"{tool.node} is not ready for backups. Correct this, and run the command again")
         return False
-    note(f"testing the repositories with {tool.name}")
+    echo_stderr(f"testing the repositories with {tool.name}")
     if not await tool.prepare():
-        say(f"{tool.node} sees a repository that is not initialised. Run this command on the primary first")
-        say("If you have, check that all members mount the same directory")
+        echo(f"{tool.node} sees a repository that is not initialised. Run this command on the primary first")
+        echo("If you have, check that all members mount the same directory")
         return False
-    say(f"{tool.node} is ready for backups. To take one now: quorate backup run {tool.group}")
+    echo(f"{tool.node} is ready for backups. To take one now: quorate backup run {tool.group}")
     return True
 
 
-@asking(app)
+@client_command(app)
 def run(
     group: GroupArgument,
     backup_type: Annotated[BackupType | None, typer.Option("--type", help="Type of backup (default: full).", show_default=False)] = None,
@@ -103,7 +103,7 @@ def run(
     ] = None,
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     detach: DetachOption = False,
 ) -> None:
     """Take a backup now, to each repository in turn.
@@ -112,21 +112,21 @@ def run(
 
     Example: quorate backup run pg-main --type diff
     """
-    configuration = asked.configuration()
-    _refuse_unconfigured(configuration, group)
-    given = {"type": backup_type and backup_type.value, "repo": repo}
-    parameters = {name: value for name, value in given.items() if value is not None}
-    JobCommand(client_for(asked, configuration, group), group, "backup", parameters, asked.output).run(reason, detach=detach)
+    configuration = options.configuration()
+    _require_backups_configured(configuration, group)
+    values = {"type": backup_type and backup_type.value, "repo": repo}
+    parameters = {name: value for name, value in values.items() if value is not None}
+    JobCommand(client_for(options, configuration, group), group, "backup", parameters, options.output).run(reason, detach=detach)
 
 
-@asking(app, "list")
+@client_command(app, "list")
 def list_backups(
     group: GroupArgument,
     repo: Annotated[
         int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="Only this repository (default: all).", show_default=False)
     ] = None,
     *,
-    asked: Asked,
+    options: ClientOptions,
 ) -> None:
     """List the backups, the times that can be restored, and the holes in the WAL archive.
 
@@ -135,37 +135,37 @@ def list_backups(
 
     Example: quorate backup list pg-main
     """
-    configuration = asked.configuration()
-    _refuse_unconfigured(configuration, group)
+    configuration = options.configuration()
+    _require_backups_configured(configuration, group)
     try:
-        here = own_node(configuration, asked.node)
+        node_name = local_node(configuration, options.node)
     except ConfigurationError:
-        if asked.node is not None:
+        if options.node is not None:
             raise
-        here = ""
-    if here in configuration.groups[group].members:
-        repositories = asyncio.run(_read(_tool(configuration, group, here), repo, asked.output))
+        node_name = ""
+    if node_name in configuration.groups[group].members:
+        repositories = asyncio.run(_read_repositories(_backup_tool(configuration, group, node_name), repo, options.output))
     else:
-        repositories = _reported(asked, configuration, group, repo)
-    if asked.output is Output.JSON:
-        say_json({"group": group, "repositories": repositories})
+        repositories = _reported_repositories(options, configuration, group, repo)
+    if options.output is Output.JSON:
+        echo_json({"group": group, "repositories": repositories})
     else:
-        _show_last_drill(asked, configuration, group)
-    if any(each.problem for each in repositories):
-        raise typer.Exit(NO)
+        _show_last_drill(options, configuration, group)
+    if any(repository.problem for repository in repositories):
+        raise typer.Exit(EXIT_FAILURE)
 
 
-def _show_last_drill(asked: Asked, configuration: Configuration, group: str) -> None:
+def _show_last_drill(options: ClientOptions, configuration: Configuration, group: str) -> None:
     """Print the result of the last restore drill, or nothing if no agent is reachable: the list must also work without agents."""
     with contextlib.suppress(QuorateError):
-        jobs = client_for(asked, configuration, group).read(JobList, f"/api/v1/jobs?subject={group}&kind=restore-drill&limit=0")
-        last = next((each.last for each in jobs.kinds), None)
-        never = f"none. To test these backups: quorate drill {group} restore"
-        result = never if last is None else f"{utc_text(last.started_wall_s)}, {last.result}"
-        say(f"Last restore drill: {result}")
+        jobs = client_for(options, configuration, group).read(JobList, f"/api/v1/jobs?subject={group}&kind=restore-drill&limit=0")
+        last = next((job_kind.last for job_kind in jobs.kinds), None)
+        no_drill_text = f"none. To test these backups: quorate drill {group} restore"
+        result = no_drill_text if last is None else f"{utc_text(last.started_wall_s)}, {last.result}"
+        echo(f"Last restore drill: {result}")
 
 
-async def _read(tool: BackupTool, only: int | None, output: Output) -> list[RepositoryStatus]:
+async def _read_repositories(tool: BackupTool, selected_number: int | None, output: Output) -> list[RepositoryStatus]:
     """Read the repositories concurrently, and print each as soon as it and those before it have been read."""
 
     async def read(number: int) -> RepositoryStatus:
@@ -176,42 +176,44 @@ async def _read(tool: BackupTool, only: int | None, output: Output) -> list[Repo
 
     await tool.begin_command()
     try:
-        numbers = _chosen(await tool.repository_numbers(), only)
+        numbers = _select_repositories(await tool.repository_numbers(), selected_number)
     except ActionError as error:
         raise Refused(str(error)) from None
     repositories = []
     for number, task in [(number, asyncio.create_task(read(number))) for number in numbers]:
         if not (await asyncio.wait({task}, timeout=3))[0]:
-            note(f"waiting for repository {number}; --repo selects another one")
+            echo_stderr(f"waiting for repository {number}; --repo selects another one")
         repositories.append(await task)
-        _show(repositories[-1], output)
+        _show_repository(repositories[-1], output)
     return repositories
 
 
-def _reported(asked: Asked, configuration: Configuration, group: str, only: int | None) -> list[RepositoryStatus]:
+def _reported_repositories(
+    options: ClientOptions, configuration: Configuration, group: str, selected_number: int | None
+) -> list[RepositoryStatus]:
     """Print and return the repositories as the leader last reported them."""
-    document = from_json(client_for(asked, configuration, group).get("/api/v1/status").body)
-    status = next((each for each in document.backups if each.group == group), None)
+    document = from_json(client_for(options, configuration, group).get("/api/v1/status").body)
+    status = next((entry for entry in document.backups if entry.group == group), None)
     if status is None or not status.repositories:
-        why = f"{document.node} has no backups configured" if status is None else status.sentence
-        raise NobodyAnswered(f"{why}. Run this command on a member of {group}")
-    note(f"as read by {status.node} at {utc_text(status.read_wall_s)}; run this command on a member for all backups")
-    numbers = _chosen(tuple(each.number for each in status.repositories), only)
-    repositories = [each for each in status.repositories if each.number in numbers]
+        reason = f"{document.node} has no backups configured" if status is None else status.sentence
+        raise NoAgentReachable(f"{reason}. Run this command on a member of {group}")
+    echo_stderr(f"as read by {status.node} at {utc_text(status.read_wall_s)}; run this command on a member for all backups")
+    numbers = _select_repositories(tuple(entry.number for entry in status.repositories), selected_number)
+    repositories = [entry for entry in status.repositories if entry.number in numbers]
     for repository in repositories:
-        _show(repository, asked.output)
+        _show_repository(repository, options.output)
     return repositories
 
 
-def _chosen(numbers: tuple[int, ...], only: int | None) -> tuple[int, ...]:
-    if only is not None and only not in numbers:
-        raise UsageError(f"unknown repository {only}; configured: {', '.join(map(str, numbers))}")
-    return numbers if only is None else (only,)
+def _select_repositories(numbers: tuple[int, ...], selected_number: int | None) -> tuple[int, ...]:
+    if selected_number is not None and selected_number not in numbers:
+        raise UsageError(f"unknown repository {selected_number}; configured: {', '.join(map(str, numbers))}")
+    return numbers if selected_number is None else (selected_number,)
 
 
-def _show(repository: RepositoryStatus, output: Output) -> None:
+def _show_repository(repository: RepositoryStatus, output: Output) -> None:
     for line in repository_lines(repository) if output is Output.TABLE else ():
-        say(line)
+        echo(line)
 
 
 def repository_lines(repository: RepositoryStatus) -> Iterator[str]:
@@ -224,8 +226,8 @@ def repository_lines(repository: RepositoryStatus) -> Iterator[str]:
         yield f"  {utc_text(backup.ended_wall_s)}  {backup.type:<4}  {backup.label:<{width}}  {size:>10}  {backup.problem}".rstrip()
     if not repository.backups and not repository.problem:
         yield "  no backups of the present cluster" if backups else "  no backups"
-    periods = [(each, "Restorable:") for each in repository.restorable if each.from_wall_s < each.to_wall_s]
-    periods += [(each, "HOLE:      ") for each in repository.holes]
+    periods = [(span, "Restorable:") for span in repository.restorable if span.from_wall_s < span.to_wall_s]
+    periods += [(span, "HOLE:      ") for span in repository.holes]
     for period, title in sorted(periods, key=lambda pair: pair[0].from_wall_s):
         is_open = bool(repository.holes) and repository.is_broken and period is repository.holes[-1]
         yield f"  {title} {utc_text(period.from_wall_s)} to {'the next backup' if is_open else utc_text(period.to_wall_s)}"
@@ -233,13 +235,13 @@ def repository_lines(repository: RepositoryStatus) -> Iterator[str]:
         yield '  To restore an earlier cluster, see "After pg_upgrade" in docs/backups.md'
 
 
-def _refuse_unconfigured(configuration: Configuration, group: str) -> None:
-    refuse_unknown("group", group, configuration.groups)
+def _require_backups_configured(configuration: Configuration, group: str) -> None:
+    require_known("group", group, configuration.groups)
     if configuration.groups[group].backups is None:
         raise Refused(f"{group} has no backups section in the configuration; see docs/backups.md")
 
 
-def _tool(configuration: Configuration, group: str, node: str) -> BackupTool:
+def _backup_tool(configuration: Configuration, group: str, node: str) -> BackupTool:
     from agent.configuration.this_host import require_os_users  # noqa: PLC0415 - slow, and not always needed
     from agent.engines.backup_tool import backup_tool_of  # noqa: PLC0415 - slow, and not always needed
 

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from agent.cli.defaults import DEFAULT_FILE
-from agent.cli.options import ConfigOption, NodeOption, console, load_configuration, note, own_node, say, say_json
+from agent.cli.options import ConfigOption, NodeOption, console, echo, echo_json, echo_stderr, load_configuration, local_node
 from agent.configuration.model import Configuration
 from agent.configuration.wording import did_you_mean
 from agent.monitoring.catalogue import catalogue_of
@@ -22,7 +22,7 @@ from agent.toolkit.words import size_text, without_controls
 from checks.base import Check, Result, Status, Unit
 from checks.measuring import Measured
 
-MAX_AT_ONCE = 32
+MAX_CONCURRENT_CHECKS = 32
 GRACE_S = 1.0
 """A check should stop by itself at its deadline. One that does not is cancelled this much later."""
 
@@ -53,19 +53,21 @@ def check(
     Example: quorate check pg-alive --output nagios
     """
     configuration = load_configuration(config)
-    here = own_node(configuration, node)
-    only = _known(configuration, here, names or [])
-    ran = asyncio.run(_run_all(catalogue_of(configuration.in_site(configuration.nodes[here].site), here, only, is_read_only=True)))
-    {CheckOutput.TABLE: _show_table, CheckOutput.JSON: _show_json, CheckOutput.NAGIOS: _show_nagios}[output](ran)
+    node_name = local_node(configuration, node)
+    selected = _selected_checks(configuration, node_name, names or [])
+    check_results = asyncio.run(
+        _run_all(catalogue_of(configuration.in_site(configuration.nodes[node_name].site), node_name, selected, is_read_only=True))
+    )
+    {CheckOutput.TABLE: _show_table, CheckOutput.JSON: _show_json, CheckOutput.NAGIOS: _show_nagios}[output](check_results)
     if names and output is CheckOutput.TABLE:
-        _show_details(ran)
-    raise typer.Exit(EXIT_CODES[_worst_status(ran)])
+        _show_details(check_results)
+    raise typer.Exit(EXIT_CODES[_worst_status(check_results)])
 
 
-Ran = list[tuple["ScheduledCheck", "Result", "Measured"]]
+CheckResults = list[tuple["ScheduledCheck", "Result", "Measured"]]
 
 
-def _known(configuration: Configuration, node: str, names: list[str]) -> frozenset[str] | None:
+def _selected_checks(configuration: Configuration, node: str, names: list[str]) -> frozenset[str] | None:
     """Validate the check names and return them as a set, or None to run all checks."""
     for name in names:
         entry = configuration.checks.get(name)
@@ -76,12 +78,12 @@ def _known(configuration: Configuration, node: str, names: list[str]) -> frozens
     return frozenset(names) or None
 
 
-async def _run_all(checks: tuple[ScheduledCheck, ...]) -> Ran:
+async def _run_all(checks: tuple[ScheduledCheck, ...]) -> CheckResults:
     """Run the checks with bounded concurrency, and return the results in the order of their names."""
-    at_once = asyncio.Semaphore(MAX_AT_ONCE)
+    semaphore = asyncio.Semaphore(MAX_CONCURRENT_CHECKS)
 
     async def run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
-        async with at_once:
+        async with semaphore:
             return await _run(scheduled)
 
     results = await asyncio.gather(*(run(scheduled) for scheduled in checks))
@@ -95,10 +97,10 @@ async def _run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
     finally:
         await scheduled.check.close()
     if outcome.bug is not None:
-        note(f"check {scheduled.name} raised an exception:\n{hide_secrets(outcome.bug.traceback)}")
+        echo_stderr(f"check {scheduled.name} raised an exception:\n{hide_secrets(outcome.bug.traceback)}")
     if outcome.timed_out:
-        words = f"the check did not finish within {scheduled.timeout_s + GRACE_S:g} s"
-        return Result(Status.UNKNOWN, words, scheduled.timeout_s, causes=("timeout",)), outcome.measured
+        message = f"the check did not finish within {scheduled.timeout_s + GRACE_S:g} s"
+        return Result(Status.UNKNOWN, message, scheduled.timeout_s, causes=("timeout",)), outcome.measured
     return outcome.result, outcome.measured
 
 
@@ -106,46 +108,46 @@ async def _run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
 
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unhealthy": 2, "unknown": 3}
-_WORSE = ("healthy", "degraded", "unknown", "unhealthy")
+_SEVERITY_ORDER = ("healthy", "degraded", "unknown", "unhealthy")
 """From best to worst. A service that is known to be down is worse than one that could not be checked."""
-_PLUGIN_WORDS = {"healthy": "OK", "degraded": "WARNING", "unhealthy": "CRITICAL", "unknown": "UNKNOWN"}
+_NAGIOS_STATES = {"healthy": "OK", "degraded": "WARNING", "unhealthy": "CRITICAL", "unknown": "UNKNOWN"}
 
 
-def _worst_status(ran: Ran) -> str:
-    return max((result.status.value for _, result, _ in ran), key=_WORSE.index, default="unknown")
+def _worst_status(check_results: CheckResults) -> str:
+    return max((result.status.value for _, result, _ in check_results), key=_SEVERITY_ORDER.index, default="unknown")
 
 
-def _show_table(ran: Ran) -> None:
+def _show_table(check_results: CheckResults) -> None:
     from rich.table import Table  # noqa: PLC0415 - slow; only for tables
     from rich.text import Text  # noqa: PLC0415 - slow, and not always needed
 
     from agent.cli.status_view import COLOURS  # noqa: PLC0415 - it imports rich
 
     table = Table("Check", "Type", "Level", "Status", "ms", "Message", box=None, pad_edge=False)
-    for scheduled, result, _ in ran:
+    for scheduled, result, _ in check_results:
         status = Text(result.status.value, COLOURS[result.status.value])
         milliseconds = f"{result.latency_s * 1000:.1f}"
         kind = scheduled.check.kind
         table.add_row(scheduled.name, kind, scheduled.check.level.value, status, milliseconds, Text(result.sentence))
-    if ran:
+    if check_results:
         console().print(table)
     else:
-        say("no checks are configured for this node")
+        echo("no checks are configured for this node")
 
 
-def _show_details(ran: Ran) -> None:
-    for scheduled, result, measured in ran:
-        described = {each.metric: each for each in measured.descriptions}
+def _show_details(check_results: CheckResults) -> None:
+    for scheduled, result, measured in check_results:
+        descriptions = {description.metric: description for description in measured.descriptions}
         rows = [("causes", ", ".join(result.causes))] if result.causes else []
         for sample in measured.samples:
-            title = described[sample.metric].title + (f" ({', '.join(sample.labels.values())})" if sample.labels else "")
-            rows.append((without_controls(title), _value_text(sample.value, described[sample.metric].unit)))
+            title = descriptions[sample.metric].title + (f" ({', '.join(sample.labels.values())})" if sample.labels else "")
+            rows.append((without_controls(title), _value_text(sample.value, descriptions[sample.metric].unit)))
         if rows:
             width = max(len(title) for title, _ in rows)
-            say("")
-            say(f"{scheduled.name}:")
+            echo("")
+            echo(f"{scheduled.name}:")
             for title, value in rows:
-                say(f"  {title:<{width}}  {value}")
+                echo(f"  {title:<{width}}  {value}")
 
 
 def _value_text(value: float, unit: Unit) -> str:
@@ -158,7 +160,7 @@ def _value_text(value: float, unit: Unit) -> str:
     return f"{round(value, 4):.15g}{' s' if unit == 'seconds' else ''}"
 
 
-def _show_json(ran: Ran) -> None:
+def _show_json(check_results: CheckResults) -> None:
     checks = [
         {
             "name": scheduled.name,
@@ -171,22 +173,26 @@ def _show_json(ran: Ran) -> None:
             "causes": result.causes,
             "measurements": measured.samples,
         }
-        for scheduled, result, measured in ran
+        for scheduled, result, measured in check_results
     ]
-    say_json({"status": _worst_status(ran), "checks": checks})
+    echo_json({"status": _worst_status(check_results), "checks": checks})
 
 
-def _show_nagios(ran: Ran) -> None:
+def _show_nagios(check_results: CheckResults) -> None:
     """Print `SERVICE STATUS - text | performance data`, then a line for each check."""
-    worst = _worst_status(ran)
-    bad = [f"{s.name}: {_bare(r.sentence)}" for s, r, _ in ran if r.status.value != "healthy"]
-    text = "; ".join(bad) or (f"{len(ran)} healthy" if ran else "no checks are configured for this node")
-    data = " ".join(f"'{s.name}'={r.latency_s:.6f}s;;;0;{s.timeout_s:g}" for s, r, _ in ran)
-    say(f"QUORATE {_PLUGIN_WORDS[worst]} - {text}" + (f" | {data}" if data else ""))
-    for scheduled, result, _ in ran:
-        say(f"{_PLUGIN_WORDS[result.status.value]}: {scheduled.name}: {_bare(result.sentence)}")
+    worst = _worst_status(check_results)
+    problems = [
+        f"{scheduled.name}: {_nagios_text(result.sentence)}" for scheduled, result, _ in check_results if result.status.value != "healthy"
+    ]
+    text = "; ".join(problems) or (f"{len(check_results)} healthy" if check_results else "no checks are configured for this node")
+    performance_data = " ".join(
+        f"'{scheduled.name}'={result.latency_s:.6f}s;;;0;{scheduled.timeout_s:g}" for scheduled, result, _ in check_results
+    )
+    echo(f"QUORATE {_NAGIOS_STATES[worst]} - {text}" + (f" | {performance_data}" if performance_data else ""))
+    for scheduled, result, _ in check_results:
+        echo(f"{_NAGIOS_STATES[result.status.value]}: {scheduled.name}: {_nagios_text(result.sentence)}")
 
 
-def _bare(sentence: str) -> str:
+def _nagios_text(sentence: str) -> str:
     """Return the message on one line and without `|`, which starts the performance data in the Nagios format."""
     return " ".join(sentence.replace("|", "/").split())

@@ -17,8 +17,8 @@ import typer
 import yaml
 
 from agent.cli.defaults import DEFAULT_FILE
-from agent.cli.errors import NobodyAnswered
-from agent.cli.options import ConfigOption, NodeOption, note, own_node, say, say_json
+from agent.cli.errors import NoAgentReachable
+from agent.cli.options import ConfigOption, NodeOption, echo, echo_json, echo_stderr, local_node
 from agent.configuration.cautions import configuration_warnings, value_warnings
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, has_sites
@@ -73,35 +73,40 @@ def check(
 
     Example: quorate config check --node pg1 /etc/quorate/quorate.yaml
     """
-    file = _chosen(file, config)
+    file = _configuration_path(file, config)
     configuration, document = load_with_document(file, os.environ)
-    own = None if node is None else own_node(configuration, node)
-    here = () if own is None else (*host_problems(configuration, own), *notification_file_problems(configuration))
-    for caution in (*configuration_warnings(configuration), *value_warnings(document), *missing_apprise_errors(configuration), *here):
-        note(f"{file}: warning: {caution}")
+    node_name = None if node is None else local_node(configuration, node)
+    host_warnings = () if node_name is None else (*host_problems(configuration, node_name), *notification_file_problems(configuration))
+    for warning in (
+        *configuration_warnings(configuration),
+        *value_warnings(document),
+        *missing_apprise_errors(configuration),
+        *host_warnings,
+    ):
+        echo_stderr(f"{file}: warning: {warning}")
     if has_sites(configuration):
-        _report_sites(file, configuration, asks_consul=own is not None)
-    if own is not None:
-        if missing := missing_users_and_files(configuration, own):
+        _report_sites(file, configuration, queries_consul=node_name is not None)
+    if node_name is not None:
+        if missing := missing_users_and_files(configuration, node_name):
             raise ConfigurationError(missing)
-        found = _ask_servers(seen_from(configuration, own), own)
-        for caution in found.warnings:
-            note(f"{file}: warning: {caution}")
-        if found.errors:
-            raise ConfigurationError(found.errors)
-    say(f"{file} is valid ({_summary(configuration)})")
+        findings = _check_servers(seen_from(configuration, node_name), node_name)
+        for warning in findings.warnings:
+            echo_stderr(f"{file}: warning: {warning}")
+        if findings.errors:
+            raise ConfigurationError(findings.errors)
+    echo(f"{file} is valid ({_summary(configuration)})")
 
 
-def _report_sites(file: Path, configuration: Configuration, *, asks_consul: bool) -> None:
+def _report_sites(file: Path, configuration: Configuration, *, queries_consul: bool) -> None:
     from agent.configuration import site_loss  # noqa: PLC0415 - only for a file that has sites
 
-    servers = asyncio.run(_consul_servers(configuration)) if asks_consul and not consul_sites(configuration) else ()
+    servers = asyncio.run(_consul_servers(configuration)) if queries_consul and not consul_sites(configuration) else ()
     hosts = servers or site_loss.configured_servers(configuration)
-    what = "Consul servers" if servers else "URLs of Consul"
-    for caution in (*site_loss.site_warnings(configuration), *site_loss.consul_server_warnings(configuration, hosts, what)):
-        note(f"{file}: warning: {caution}")
+    hosts_label = "Consul servers" if servers else "URLs of Consul"
+    for warning in (*site_loss.site_warnings(configuration), *site_loss.consul_server_warnings(configuration, hosts, hosts_label)):
+        echo_stderr(f"{file}: warning: {warning}")
     for line in site_loss.site_losses(configuration, hosts):
-        say(line)
+        echo(line)
 
 
 async def _consul_servers(configuration: Configuration) -> tuple[str, ...]:
@@ -118,27 +123,33 @@ async def _consul_servers(configuration: Configuration) -> tuple[str, ...]:
     return ()
 
 
-def _chosen(argument: Path | None, option: Path | None) -> Path:
+def _configuration_path(argument: Path | None, option: Path | None) -> Path:
     if argument is not None and option is not None and argument != option:
         raise UsageError(f"two configuration files were given, {argument} and {option}; specify only one")
     return argument or option or Path(os.environ.get("QUORATE_CONFIG") or DEFAULT_FILE)
 
 
-def _ask_servers(configuration: Configuration, node: str) -> Findings:
+def _check_servers(configuration: Configuration, node: str) -> Findings:
     """Check this node's access to Consul and to the servers of every group that it is a member of."""
     groups = [name for name, group in configuration.groups.items() if node in group.members and not group.has_external_failover]
-    judges = {name: parts_of(configuration, name).validate for name in groups}
+    validators = {name: parts_of(configuration, name).validate for name in groups}
 
-    async def ask() -> list[Findings]:
+    async def check_all() -> list[Findings]:
         """Run the checks sequentially, because a group's check may change the effective user."""
-        consuls = [await _ask_consul(configuration, node, site) for site in consul_sites(configuration) or (None,)]
-        return [*consuls, *[await judge(configuration, name, node) for name, judge in judges.items() if judge is not None]]
+        consul_findings = [await _check_consul(configuration, node, site) for site in consul_sites(configuration) or (None,)]
+        return [
+            *consul_findings,
+            *[await validate(configuration, name, node) for name, validate in validators.items() if validate is not None],
+        ]
 
-    found = asyncio.run(ask())
-    return Findings(tuple(fault for each in found for fault in each.errors), tuple(caution for each in found for caution in each.warnings))
+    all_findings = asyncio.run(check_all())
+    return Findings(
+        tuple(fault for findings in all_findings for fault in findings.errors),
+        tuple(warning for findings in all_findings for warning in findings.warnings),
+    )
 
 
-async def _ask_consul(configuration: Configuration, node: str, site: str | None = None) -> Findings:
+async def _check_consul(configuration: Configuration, node: str, site: str | None = None) -> Findings:
     """Check the node's Consul permissions.
 
     A denied token is an error. An unreachable Consul is only a warning, because an agent can start without it.
@@ -149,8 +160,8 @@ async def _ask_consul(configuration: Configuration, node: str, site: str | None 
     from agent.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     key = "coordination.consul" if site is None else f"coordination.consul.sites.{site}"
-    only = configuration.coordination.model_copy(update={"consul": configuration.coordination.consul.in_site(site)})
-    coordinator = await open_coordinator(configuration.model_copy(update={"coordination": only}), SystemClock())
+    site_coordination = configuration.coordination.model_copy(update={"consul": configuration.coordination.consul.in_site(site)})
+    coordinator = await open_coordinator(configuration.model_copy(update={"coordination": site_coordination}), SystemClock())
     try:
         for name, group in configuration.groups.items():
             if not group.has_external_failover and (node in group.members or node in group.witnesses):
@@ -174,15 +185,15 @@ def reload(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None
     Example: quorate config reload
     """
     configuration = load(config, os.environ, skip_plugins=True)
-    name = own_node(configuration, node)
+    name = local_node(configuration, node)
     result = asyncio.run(request_reload(configuration.state_dir / name, SystemClock().wall_s()))
     if result is None:
-        raise NobodyAnswered(
+        raise NoAgentReachable(
             f"the agent on {name} did not confirm the reload within {WAIT_TIMEOUT_S:g} s. See its log, and: quorate status"
         )
     if result.problems:
         raise ConfigurationError(result.problems)
-    say(f"the agent on {name} has reloaded its configuration")
+    echo(f"the agent on {name} has reloaded its configuration")
 
 
 @app.command()
@@ -208,13 +219,13 @@ def show(
 
     Example: quorate config show --output json /etc/quorate/quorate.yaml
     """
-    tree = effective_configuration(load(_chosen(file, config), os.environ))
+    tree = effective_configuration(load(_configuration_path(file, config), os.environ))
     if output is Output.JSON:
-        say_json(tree)
+        echo_json(tree)
     else:
         typer.echo(yaml.safe_dump(tree, sort_keys=False, allow_unicode=True, width=140), nl=False)
 
 
 def _summary(configuration: Configuration) -> str:
-    counted = ((configuration.nodes, "node"), (configuration.checks, "check"), (configuration.groups, "group"))
-    return ", ".join(f"{len(things)} {noun}{'' if len(things) == 1 else 's'}" for things, noun in counted)
+    sections = ((configuration.nodes, "node"), (configuration.checks, "check"), (configuration.groups, "group"))
+    return ", ".join(f"{len(entries)} {noun}{'' if len(entries) == 1 else 's'}" for entries, noun in sections)

@@ -10,8 +10,8 @@ import typer
 
 from agent.cli.errors import Refused
 from agent.cli.job_progress import JobCommand, client_for
-from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption, agrees, group_status, warn_of_switchover
-from agent.cli.options import Asked, GroupOrAllArgument, asking, refuse_with_site
+from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption, confirm, group_status, warn_of_switchover
+from agent.cli.options import ClientOptions, GroupOrAllArgument, client_command, reject_with_site
 from agent.cli.site_drill import SiteDrill
 from agent.toolkit.errors import UsageError
 
@@ -29,13 +29,13 @@ class Drill(StrEnum):
 APPLIES_TO = {"now": (Drill.SWITCHOVER, Drill.KILL), "allow_data_loss": (Drill.KILL,), "repo": (Drill.RESTORE,)}
 
 
-@asking(app)
+@client_command(app)
 def drill(
     group: GroupOrAllArgument = None,
     kind: Annotated[Drill | None, typer.Argument(metavar="[DRILL]", help="switchover, kill or restore.", show_default=False)] = None,
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     site: Annotated[
         str | None, typer.Option("--site", metavar="SITE", help="In place of DRILL: move to this site and back.", show_default=False)
     ] = None,
@@ -57,8 +57,8 @@ def drill(
     """
     parameters = {name: value for name, value in {"now": now, "allow_data_loss": allow_data_loss, "repo": repo}.items() if value}
     if site is not None:
-        refuse_with_site({"DRILL": kind, "--allow-data-loss": allow_data_loss, "--repo": repo})
-        site_drill = SiteDrill.of(asked, site, group, parameters)
+        reject_with_site({"DRILL": kind, "--allow-data-loss": allow_data_loss, "--repo": repo})
+        site_drill = SiteDrill.of(options, site, group, parameters)
         if dry_run:
             site_drill.dry_run()
         else:
@@ -69,8 +69,8 @@ def drill(
     for name in parameters:
         if kind not in APPLIES_TO[name]:
             raise UsageError(f"--{name.replace('_', '-')} does not apply to the {kind} drill")
-    configuration = asked.configuration()
-    command = JobCommand(client_for(asked, configuration, group), group, f"{kind}-drill", parameters, asked.output)
+    configuration = options.configuration()
+    command = JobCommand(client_for(options, configuration, group), group, f"{kind}-drill", parameters, options.output)
     section = configuration.groups[group]
     if section.has_external_failover and kind is not Drill.SWITCHOVER:
         raise UsageError(f"Sentinel manages {group}, so it has only the switchover drill")
@@ -78,20 +78,22 @@ def drill(
         command.dry_run()
         return
     if section.has_external_failover:
-        may_lose = warn_of_switchover(group_status(command.client, group))
+        may_lose_writes = warn_of_switchover(group_status(command.client, group))
     else:
-        may_lose = kind is Drill.KILL and section.engine != "service" and section.durability != "sync"
+        may_lose_writes = kind is Drill.KILL and section.engine != "service" and section.durability != "sync"
     if kind is not Drill.RESTORE and not yes:
-        _confirm(command, kind, "unlogged tables are emptied" * (section.engine == "postgres"), "recent writes can be lost" * may_lose)
+        _confirm(
+            command, kind, "unlogged tables are emptied" * (section.engine == "postgres"), "recent writes can be lost" * may_lose_writes
+        )
     command.run(reason, detach=detach)
 
 
-def _confirm(command: JobCommand, kind: Drill, *effects: str) -> None:
+def _confirm(command: JobCommand, kind: Drill, *side_effects: str) -> None:
     if refusal := command.plan().refusal:
         raise Refused(refusal)
-    warning = "; ".join(filter(None, ("clients are disconnected", *effects)))
+    warning = "; ".join(filter(None, ("clients are disconnected", *side_effects)))
     if not sys.stdin.isatty():
         raise Refused(f"this drill interrupts {command.subject} ({warning}). To run it without a terminal, add --yes")
     action = "Kill the leader's service" if kind is Drill.KILL else "Switch over to another member"
-    if not agrees(f"{action} in {command.subject}? {warning.capitalize()}."):
+    if not confirm(f"{action} in {command.subject}? {warning.capitalize()}."):
         raise Refused("cancelled")

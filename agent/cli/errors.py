@@ -13,29 +13,29 @@ class Refused(QuorateError):
     """The request was refused, or the answer is no; exit code 1."""
 
 
-class NobodyAnswered(QuorateError):
+class NoAgentReachable(QuorateError):
     """No agent could answer, so the result is unknown; exit code 3."""
 
 
-OK = 0
-NO = 1
-CANNOT_TELL = 3
-USAGE = 64
-CONFIGURATION = 78
-INTERRUPTED = 130
+EXIT_OK = 0
+EXIT_FAILURE = 1
+EXIT_UNKNOWN = 3
+EXIT_USAGE = 64
+EXIT_CONFIGURATION = 78
+EXIT_INTERRUPTED = 130
 
 
-def say_error(error: QuorateError) -> int:
+def report_error(error: QuorateError) -> int:
     """Print the error on standard error and return the exit code for it."""
     if isinstance(error, ConfigurationError):
         for problem in error.problems:
             print_error(problem, prefix="")
-        return CONFIGURATION
+        return EXIT_CONFIGURATION
     print_error(str(error))
     if isinstance(error, UsageError):
-        return USAGE
-    is_unknown = isinstance(error, (NobodyAnswered, CoordinationError)) and not isinstance(error, CoordinationRefused)
-    return CANNOT_TELL if is_unknown else NO
+        return EXIT_USAGE
+    is_unknown = isinstance(error, (NoAgentReachable, CoordinationError)) and not isinstance(error, CoordinationRefused)
+    return EXIT_UNKNOWN if is_unknown else EXIT_FAILURE
 
 
 def print_error(sentence: str, prefix: str = "quorate: ") -> None:

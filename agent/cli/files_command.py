@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from agent.cli.errors import Refused
-from agent.cli.options import note, say
+from agent.cli.options import echo, echo_stderr
 from agent.toolkit import shipped
 from agent.toolkit.errors import UsageError
 
@@ -34,23 +34,23 @@ def files(
 
     Example: quorate files config/systemd --to /etc/systemd/system
     """
-    known = shipped.paths_below(shipped.directory())
-    wanted = PurePosixPath(name)
-    chosen = [path for path in known if path.is_relative_to(wanted)]
-    if not chosen:
+    shipped_paths = shipped.paths_below(shipped.directory())
+    requested = PurePosixPath(name)
+    selected = [path for path in shipped_paths if path.is_relative_to(requested)]
+    if not selected:
         raise UsageError(f"quorate has no file or directory {name}; to list them, run: quorate files")
-    is_file = wanted in known
+    is_file = requested in shipped_paths
     if to is not None:
-        _write({to / path.relative_to(wanted.parent if is_file else wanted): _text(path) for path in chosen}, force=force)
-        if any(path.suffix == ".service" for path in chosen) and sys.prefix != UNITS_PREFIX:
-            note(
+        _write({to / path.relative_to(requested.parent if is_file else requested): _text(path) for path in selected}, force=force)
+        if any(path.suffix == ".service" for path in selected) and sys.prefix != UNITS_PREFIX:
+            echo_stderr(
                 f"warning: the units start {UNITS_PREFIX}/bin/quorate, but this quorate is in {sys.prefix}; adjust ExecStart and ExecReload"
             )
     elif is_file:
-        typer.echo(_text(wanted).encode(), nl=False)
+        typer.echo(_text(requested).encode(), nl=False)
     else:
-        for path in chosen:
-            say(str(path))
+        for path in selected:
+            echo(str(path))
 
 
 def _text(path: PurePosixPath) -> str:
@@ -64,4 +64,4 @@ def _write(texts: dict[Path, str], *, force: bool) -> None:
     if differing and not force:
         raise Refused(f"nothing was written, because these files exist and differ: {', '.join(differing)}. To replace them, add --force")
     for path, text in texts.items():
-        say(write_if_changed(path, text, 0o644))
+        echo(write_if_changed(path, text, 0o644))

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from agent.cli.defaults import DEFAULT_FILE
-from agent.cli.options import ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
+from agent.cli.options import ConfigOption, GroupArgument, NodeOption, echo, echo_stderr, load_configuration, local_node, require_known
 from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
 from agent.configuration.engine_section import seen_from
 from agent.configuration.loader import parse
@@ -27,18 +27,18 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 
-NOT_WHOLE = 1
-FROM = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or an environment file. Repeatable."
-CONSUL = "URL of a Consul server or agent. Repeatable."
-SERVERS = "Also write a configuration for Consul servers on these hosts."
-POLICY = "Also write the Consul ACL policy for quorate's token."
-ANSWERS = "A partial quorate.yaml. Its values override detected values."
+EXIT_INCOMPLETE = 1
+FROM_HELP = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or an environment file. Repeatable."
+CONSUL_HELP = "URL of a Consul server or agent. Repeatable."
+CONSUL_CONFIG_HELP = "Also write a configuration for Consul servers on these hosts."
+CONSUL_POLICY_HELP = "Also write the Consul ACL policy for quorate's token."
+ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 
 
 @app.command()
 def init(
-    sources: Annotated[list[Path] | None, typer.Option("--from", metavar="FILE", help=FROM)] = None,
-    answers: Annotated[Path | None, typer.Option("--answers", metavar="FILE", help=ANSWERS)] = None,
+    sources: Annotated[list[Path] | None, typer.Option("--from", metavar="FILE", help=FROM_HELP)] = None,
+    answers: Annotated[Path | None, typer.Option("--answers", metavar="FILE", help=ANSWERS_HELP)] = None,
     output: Annotated[
         Path, typer.Option("--output", "-o", metavar="FILE", help="File to write. Secrets go into the same directory.")
     ] = DEFAULT_FILE,
@@ -54,9 +54,9 @@ def init(
     witnesses: Annotated[
         list[str] | None, typer.Option("--witness", metavar="NAME=ADDRESS", help="Add a witness, which only votes. Repeatable.")
     ] = None,
-    consul: Annotated[list[str] | None, typer.Option("--consul", metavar="URL", envvar="CONSUL_HTTP_ADDR", help=CONSUL)] = None,
-    consul_config: Annotated[Path | None, typer.Option("--consul-config", metavar="FILE", help=SERVERS)] = None,
-    consul_policy: Annotated[Path | None, typer.Option("--consul-policy", metavar="FILE", help=POLICY)] = None,
+    consul: Annotated[list[str] | None, typer.Option("--consul", metavar="URL", envvar="CONSUL_HTTP_ADDR", help=CONSUL_HELP)] = None,
+    consul_config: Annotated[Path | None, typer.Option("--consul-config", metavar="FILE", help=CONSUL_CONFIG_HELP)] = None,
+    consul_policy: Annotated[Path | None, typer.Option("--consul-policy", metavar="FILE", help=CONSUL_POLICY_HELP)] = None,
     vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address to assign to the primary.")] = None,
     *,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not prompt.")] = False,
@@ -73,7 +73,7 @@ def init(
     from agent.setup.reading import to_name  # noqa: PLC0415 - slow, and not always needed
     from agent.setup.whole_files import write_if_changed  # noqa: PLC0415 - slow, and not always needed
 
-    wishes = assembly.InitOptions(
+    options = assembly.InitOptions(
         node=node or to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
         address=address,
         data_dir=data_dir,
@@ -85,21 +85,21 @@ def init(
         consul=tuple(consul or ()),
         vip=vip,
     )
-    draft, server = assembly.discover(wishes)
+    draft, server = assembly.discover(options)
     if not yes and sys.stdin.isatty():
-        wishes = _ask(draft, wishes)
-    assembly.complete(draft, wishes, output.absolute().parent)
-    _report(draft)
-    for_consul = _for_consul(draft, consul_config, consul_policy)  # any error here must be raised before a file is written
-    is_whole = _write(draft, output, _agents_user(draft, server))
-    for file, text in for_consul.items():
-        say(write_if_changed(file, text, 0o644))
+        options = _prompt_for_options(draft, options)
+    assembly.complete(draft, options, output.absolute().parent)
+    _print_remarks(draft)
+    consul_files = _consul_files(draft, consul_config, consul_policy)  # any error here must be raised before a file is written
+    is_complete = _write(draft, output, _agent_uid(draft, server))
+    for file, text in consul_files.items():
+        echo(write_if_changed(file, text, 0o644))
     if isinstance(server, here.RunningPostgres):
         _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
     elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
-        note("action required: no roles were created because PostgreSQL is not running here. Run this as root on the primary's host")
-        return NOT_WHOLE
-    return 0 if is_whole else NOT_WHOLE
+        echo_stderr("action required: no roles were created because PostgreSQL is not running here. Run this as root on the primary's host")
+        return EXIT_INCOMPLETE
+    return 0 if is_complete else EXIT_INCOMPLETE
 
 
 @app.command()
@@ -136,10 +136,10 @@ def create(
     if not from_backup and (is_copy or any(option is not None for option in (to, repo, timeline, backup))):
         raise UsageError("--copy, --to, --repo, --timeline and --backup apply only with --from-backup")
     configuration = load_configuration(config)
-    refuse_unknown("group", group, configuration.groups)
-    name = own_node(configuration, node)
+    require_known("group", group, configuration.groups)
+    name = local_node(configuration, node)
     if not from_backup:
-        say(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, note)))
+        echo(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, echo_stderr)))
         return
     from agent.setup.from_backup import Request  # noqa: PLC0415 - slow, and not always needed
 
@@ -149,34 +149,34 @@ def create(
         from agent.setup.from_backup import create  # noqa: PLC0415 - slow, and not always needed
 
     request = Request(target_of(to, configuration.groups[group].engine), repo, timeline, backup, is_copy)
-    for line in asyncio.run(create(seen_from(configuration, name), group, name, request, note)).splitlines():
-        say(line)
+    for line in asyncio.run(create(seen_from(configuration, name), group, name, request, echo_stderr)).splitlines():
+        echo(line)
 
 
-def _report(draft: Draft) -> None:
+def _print_remarks(draft: Draft) -> None:
     """Print each remark once, and the warnings last, where they are seen."""
-    for source, remark in sorted(dict.fromkeys(draft.remarks), key=lambda each: each[1].is_warning):
-        note(clean(f"{'warning: ' if remark.is_warning else ''}{source}: {clean(remark.setting, 2000)}: {remark.sentence}", 4000))
+    for source, remark in sorted(dict.fromkeys(draft.remarks), key=lambda entry: entry[1].is_warning):
+        echo_stderr(clean(f"{'warning: ' if remark.is_warning else ''}{source}: {clean(remark.setting, 2000)}: {remark.sentence}", 4000))
 
 
-def _ask(draft: Draft, wishes: InitOptions) -> InitOptions:
+def _prompt_for_options(draft: Draft, options: InitOptions) -> InitOptions:
     """Prompt for what cannot be detected: further members, witnesses and the VIP. An empty answer ends each list."""
-    say(f"Detected group {', '.join(draft.groups())} with the nodes {', '.join(draft.nodes())}.")
-    members = list(wishes.members)
-    witnesses = list(wishes.witnesses)
+    echo(f"Detected group {', '.join(draft.groups())} with the nodes {', '.join(draft.nodes())}.")
+    members = list(options.members)
+    witnesses = list(options.witnesses)
     for question, answers in (
         ("Add a database host (NAME=ADDRESS; empty to continue)", members),
         ("Add a witness, which only votes (NAME=ADDRESS; empty to continue)", witnesses),
     ):
-        while said := typer.prompt(question, default="", show_default=False):
-            answers.append(said)
-    vip = wishes.vip or typer.prompt(
+        while answer := typer.prompt(question, default="", show_default=False):
+            answers.append(answer)
+    vip = options.vip or typer.prompt(
         "Virtual IP address for the primary (e.g. 192.0.2.100/24; empty for none)", default="", show_default=False
     )
-    return replace(wishes, members=tuple(members), witnesses=tuple(witnesses), vip=vip or None)
+    return replace(options, members=tuple(members), witnesses=tuple(witnesses), vip=vip or None)
 
 
-def _for_consul(draft: Draft, servers: Path | None, policy: Path | None) -> dict[Path, str]:
+def _consul_files(draft: Draft, servers: Path | None, policy: Path | None) -> dict[Path, str]:
     from agent.setup.consul_server import consul_configuration, consul_policy  # noqa: PLC0415 - not needed for --help
 
     texts = {} if policy is None else {policy: consul_policy(draft.keys)}
@@ -185,7 +185,7 @@ def _for_consul(draft: Draft, servers: Path | None, policy: Path | None) -> dict
     return texts
 
 
-def _agents_user(draft: Draft, server: Server | None) -> int | None:
+def _agent_uid(draft: Draft, server: Server | None) -> int | None:
     """Return the user ID that the agent will run as: the owner of the database that it starts, or else the user in the systemd units."""
     if server is not None and all(group["engine"] != "sentinel" for group in draft.groups().values()):
         return server.owner_uid
@@ -201,51 +201,51 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     from agent.setup.whole_files import set_owner, write_atomically, write_if_changed  # noqa: PLC0415 - slow, and not always needed
 
     text = render_configuration(draft.keys)
-    folder = output.absolute().parent
-    made = [path for path in (folder, output) if not path.exists()]
+    directory = output.absolute().parent
+    created = [path for path in (directory, output) if not path.exists()]
     for name, secret in draft.secrets.items():
-        path = folder / name
+        path = directory / name
         if not path.exists():
             write_atomically(path, f"{secret}\n")
-            made.append(path)
+            created.append(path)
         elif path.read_bytes().rstrip(b"\r\n") != secret.encode():
-            note(f"{path} already exists with different content and was not changed")
-    say(write_if_changed(output, text, 0o640))
-    set_owner(owner_uid, made)
+            echo_stderr(f"{path} already exists with different content and was not changed")
+    echo(write_if_changed(output, text, 0o640))
+    set_owner(owner_uid, created)
     problems = [*draft.problems]
     try:
         parse(text, str(output), os.environ)
     except ConfigurationError as error:
         problems += error.problems
     for problem in problems:
-        note(f"action required: {clean(problem, 1000)}")
+        echo_stderr(f"action required: {clean(problem, 1000)}")
     return not problems
 
 
-def _prepare_postgres(draft: Draft, folder: Path, server: RunningPostgres, *, apply: bool) -> None:
+def _prepare_postgres(draft: Draft, directory: Path, server: RunningPostgres, *, apply: bool) -> None:
     """Create the roles and pg_hba.conf entries of this host's group, or without `apply` print them for the operator."""
     from agent.setup import here, postgres_rights  # noqa: PLC0415 - imports a client library
 
     group = next(group for group in draft.groups().values() if group["engine"] == "postgres")
     section = group["postgres"]
     assert isinstance(section, dict)
-    wanted = postgres_rights.roles_in(section)
+    roles = postgres_rights.roles_in(section)
     addresses = [str(node.get("address", "127.0.0.1")) for node in draft.nodes().values()]
     tls = section.get("tls")
     requires_tls = isinstance(tls, dict) and tls.get("mode") not in ("disable", "allow", "prefer")
     database = str(section.get("database", "postgres"))
-    lines = [*postgres_rights.pg_hba_entries(wanted, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
+    lines = [*postgres_rights.pg_hba_entries(roles, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
     if apply:
         with here.session(server, database) as connection:
-            for sentence in (*postgres_rights.create_roles(connection, wanted), postgres_rights.update_pg_hba(connection, lines)):
-                say(sentence)
-            postgres_rights.verify_logins(connection, wanted)
-        say("each role can log in")
-        say("Add these pg_hba.conf entries on the other members too, and copy to every node the files in " + str(folder))
+            for sentence in (*postgres_rights.create_roles(connection, roles), postgres_rights.update_pg_hba(connection, lines)):
+                echo(sentence)
+            postgres_rights.verify_logins(connection, roles)
+        echo("each role can log in")
+        echo("Add these pg_hba.conf entries on the other members too, and copy to every node the files in " + str(directory))
         return
-    say(f"\nRun this on the primary as a superuser, in the database {database} (or repeat the command with --apply):\n")
-    for line in postgres_rights.role_script(wanted):
-        say(f"  {line}")
-    say("\nAdd these entries at the top of pg_hba.conf on every member, then run SELECT pg_reload_conf():\n")
+    echo(f"\nRun this on the primary as a superuser, in the database {database} (or repeat the command with --apply):\n")
+    for line in postgres_rights.role_script(roles):
+        echo(f"  {line}")
+    echo("\nAdd these entries at the top of pg_hba.conf on every member, then run SELECT pg_reload_conf():\n")
     for line in lines:
-        say(f"  {line}")
+        echo(f"  {line}")

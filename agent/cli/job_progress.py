@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.errors import CANNOT_TELL, INTERRUPTED, NO, NobodyAnswered, Refused
-from agent.cli.operator_requests import prompt, who
-from agent.cli.options import Asked, Output, note, refuse_unknown, say, say_json
+from agent.cli.errors import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_UNKNOWN, NoAgentReachable, Refused
+from agent.cli.operator_requests import operator_name, prompt
+from agent.cli.options import ClientOptions, Output, echo, echo_json, echo_stderr, require_known
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
 from agent.configuration.traffic_references import proxy_nodes
@@ -24,24 +24,24 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import observer_elapsed_s
 
 POLL_S = 0.25
-QUIET_S = 2.0
+PROGRESS_INTERVAL_S = 2.0
 """The minimum time between two progress lines within a step."""
-ROLLOUT_QUIET_S = 10.0
+ROLLOUT_PROGRESS_INTERVAL_S = 10.0
 """Longer for a rollout, whose counts change constantly and end up in the log of a CI job."""
-SILENT_S = 120.0
+UNREACHABLE_TIMEOUT_S = 120.0
 """How long a command keeps polling while no agent responds."""
 
 
-def client_for(asked: Asked, configuration: Configuration, group: str) -> ApiClient:
+def client_for(options: ClientOptions, configuration: Configuration, group: str) -> ApiClient:
     """Return a client for the members and witnesses of the group. Raises UsageError if the group is unknown."""
-    refuse_unknown("group", group, configuration.groups)
-    return asked.client(configuration).among((*configuration.groups[group].members, *configuration.groups[group].witnesses))
+    require_known("group", group, configuration.groups)
+    return options.client(configuration).among((*configuration.groups[group].members, *configuration.groups[group].witnesses))
 
 
-def split_client(asked: Asked, configuration: Configuration, split: str) -> ApiClient:
+def split_client(options: ClientOptions, configuration: Configuration, split: str) -> ApiClient:
     """Return a client for the nodes that share a coordinator with the split's proxies. Raises UsageError if the split is unknown."""
-    refuse_unknown("traffic split", split, configuration.traffic)
-    return asked.client(configuration).among(nodes_sharing_coordinator(configuration, proxy_nodes(configuration, split)[0]))
+    require_known("traffic split", split, configuration.traffic)
+    return options.client(configuration).among(nodes_sharing_coordinator(configuration, proxy_nodes(configuration, split)[0]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,29 +61,29 @@ class JobCommand:
         """Print the plan. The exit code is 1 if the job would be refused."""
         plan = self.plan()
         if self.output is Output.JSON:
-            say_json(plan)
+            echo_json(plan)
         else:
             for line in (*plan.lines, *([f"refused: {plan.refusal}"] if plan.refusal else [])):
-                say(line)
+                echo(line)
         if plan.refusal:
-            raise typer.Exit(NO)
+            raise typer.Exit(EXIT_FAILURE)
 
     def start(self, reason: str = "", *, is_confirmed: bool = False) -> JobStatus:
         """Start the job, or raise Refused. `is_confirmed` answers the job's confirmation question in advance."""
         identity = SystemClock().nonce()[:8]
-        body = {**self._body(), "identity": identity, "confirmed": is_confirmed, "who": who(), "why": reason}
+        body = {**self._body(), "identity": identity, "confirmed": is_confirmed, "who": operator_name(), "why": reason}
         try:
             job = self.client.post("/api/v1/jobs", body, is_repeatable=True).parsed(JobStatus)
-        except NobodyAnswered as error:
-            raise NobodyAnswered(f"{error}. The job may have started; see: quorate job show {identity}") from None
-        note(f"started the {self.kind} of {self.subject} as job {identity}")
+        except NoAgentReachable as error:
+            raise NoAgentReachable(f"{error}. The job may have started; see: quorate job show {identity}") from None
+        echo_stderr(f"started the {self.kind} of {self.subject} as job {identity}")
         return job
 
     def run(self, reason: str = "", *, detach: bool = False, is_confirmed: bool = False, stops_at_question: bool = False) -> JobStatus:
         """Start the job, follow it, and print the result. Raises typer.Exit unless it succeeds or is left running."""
         job = self.start(reason, is_confirmed=is_confirmed)
         if not detach:
-            job = follow(self.client, job, None if stops_at_question else ask_operator)
+            job = follow(self.client, job, None if stops_at_question else prompt_for_confirmation)
         report(job, self.output)
         return job
 
@@ -91,11 +91,11 @@ class JobCommand:
         return {"subject": self.subject, "kind": self.kind, "parameters": dict(self.parameters)}
 
 
-def ask_operator(job: JobStatus) -> bool | None:
+def prompt_for_confirmation(job: JobStatus) -> bool | None:
     """Return whether the operator confirms the job's question, or None if there is no terminal."""
     if not sys.stdin.isatty():
         return None
-    note(job.question)
+    echo_stderr(job.question)
     return prompt(f'Type "{job.subject}" to accept this and continue') == job.subject
 
 
@@ -106,30 +106,30 @@ def follow(
 
     If `detaches` is true, Ctrl-C exits the command and leaves the job running. Otherwise the interrupt propagates to the caller.
     """
-    follower = _Follower(client, job, after_event)
+    watcher = _JobWatcher(client, job, after_event)
     try:
-        return follower.follow(answer)
+        return watcher.follow(answer)
     except (KeyboardInterrupt, typer.Abort):
         if not detaches:
             raise
-        if follower.job.question:
-            note(f"\nThe job is still waiting, and no backup runs meanwhile. To continue: quorate job confirm {job.identity}")
+        if watcher.job.question:
+            echo_stderr(f"\nThe job is still waiting, and no backup runs meanwhile. To continue: quorate job confirm {job.identity}")
         else:
-            note(f"\nThe job continues. To follow it: quorate job show {job.identity} --follow")
-        note(f"To stop it: quorate job abort {job.identity}")
-        raise typer.Exit(INTERRUPTED) from None
+            echo_stderr(f"\nThe job continues. To follow it: quorate job show {job.identity} --follow")
+        echo_stderr(f"To stop it: quorate job abort {job.identity}")
+        raise typer.Exit(EXIT_INTERRUPTED) from None
 
 
-class _Follower:
+class _JobWatcher:
     def __init__(self, client: ApiClient, job: JobStatus, after_event: int) -> None:
         self._client = client
         self.job = job
         self._clock = SystemClock()
         self._path = f"/api/v1/jobs/{job.identity}"
-        self._heard = self._clock.now()
-        self._printed = self._heard
-        self._event = after_event
-        self._line = ""
+        self._last_response_at = self._clock.now()
+        self._printed_at = self._last_response_at
+        self._last_event = after_event
+        self._last_line = ""
 
     def follow(self, answer: Callable[[JobStatus], bool | None] | None) -> JobStatus:
         while True:
@@ -139,50 +139,50 @@ class _Follower:
             if self.job.question:
                 if answer is None or not answer(self.job):
                     return self.job
-                self.job = self._client.post(f"{self._path}/confirm", {"who": who()}, is_repeatable=True).parsed(JobStatus)
-                self._heard = self._clock.now()
+                self.job = self._client.post(f"{self._path}/confirm", {"who": operator_name()}, is_repeatable=True).parsed(JobStatus)
+                self._last_response_at = self._clock.now()
             time.sleep(POLL_S)
             self._read()
 
     def _read(self) -> None:
         try:
             response = self._client.get(self._path)
-        except (NobodyAnswered, Refused) as error:
-            if isinstance(error, Refused) or observer_elapsed_s(self._heard, self._clock.now()) > SILENT_S:
-                raise NobodyAnswered(f"{error}. The job's result is unknown; see: quorate job show {self.job.identity}") from None
+        except (NoAgentReachable, Refused) as error:
+            if isinstance(error, Refused) or observer_elapsed_s(self._last_response_at, self._clock.now()) > UNREACHABLE_TIMEOUT_S:
+                raise NoAgentReachable(f"{error}. The job's result is unknown; see: quorate job show {self.job.identity}") from None
             self._print(str(error))
             return
         self.job = response.parsed(JobStatus)
-        self._heard = self._clock.now()
+        self._last_response_at = self._clock.now()
         self._client = self._client.preferring(response.node)
 
     def _show(self) -> None:
         job = self.job
         for event in job.events:
-            if event.number > self._event:
-                note(f"  {event.node}: {event.sentence}")
-                self._event = event.number
-                self._printed = self._clock.now()
+            if event.number > self._last_event:
+                echo_stderr(f"  {event.node}: {event.sentence}")
+                self._last_event = event.number
+                self._printed_at = self._clock.now()
         if job.outcome is None and job.activity != job.step:
             self._print(replace(job, sentence=job.progress or job.sentence).activity)
 
     def _print(self, line: str) -> None:
-        quiet_s = ROLLOUT_QUIET_S if self.job.kind == "rollout" else QUIET_S
-        if line != self._line and observer_elapsed_s(self._printed, self._clock.now()) >= quiet_s:
-            note(f"    {line}")
-            self._line = line
-            self._printed = self._clock.now()
+        interval_s = ROLLOUT_PROGRESS_INTERVAL_S if self.job.kind == "rollout" else PROGRESS_INTERVAL_S
+        if line != self._last_line and observer_elapsed_s(self._printed_at, self._clock.now()) >= interval_s:
+            echo_stderr(f"    {line}")
+            self._last_line = line
+            self._printed_at = self._clock.now()
 
 
-def report(job: JobStatus, output: Output, wanted: JobOutcome = JobOutcome.SUCCEEDED) -> None:
+def report(job: JobStatus, output: Output, expected: JobOutcome = JobOutcome.SUCCEEDED) -> None:
     """Print the result. Raises typer.Exit if the job ended with an outcome other than `expected`, or was not fully undone."""
     if output is Output.JSON:
-        say_json(job)
+        echo_json(job)
     else:
         for line in result_lines(job):
-            say(line)
-    if job.outcome not in (None, wanted) or job.has_undo_failed:
-        raise typer.Exit(CANNOT_TELL if job.outcome is JobOutcome.UNDECIDED else NO)
+            echo(line)
+    if job.outcome not in (None, expected) or job.has_undo_failed:
+        raise typer.Exit(EXIT_UNKNOWN if job.outcome is JobOutcome.UNDECIDED else EXIT_FAILURE)
 
 
 def result_lines(job: JobStatus) -> list[str]:

@@ -16,7 +16,7 @@ import typer
 
 from agent import __version__
 from agent.cli.command_table import COMMANDS, SECTIONS, Command
-from agent.cli.errors import INTERRUPTED, NO, OK, USAGE, print_error, say_error
+from agent.cli.errors import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK, EXIT_USAGE, print_error, report_error
 from agent.toolkit.errors import QuorateError
 
 HELP_OPTIONS = ("-h", "--help")
@@ -28,23 +28,23 @@ def run(argv: list[str]) -> int:
         code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False)
         sys.stdout.flush()
     except (KeyboardInterrupt, typer.Abort):
-        return INTERRUPTED
+        return EXIT_INTERRUPTED
     except (BrokenPipeError, SystemExit):  # the reader closed the pipe (typer may notice that first, and exit)
-        _drop_output()
-        return NO
+        _discard_output()
+        return EXIT_FAILURE
     except typer.TyperException as error:
-        return _say_usage(error)
+        return _report_usage_error(error)
     except QuorateError as error:
-        return say_error(error)
-    return code if isinstance(code, int) else OK
+        return report_error(error)
+    return code if isinstance(code, int) else EXIT_OK
 
 
-def _drop_output() -> None:
+def _discard_output() -> None:
     """Redirect buffered output to /dev/null. Otherwise the interpreter would report the broken pipe again when it exits."""
     with contextlib.suppress(OSError, ValueError):
-        nowhere = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(nowhere, sys.stdout.fileno())
-        os.close(nowhere)
+        devnull = os.open(os.devnull, os.O_WRONLY)
+        os.dup2(devnull, sys.stdout.fileno())
+        os.close(devnull)
 
 
 class _SectionedHelp(typer.core.TyperGroup):
@@ -74,37 +74,37 @@ def _app(commands: tuple[Command, ...]) -> typer.Typer:
         rich_markup_mode=None,
         context_settings={"help_option_names": list(HELP_OPTIONS)},
     )
-    app.callback()(_everywhere)
+    app.callback()(_global_options)
     names = {command.module: command.name if command.has_subcommands else None for command in commands}
     for module, name in names.items():
         app.add_typer(importlib.import_module(f"agent.cli.{module}").app, name=name)
     return app
 
 
-def whole_command() -> typer.core.TyperGroup:
+def full_command_group() -> typer.core.TyperGroup:
     """Return all commands with their help texts, for generating the command reference."""
     return typer.main.get_group(_app(COMMANDS))
 
 
-def _version(wanted: bool) -> None:
-    if wanted:
+def _print_version(is_requested: bool) -> None:
+    if is_requested:
         typer.echo(f"quorate {__version__}")
         raise typer.Exit
 
 
-def _everywhere(
-    *, version: Annotated[bool, typer.Option("--version", help="Print the version.", is_eager=True, callback=_version)] = False
+def _global_options(
+    *, version: Annotated[bool, typer.Option("--version", help="Print the version.", is_eager=True, callback=_print_version)] = False
 ) -> None:
     """Monitoring and automated failover that acts only when it is quorate."""
 
 
-def _say_usage(error: typer.TyperException) -> int:
+def _report_usage_error(error: typer.TyperException) -> int:
     """Print what is wrong with the command line and how to get help. If no command was given, print the help itself."""
     format_message = getattr(error, "format_message", None)
     message = str(format_message()) if callable(format_message) else str(error)
     if message.startswith("Usage:"):
         print_error(message, prefix="")
-        return USAGE
+        return EXIT_USAGE
     command = getattr(getattr(error, "ctx", None), "command_path", "quorate")
     print_error(f"{' '.join(message.split())} (see: {command} --help)")
-    return USAGE
+    return EXIT_USAGE

@@ -9,7 +9,7 @@ import typer
 
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import Refused
-from agent.cli.options import ConfigOption, NodeOption, load_configuration, own_node, refuse_unknown, say
+from agent.cli.options import ConfigOption, NodeOption, echo, load_configuration, local_node, require_known
 from agent.configuration.notifications import Channel
 from agent.notifications.notices import Notice, Stage, build_message
 from agent.notifications.transports import DeliveryResult, build_transport
@@ -38,26 +38,26 @@ def send_test(
     Example: quorate notify test ops
     """
     configuration = load_configuration(config)
-    known = configuration.notifications
+    configured = configuration.notifications
     if channel is not None:
-        refuse_unknown("channel", channel, known)
-    if not known:
+        require_known("channel", channel, configured)
+    if not configured:
         raise UsageError(f"{config} configures no notification channels. See docs/notifications.md")
-    wanted = {name: given for name, given in known.items() if channel in (None, name)}
-    said = asyncio.run(_try(wanted, own_node(configuration, node)))
-    for name, each in said:
-        say(f"{name}: {'delivered to' if each.is_delivered else 'NOT delivered to'} {each.label} ({each.sentence})")
-    refused = sorted({name for name, each in said if not each.is_delivered})
-    if refused:
-        raise Refused(f"delivery failed for {', '.join(refused)}")
+    selected = {name: settings for name, settings in configured.items() if channel in (None, name)}
+    results = asyncio.run(_send_test_notice(selected, local_node(configuration, node)))
+    for name, result in results:
+        echo(f"{name}: {'delivered to' if result.is_delivered else 'NOT delivered to'} {result.label} ({result.sentence})")
+    failed = sorted({name for name, result in results if not result.is_delivered})
+    if failed:
+        raise Refused(f"delivery failed for {', '.join(failed)}")
 
 
-async def _try(channels: dict[str, Channel], node: str) -> list[tuple[str, DeliveryResult]]:
+async def _send_test_notice(channels: dict[str, Channel], node: str) -> list[tuple[str, DeliveryResult]]:
     """Send a test notification to each channel, and return the channel name and delivery result of each address."""
     wall_s = SystemClock().wall_s()
     notice = Notice(
         "notify.test", node, Stage.HAPPENED, Level.GOOD, f"This is a test notification from quorate on {node}. No action is needed.", wall_s
     )
     message = build_message("test", node, wall_s, "", (notice,))
-    said = await asyncio.gather(*(build_transport(channel, node).send(message, wall_s) for channel in channels.values()))
-    return [(name, each) for name, of in zip(channels, said, strict=True) for each in of]
+    results = await asyncio.gather(*(build_transport(channel, node).send(message, wall_s) for channel in channels.values()))
+    return [(name, result) for name, channel_results in zip(channels, results, strict=True) for result in channel_results]

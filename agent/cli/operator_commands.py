@@ -18,33 +18,33 @@ import typer
 
 from actions.base import ActionError
 from agent.cli.api_client import ApiClient, client_of
-from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.operator_requests import (
     DetachOption,
     ReasonOption,
     YesOption,
-    agrees,
     await_clients,
+    confirm,
     follow_intent,
     group_status,
-    refuse_stranger,
+    require_member,
     submit_intent,
     warn_of_switchover,
 )
 from agent.cli.options import (
-    Asked,
+    ClientOptions,
     GroupArgument,
     GroupOrAllArgument,
     Output,
     SiteOption,
-    asking,
-    note,
-    own_node,
-    refuse_unknown,
-    refuse_with_site,
-    say,
-    say_json,
+    client_command,
+    echo,
+    echo_json,
+    echo_stderr,
+    local_node,
+    reject_with_site,
+    require_known,
 )
 from agent.cli.orders import Confirmation
 from agent.cli.site_move import SiteRequest, move_to_site
@@ -74,7 +74,7 @@ class IntentRequest:
     wait: bool
 
 
-@asking(app)
+@client_command(app)
 def switchover(
     group: GroupOrAllArgument = None,
     to: Annotated[
@@ -82,7 +82,7 @@ def switchover(
     ] = None,
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     site: SiteOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="With --site, print the plan and change nothing.")] = False,
     yes: YesOption = False,
@@ -97,105 +97,107 @@ def switchover(
     Example: quorate switchover pg-main --to pg2 --reason "kernel update of pg1"
     """
     if site is not None:
-        refuse_with_site({"--to": to, "--no-wait": no_wait})
-        move_to_site(SiteRequest("switchover", site, group), Confirmation(reason, dry_run, yes, accepts_loss=False), asked)
+        reject_with_site({"--to": to, "--no-wait": no_wait})
+        move_to_site(SiteRequest("switchover", site, group), Confirmation(reason, dry_run, yes, accepts_loss=False), options)
         return
     if group is None:
         raise UsageError("expected GROUP, or --site for all groups (see: quorate switchover --help)")
     if dry_run:
         raise UsageError(f"--dry-run needs --site. For the candidates of a switchover, run `quorate explain {group}`")
     question = f"Switch {group} over to {to or 'the best candidate'}? Clients will be disconnected briefly."
-    order = IntentRequest("switchover", group, to, reason, question, yes=yes, wait=not no_wait)
-    carry_out(order, asked.configuration(), asked)
+    request = IntentRequest("switchover", group, to, reason, question, yes=yes, wait=not no_wait)
+    execute_request(request, options.configuration(), options)
 
 
-@asking(app)
-def pause(group: GroupArgument, reason: ReasonOption = "", *, asked: Asked, yes: YesOption = False, no_wait: NoWaitOption = False) -> None:
+@client_command(app)
+def pause(
+    group: GroupArgument, reason: ReasonOption = "", *, options: ClientOptions, yes: YesOption = False, no_wait: NoWaitOption = False
+) -> None:
     """Turn automatic failover off (maintenance mode).
 
     Example: quorate pause pg-main --reason "storage work until 15:00"
     """
     question = f"Pause {group}? Automatic failover will be off until you resume the group."
-    order = IntentRequest("pause", group, None, reason, question, yes=yes, wait=not no_wait)
-    carry_out(order, asked.configuration(), asked)
+    request = IntentRequest("pause", group, None, reason, question, yes=yes, wait=not no_wait)
+    execute_request(request, options.configuration(), options)
 
 
-@asking(app)
-def resume(group: GroupArgument, reason: ReasonOption = "", *, asked: Asked, no_wait: NoWaitOption = False) -> None:
+@client_command(app)
+def resume(group: GroupArgument, reason: ReasonOption = "", *, options: ClientOptions, no_wait: NoWaitOption = False) -> None:
     """Turn automatic failover back on after a pause.
 
     Example: quorate resume pg-main
     """
-    order = IntentRequest("resume", group, None, reason, "", yes=True, wait=not no_wait)
-    carry_out(order, asked.configuration(), asked)
+    request = IntentRequest("resume", group, None, reason, "", yes=True, wait=not no_wait)
+    execute_request(request, options.configuration(), options)
 
 
-def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) -> None:
+def execute_request(request: IntentRequest, configuration: Configuration, options: ClientOptions) -> None:
     """Submit the request and follow it until it has finished. Raises typer.Exit if it was refused."""
-    refuse_unknown("group", order.group, configuration.groups)
-    if order.node is not None:
-        refuse_stranger(configuration, order.group, order.node, "--to ")
-    client = asked.client(configuration)
-    question = order.question
+    require_known("group", request.group, configuration.groups)
+    if request.node is not None:
+        require_member(configuration, request.group, request.node, "--to ")
+    client = options.client(configuration)
+    question = request.question
     status = None
-    if order.kind == "switchover":
-        with contextlib.suppress(NobodyAnswered):  # submitting the request reports this error
-            status = group_status(client, order.group)
+    if request.kind == "switchover":
+        with contextlib.suppress(NoAgentReachable):  # submitting the request reports this error
+            status = group_status(client, request.group)
             for site in status.sites:
-                if order.node in site.nodes and site.coordinator_up is not None and not site.is_active:
-                    raise Refused(f"{order.node} is in the standby site. Use `quorate switchover {order.group} --site {site.name}`")
+                if request.node in site.nodes and site.coordinator_up is not None and not site.is_active:
+                    raise Refused(f"{request.node} is in the standby site. Use `quorate switchover {request.group} --site {site.name}`")
             if warn_of_switchover(status):
                 question += " Acknowledged writes WILL BE LOST."
-    if not order.yes and sys.stdin.isatty() and not agrees(question):
+    if not request.yes and sys.stdin.isatty() and not confirm(question):
         raise Refused("cancelled")
-    identity = submit_intent(client, order.kind, order.group, order.node, order.reason)
-    ended = follow_intent(client, order.group, identity) if order.wait else None
-    if ended is not None and ended.outcome == "done" and order.kind != "pause":
-        before = status if status is not None and status.leader is not None and status.epoch == ended.epoch else None
-        ended = _verified(ended, client, order, before, configuration)
-    _report(order, asked.output, identity, ended)
+    identity = submit_intent(client, request.kind, request.group, request.node, request.reason)
+    finished = follow_intent(client, request.group, identity) if request.wait else None
+    if finished is not None and finished.outcome == "done" and request.kind != "pause":
+        before = status if status is not None and status.leader is not None and status.epoch == finished.epoch else None
+        finished = _verify_usable(finished, client, request, before, configuration)
+    _report(request, options.output, identity, finished)
 
 
-def _verified(
-    ended: StoredIntent, client: ApiClient, order: IntentRequest, before: GroupStatus | None, configuration: Configuration
+def _verify_usable(
+    finished: StoredIntent, client: ApiClient, request: IntentRequest, before: GroupStatus | None, configuration: Configuration
 ) -> StoredIntent:
     """Verify the finished request, and mark it as expired if clients still cannot use the group.
 
     The leader has completed its steps, but the command succeeds only once clients can use the group.
     """
-    has_routing = bool(configuration.groups[order.group].follows_leader)
+    has_routing = bool(configuration.groups[request.group].follows_leader)
     try:
-        status, problem = await_clients(client, order.group, before, order.node, has_routing=has_routing)
-    except NobodyAnswered as error:
-        raise NobodyAnswered(f"{ended.sentence}. Whether clients can use {order.group} is unknown: {error}") from None
+        status, problem = await_clients(client, request.group, before, request.node, has_routing=has_routing)
+    except NoAgentReachable as error:
+        raise NoAgentReachable(f"{finished.sentence}. Whether clients can use {request.group} is unknown: {error}") from None
     if problem:
-        sentence = f"{ended.sentence}. However, {problem}. See: quorate status {order.group}"
-        return replace(ended, outcome=IntentOutcome.EXPIRED, sentence=sentence)
-    if order.kind == "resume" and not status.paused and status.blocking:
-        note(f"warning: no failover is possible at the moment: {status.blocking[0]}")
-    return ended
+        sentence = f"{finished.sentence}. However, {problem}. See: quorate status {request.group}"
+        return replace(finished, outcome=IntentOutcome.EXPIRED, sentence=sentence)
+    if request.kind == "resume" and not status.paused and status.blocking:
+        echo_stderr(f"warning: no failover is possible at the moment: {status.blocking[0]}")
+    return finished
 
 
-def _report(order: IntentRequest, output: Output, identity: str, ended: StoredIntent | None) -> None:
-    outcome = "recorded" if ended is None or ended.outcome is None else ended.outcome.value
-    sentence = "" if ended is None else ended.sentence
+def _report(request: IntentRequest, output: Output, identity: str, finished: StoredIntent | None) -> None:
+    outcome = "recorded" if finished is None or finished.outcome is None else finished.outcome.value
+    sentence = "" if finished is None else finished.sentence
     if output is Output.JSON:
-        say_json({"identity": identity, "group": order.group, "kind": order.kind, "outcome": outcome, "sentence": sentence})
+        echo_json({"identity": identity, "group": request.group, "kind": request.kind, "outcome": outcome, "sentence": sentence})
     elif outcome == "expired" and sentence:
-        say(sentence)
+        echo(sentence)
     else:
-        say(f"{outcome}: {sentence}" if sentence else outcome)
+        echo(f"{outcome}: {sentence}" if sentence else outcome)
     if outcome not in {"recorded", "done"}:
         raise typer.Exit(1)
 
 
-@asking(app)
+@client_command(app)
 def restart(
     group: GroupArgument,
     member: Annotated[str | None, typer.Argument(metavar="[MEMBER]", help="Member to restart (default: this node).")] = None,
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     yes: YesOption = False,
     detach: DetachOption = False,
 ) -> None:
@@ -206,21 +208,21 @@ def restart(
 
     Example: quorate restart pg-main pg2 --reason "max_connections"
     """
-    configuration = asked.configuration()
-    client = client_for(asked, configuration, group)
-    name = member or own_node(configuration, asked.node)
-    refuse_stranger(configuration, group, name, "")
-    seen = group_status(client, group)
-    is_leader = seen.leader == name and not seen.paused
+    configuration = options.configuration()
+    client = client_for(options, configuration, group)
+    name = member or local_node(configuration, options.node)
+    require_member(configuration, group, name, "")
+    status = group_status(client, group)
+    is_leader = status.leader == name and not status.paused
     if is_leader:
-        warn_of_switchover(seen)
-        if not yes and sys.stdin.isatty() and not agrees(f"{name} is the leader of {group}. Switch over to another member first?"):
+        warn_of_switchover(status)
+        if not yes and sys.stdin.isatty() and not confirm(f"{name} is the leader of {group}. Switch over to another member first?"):
             raise Refused("cancelled")
-    JobCommand(client, group, "restart", {"member": name, "switchover": is_leader}, asked.output).run(reason, detach=detach)
+    JobCommand(client, group, "restart", {"member": name, "switchover": is_leader}, options.output).run(reason, detach=detach)
 
 
-@asking(app, prints=False)
-def leave(group: GroupArgument, *, asked: Asked) -> None:
+@client_command(app, prints=False)
+def leave(group: GroupArgument, *, options: ClientOptions) -> None:
     """Stop managing this host's server, without downtime.
 
     First run `quorate pause GROUP`, then stop the agent and the watchdog on every host (`systemctl stop quorate.target`). Then run this
@@ -231,28 +233,28 @@ def leave(group: GroupArgument, *, asked: Asked) -> None:
     from agent.engines.parts import parts_of  # noqa: PLC0415 - slow, and not always needed
     from agent.group.fences.kernel_lease import remove_stale_rules  # noqa: PLC0415 - slow, and not always needed
 
-    configuration = asked.configuration()
-    refuse_unknown("group", group, configuration.groups)
-    name = own_node(configuration, asked.node)
+    configuration = options.configuration()
+    require_known("group", group, configuration.groups)
+    name = local_node(configuration, options.node)
     if name not in configuration.groups[group].members:
         raise UsageError(f"{name} is not a member of {group}")
     hand_back = None if configuration.groups[group].has_external_failover else parts_of(configuration, group).hand_back
     if hand_back is None:
         raise Refused(f"{group} is not a PostgreSQL group. Pause it, stop the agents, and remove quorate's lines from its configuration")
     try:
-        client_of(configuration, name, asked.shown_token_file).only(name).get("/livez")
+        client_of(configuration, name, options.effective_token_file).only(name).get("/livez")
         is_running = True
-    except NobodyAnswered:
+    except NoAgentReachable:
         is_running = is_locked(configuration.state_dir / name / "agent.lock")  # it may be starting, or hung
     if is_running:
-        end = "stop the agent and the watchdog on every host (`systemctl stop quorate.target`)"
-        raise Refused(f"the agent on {name} is still running. Run `quorate pause {group}`, {end}, then retry")
+        stop_hint = "stop the agent and the watchdog on every host (`systemctl stop quorate.target`)"
+        raise Refused(f"the agent on {name} is still running. Run `quorate pause {group}`, {stop_hint}, then retry")
     try:
-        now = asyncio.run(hand_back(configuration, group, name))
+        server_state = asyncio.run(hand_back(configuration, group, name))
     except ActionError as error:
         raise Refused(str(error)) from None
     table = remove_stale_rules(configuration, group_spec_of(configuration, group), name)
-    say(f"quorate no longer manages this host's server: {now}")
-    say(f"not removed: {configuration.state_dir / name}, the replication slots named quorate_*, and quorate's keys in the coordinator")
+    echo(f"quorate no longer manages this host's server: {server_state}")
+    echo(f"not removed: {configuration.state_dir / name}, the replication slots named quorate_*, and quorate's keys in the coordinator")
     if table:
-        say(f"if the nftables table still exists (it blocks nothing), remove it as root: nft delete table inet {table}")
+        echo(f"if the nftables table still exists (it blocks nothing), remove it as root: nft delete table inet {table}")

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.errors import NobodyAnswered
-from agent.cli.options import note
+from agent.cli.errors import NoAgentReachable
+from agent.cli.options import echo_stderr
 from agent.coordination.intents import StoredIntent
 from agent.reporting import client_access
 from agent.reporting.client_access import client_problem, needs_operator
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from agent.configuration.model import Configuration
 
 POLL_S = 0.25
-WAIT_S = 120.0
+REQUEST_TIMEOUT_S = 120.0
 """Longer than an agent keeps a request open, so that the command sees the outcome."""
 
 ReasonOption = Annotated[str, typer.Option("--reason", "-r", metavar="TEXT", help="Reason, recorded with your user name.")]
@@ -39,13 +39,13 @@ DetachOption = Annotated[bool, typer.Option("--detach", help="Return as soon as 
 
 def submit_intent(client: ApiClient, kind: str, group: str, node: str | None, reason: str) -> str:
     """Submit an operator request and return its ID."""
-    answer = client.post("/api/v1/intents", {"kind": kind, "group": group, "node": node, "who": who(), "why": reason})
-    identity = str(json.loads(answer.body)["identity"])
-    note(f"submitted the {kind} request for {group} to {answer.node} (ID {identity})")
+    response = client.post("/api/v1/intents", {"kind": kind, "group": group, "node": node, "who": operator_name(), "why": reason})
+    identity = str(json.loads(response.body)["identity"])
+    echo_stderr(f"submitted the {kind} request for {group} to {response.node} (ID {identity})")
     return identity
 
 
-def agrees(question: str) -> bool:
+def confirm(question: str) -> bool:
     return prompt(f"{question} [y/N]").lower() in {"y", "yes"}
 
 
@@ -58,7 +58,7 @@ def prompt(question: str) -> str:
     return typed.strip()
 
 
-def refuse_stranger(configuration: Configuration, group: str, node: str, option: str) -> None:
+def require_member(configuration: Configuration, group: str, node: str, option: str) -> None:
     """Raise UsageError, suggesting the closest name, unless the node is a member. The message begins with `option`."""
     from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - slow, and not always needed
 
@@ -67,7 +67,7 @@ def refuse_stranger(configuration: Configuration, group: str, node: str, option:
         raise UsageError(f"{option}{node} is not a member of {group}{did_you_mean(node, members)}; members: {', '.join(sorted(members))}")
 
 
-def who() -> str:
+def operator_name() -> str:
     """Return the operator as user@host. Under sudo, this is the user who ran sudo."""
     try:
         user = os.environ.get("SUDO_USER") or getpass.getuser()
@@ -77,42 +77,42 @@ def who() -> str:
 
 
 def follow_intent(
-    client: ApiClient, group: str, identity: str, interrupted: Callable[[], bool] = lambda: False, label: str = ""
+    client: ApiClient, group: str, identity: str, is_interrupted: Callable[[], bool] = lambda: False, label: str = ""
 ) -> StoredIntent | None:
     """Poll until the request has finished, and print each change after `label`.
 
     Return the finished request, or None after an interrupt. Raises NoAgentReachable on timeout.
     """
-    shown = ""
-    silence = ""
+    last_line = ""
+    last_error = ""
     clock = SystemClock()
-    end = clock.now().after(WAIT_S)
-    while not has_passed(end, clock.now()):
-        if interrupted():
+    deadline = clock.now().after(REQUEST_TIMEOUT_S)
+    while not has_passed(deadline, clock.now()):
+        if is_interrupted():
             return None
         try:
             intent = client.read(StoredIntent, f"/api/v1/intents/{group}/{identity}")
             if intent.outcome is not None:
                 return intent
             status = group_status(client, group)
-            seen = f"{status.sentence} (leader: {status.leader or 'none'}, epoch {status.epoch})"
-        except NobodyAnswered as error:
-            seen = silence = str(error)
-        if seen != shown:
-            note(f"  {label}{seen}")
-            shown = seen
+            line = f"{status.sentence} (leader: {status.leader or 'none'}, epoch {status.epoch})"
+        except NoAgentReachable as error:
+            line = last_error = str(error)
+        if line != last_line:
+            echo_stderr(f"  {label}{line}")
+            last_line = line
         time.sleep(POLL_S)
-    raise NobodyAnswered(silence or f"the request did not finish within {WAIT_S:.0f} s. See: quorate status {group}")
+    raise NoAgentReachable(last_error or f"the request did not finish within {REQUEST_TIMEOUT_S:.0f} s. See: quorate status {group}")
 
 
 def await_clients(
     client: ApiClient,
     group: str,
     before: GroupStatus | None,
-    wanted_leader: str | None,
+    expected_leader: str | None,
     *,
     has_routing: bool = False,
-    interrupted: Callable[[], bool] = lambda: False,
+    is_interrupted: Callable[[], bool] = lambda: False,
     label: str = "",
 ) -> tuple[GroupStatus, str]:
     """Wait until clients can use the group, and return its last status and any remaining problem. Raises NoAgentReachable.
@@ -120,37 +120,37 @@ def await_clients(
     `before` is the status before a switchover, after which another member must lead. `has_routing` matters only for Sentinel.
     """
     clock = SystemClock()
-    end = clock.now().after(client_access.VERIFY_TIMEOUT_S)
-    shown = ""
+    deadline = clock.now().after(client_access.VERIFY_TIMEOUT_S)
+    last_line = ""
     while True:
-        is_late = interrupted() or has_passed(end, clock.now())
+        is_last_attempt = is_interrupted() or has_passed(deadline, clock.now())
         try:
             status = group_status(client, group)
             if status.sentinels and status.leader is not None and has_routing:  # these agents do not share the state of their routing
                 status = group_status(client.only(status.leader), group)
-        except NobodyAnswered as error:
-            if is_late:
+        except NoAgentReachable as error:
+            if is_last_attempt:
                 raise
             problem = str(error)
         else:
             problem = client_problem(status, None if before is None else before.leader)
             is_reelected = before is not None and status.leader == before.leader and (status.epoch or 0) > (before.epoch or 0)
-            if not problem and wanted_leader not in (None, status.leader):
-                return status, f"{status.leader} is the leader instead of {wanted_leader}"
-            if not problem or is_late or is_reelected or needs_operator(status):
+            if not problem and expected_leader not in (None, status.leader):
+                return status, f"{status.leader} is the leader instead of {expected_leader}"
+            if not problem or is_last_attempt or is_reelected or needs_operator(status):
                 return status, problem
-        if problem != shown:
-            note(f"  {label}waiting: {problem}")
-            shown = problem
+        if problem != last_line:
+            echo_stderr(f"  {label}waiting: {problem}")
+            last_line = problem
         time.sleep(POLL_S)
 
 
 def warn_of_switchover(status: GroupStatus) -> bool:
     """Print the group's warnings, and return whether a switchover would lose writes."""
     for warning in status.warnings:
-        note(f"warning: {warning}")
+        echo_stderr(f"warning: {warning}")
     if status.sentinels and status.switchover_loses_writes is None:
-        note("warning: a switchover loses about 10 s of acknowledged writes, because the agent is too old to pause them. Upgrade it")
+        echo_stderr("warning: a switchover loses about 10 s of acknowledged writes, because the agent is too old to pause them. Upgrade it")
         return True
     return bool(status.switchover_loses_writes)
 

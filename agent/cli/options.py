@@ -67,7 +67,7 @@ SiteOption = Annotated[
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ClientOptions:
     """The options of every command that queries the agents: --config, --node, --token-file and, where it applies, --output."""
 
     config: Path
@@ -76,14 +76,14 @@ class Asked:
     output: Output = Output.TABLE
 
     @property
-    def shown_token_file(self) -> Path | None:
+    def effective_token_file(self) -> Path | None:
         """Return the token file to use.
 
         Without --token-file or a token in the environment, it is the file that `quorate init` wrote next to the configuration.
         """
-        beside = self.config.with_name("operator.token")
+        default_file = self.config.with_name("operator.token")
         is_needed = self.token_file is None and not os.environ.get(TOKEN_VARIABLE)
-        return beside if is_needed and os.access(beside, os.R_OK) else self.token_file
+        return default_file if is_needed and os.access(default_file, os.R_OK) else self.token_file
 
     def configuration(self) -> Configuration:
         """Load the configuration. Raises ConfigurationError with every problem found."""
@@ -97,13 +97,13 @@ class Asked:
         from agent.cli.api_client import client_of  # noqa: PLC0415 - it imports the configuration
 
         try:
-            first = own_node(configuration, self.node)
+            first = local_node(configuration, self.node)
         except ConfigurationError:
             first = None
-        return client_of(configuration, first, self.shown_token_file)
+        return client_of(configuration, first, self.effective_token_file)
 
 
-_ASKED = {
+_CLIENT_OPTIONS = {
     "config": (ConfigOption, DEFAULT_FILE),
     "node": (NodeOption, None),
     "output": (OutputOption, Output.TABLE),
@@ -111,26 +111,34 @@ _ASKED = {
 }
 
 
-def asking(app: typer.Typer, name: str | None = None, *, prints: bool = True) -> Callable[[Callable[..., None]], Callable[..., None]]:
+def client_command(
+    app: typer.Typer, name: str | None = None, *, prints: bool = True
+) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Register a command that queries the agents, like `app.command`.
 
     The command receives the shared options as one ClientOptions parameter, `options`. If `prints` is false, it has no --output.
     """
-    options = [Parameter(key, Parameter.KEYWORD_ONLY, default=default, annotation=kind) for key, (kind, default) in _ASKED.items()]
-    options = [option for option in options if prints or option.name != "output"]
+    shared_parameters = [
+        Parameter(key, Parameter.KEYWORD_ONLY, default=default, annotation=kind) for key, (kind, default) in _CLIENT_OPTIONS.items()
+    ]
+    shared_parameters = [option for option in shared_parameters if prints or option.name != "output"]
 
-    def taking(command: Callable[..., None]) -> Callable[..., None]:
-        own = signature(command, eval_str=True)
+    def register(command: Callable[..., None]) -> Callable[..., None]:
+        command_signature = signature(command, eval_str=True)
 
         @wraps(command)
-        def run(**given: Any) -> None:
-            command(asked=Asked(**{option.name: given.pop(option.name) for option in options}), **given)
+        def run(**kwargs: Any) -> None:
+            command(options=ClientOptions(**{option.name: kwargs.pop(option.name) for option in shared_parameters}), **kwargs)
 
-        parameters = [each for one in own.parameters.values() for each in (options if one.name == "asked" else [one])]
-        run.__signature__ = own.replace(parameters=parameters)  # type: ignore[attr-defined]  # typer reads it
+        parameters = [
+            expanded
+            for parameter in command_signature.parameters.values()
+            for expanded in (shared_parameters if parameter.name == "options" else [parameter])
+        ]
+        run.__signature__ = command_signature.replace(parameters=parameters)  # type: ignore[attr-defined]  # typer reads it
         return app.command(name)(run)
 
-    return taking
+    return register
 
 
 def load_configuration(path: Path) -> Configuration:
@@ -142,43 +150,43 @@ def load_configuration(path: Path) -> Configuration:
     return load(path, os.environ)
 
 
-def own_node(configuration: Configuration, given: str | None) -> str:
+def local_node(configuration: Configuration, node_option: str | None) -> str:
     """Return the name of the local node. Raises UsageError or ConfigurationError if it cannot be determined."""
     from agent.configuration.group_spec import local_node_name  # noqa: PLC0415 - slow, and not needed for --help
 
-    return local_node_name(configuration, given, os.environ, socket.gethostname())
+    return local_node_name(configuration, node_option, os.environ, socket.gethostname())
 
 
-def refuse_unknown(what: str, name: str, known: Collection[str]) -> None:
+def require_known(noun: str, name: str, known: Collection[str]) -> None:
     """Raise UsageError, suggesting the closest name, if `name` is not known. `noun` is "group", "gate", "channel" or the like."""
     if name not in known:
         from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - slow, and not needed for --help
 
-        raise UsageError(f"unknown {what} {name}{did_you_mean(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
+        raise UsageError(f"unknown {noun} {name}{did_you_mean(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
 
 
-def refuse_with_site(given: Mapping[str, object]) -> None:
+def reject_with_site(option_values: Mapping[str, object]) -> None:
     """Raise UsageError if any of these options is set, because they cannot be combined with --site."""
-    for option, value in given.items():
+    for option, value in option_values.items():
         if value not in (None, False):
             raise UsageError(f"{option} cannot be combined with --site")
 
 
-def say(line: str) -> None:
+def echo(line: str) -> None:
     """Print a line of the result on standard output."""
     typer.echo(without_controls(line))
 
 
-def note(line: str) -> None:
+def echo_stderr(line: str) -> None:
     """Print a line of progress or a warning on standard error."""
     typer.echo(without_controls(line), err=True)
 
 
-def say_json(value: object, *, indent: int | None = 2) -> None:
+def echo_json(value: object, *, indent: int | None = 2) -> None:
     """Print the result as JSON. `value` may consist of dataclasses, enums and plain values."""
     from pydantic_core import to_jsonable_python  # noqa: PLC0415 - slow; only for JSON
 
-    say(escape_controls(json.dumps(to_jsonable_python(value, inf_nan_mode="constants"), indent=indent, ensure_ascii=False)))
+    echo(escape_controls(json.dumps(to_jsonable_python(value, inf_nan_mode="constants"), indent=indent, ensure_ascii=False)))
 
 
 def console() -> Console:

@@ -8,13 +8,13 @@ from http import HTTPStatus
 
 from agent.cli.api_client import ApiClient
 from agent.cli.errors import Refused
-from agent.cli.operator_requests import agrees, prompt, who
-from agent.cli.options import Output, note, say
+from agent.cli.operator_requests import confirm, operator_name, prompt
+from agent.cli.options import Output, echo, echo_stderr
 from agent.reporting.orders import PlanStatus, loss_text
 from agent.reporting.status import OrderStatus
 from agent.toolkit.errors import UsageError
 
-MAX_REASON = 300
+MAX_REASON_LENGTH = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,33 +38,33 @@ class Confirmation:
     accepts_loss: bool
 
     def __post_init__(self) -> None:
-        if len(self.reason) > MAX_REASON:
-            raise UsageError(f"--reason: expected at most {MAX_REASON} characters")
+        if len(self.reason) > MAX_REASON_LENGTH:
+            raise UsageError(f"--reason: expected at most {MAX_REASON_LENGTH} characters")
 
 
 def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | None = None) -> tuple[str, PlanStatus]:
     """Request a plan, and return the node that made it and the plan. With `site`, the agent chooses the member."""
     unknown_route = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
     body = asdict(arguments) | ({} if site is None else {"site": site})
-    answer = client.post(f"/api/v1/groups/{group}/orders/plan", body, also=unknown_route, is_repeatable=True)
-    if answer.status not in unknown_route:
-        return answer.node, answer.parsed(PlanStatus)
-    if client.only(answer.node).get(f"/api/v1/groups/{group}", also=HTTPStatus.NOT_FOUND).status == HTTPStatus.NOT_FOUND:
-        raise Refused(f"the agent on {answer.node} does not know the group {group}. Check its configuration, and restart it")
-    raise Refused(f"the agent on {answer.node} is too old for this command. Finish the upgrade first")
+    response = client.post(f"/api/v1/groups/{group}/orders/plan", body, also_accept=unknown_route, is_repeatable=True)
+    if response.status not in unknown_route:
+        return response.node, response.parsed(PlanStatus)
+    if client.only(response.node).get(f"/api/v1/groups/{group}", also_accept=HTTPStatus.NOT_FOUND).status == HTTPStatus.NOT_FOUND:
+        raise Refused(f"the agent on {response.node} does not know the group {group}. Check its configuration, and restart it")
+    raise Refused(f"the agent on {response.node} is too old for this command. Finish the upgrade first")
 
 
 def submit_order(client: ApiClient, group: str, arguments: Arguments, plan: PlanStatus, reason: str) -> OrderStatus:
     """Submit the planned order. `client` must contact the node that made the plan."""
-    body = asdict(arguments) | {"token": plan.token, "accept_data_loss": plan.needs_acceptance, "who": who(), "why": reason}
-    answer = client.post(f"/api/v1/groups/{group}/orders", body)
-    order = answer.parsed(OrderStatus)
-    note(f"submitted the {arguments.kind} order for {group} to {answer.node} (ID {order.identity})")
+    body = asdict(arguments) | {"token": plan.token, "accept_data_loss": plan.needs_acceptance, "who": operator_name(), "why": reason}
+    response = client.post(f"/api/v1/groups/{group}/orders", body)
+    order = response.parsed(OrderStatus)
+    echo_stderr(f"submitted the {arguments.kind} order for {group} to {response.node} (ID {order.identity})")
     return order
 
 
 def print_plan(plan: PlanStatus, output: Output) -> None:
-    show = note if output is Output.JSON else say
+    show = echo_stderr if output is Output.JSON else echo
     show(f"Plan for {plan.command}:")
     for number, step in enumerate(plan.steps, start=1):
         show(f"  {number}. {step}")
@@ -73,12 +73,12 @@ def print_plan(plan: PlanStatus, output: Output) -> None:
         show(f"Warning: {warning}")
 
 
-def unconfirmed(name: str, given: Confirmation, *, needs_acceptance: bool) -> str:
+def confirm_plan(name: str, confirmation: Confirmation, *, needs_acceptance: bool) -> str:
     """Prompt the operator unless the options already confirm the plan. Return why it is not confirmed, or "" if it is."""
-    if given.yes and (given.accepts_loss or not needs_acceptance):
+    if confirmation.yes and (confirmation.accepts_loss or not needs_acceptance):
         return ""
     if sys.stdin is None or not sys.stdin.isatty():
         options = "--yes --accept-data-loss" if needs_acceptance else "--yes"
         return f"nothing was changed, because there is no terminal to confirm the plan. To confirm it, pass {options}"
-    is_confirmed = prompt(f'Type "{name}" to accept this and continue') == name if needs_acceptance else agrees("Continue?")
+    is_confirmed = prompt(f'Type "{name}" to accept this and continue') == name if needs_acceptance else confirm("Continue?")
     return "" if is_confirmed else "cancelled; nothing was changed"

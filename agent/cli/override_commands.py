@@ -11,20 +11,20 @@ from typing import Annotated
 import typer
 
 from agent.cli.errors import Refused
-from agent.cli.operator_requests import ReasonOption, YesOption, refuse_stranger
+from agent.cli.operator_requests import ReasonOption, YesOption, require_member
 from agent.cli.options import (
-    Asked,
+    ClientOptions,
     GroupArgument,
     GroupOrAllArgument,
     Output,
     SiteOption,
-    asking,
-    refuse_unknown,
-    refuse_with_site,
-    say,
-    say_json,
+    client_command,
+    echo,
+    echo_json,
+    reject_with_site,
+    require_known,
 )
-from agent.cli.orders import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
+from agent.cli.orders import Arguments, Confirmation, confirm_plan, plan_order, print_plan, submit_order
 from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts
 from agent.cli.site_move import SiteRequest, move_to_site
 from agent.configuration.model import Configuration
@@ -42,13 +42,13 @@ AssumeDownOption = Annotated[
 AcceptOption = Annotated[bool, typer.Option("--accept-data-loss", help="With --yes, confirm a plan that may lose data.")]
 
 
-@asking(app)
+@client_command(app)
 def failover(
     group: GroupOrAllArgument = None,
     to: ToOption = None,
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     site: SiteOption = None,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -61,16 +61,16 @@ def failover(
 
     Example: quorate failover pg-main --to pg2 --dry-run
     """
-    _promote(group, site, Arguments("failover", to), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
+    _promote(group, site, Arguments("failover", to), Confirmation(reason, dry_run, yes, accept_data_loss), options)
 
 
-@asking(app)
+@client_command(app)
 def recover(
     group: GroupOrAllArgument = None,
     to: ToOption = None,
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     site: SiteOption = None,
     assume_down: AssumeDownOption = None,
     restored: Annotated[bool, typer.Option("--restored", help="The member's data was restored, and replaces all other data.")] = False,
@@ -90,16 +90,16 @@ def recover(
     down = tuple(name.strip() for names in assume_down or () for name in names.split(","))
     if "" in down:
         raise UsageError("--assume-down: expected nodes or sites separated by commas")
-    _promote(group, site, Arguments("recover", to, down, restored), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
+    _promote(group, site, Arguments("recover", to, down, restored), Confirmation(reason, dry_run, yes, accept_data_loss), options)
 
 
-@asking(app)
+@client_command(app)
 def reinit(
     group: GroupArgument,
     member: Annotated[str, typer.Argument(metavar="NODE", help="Member to rebuild.", show_default=False)],
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     rewind: Annotated[bool, typer.Option("--rewind", help="Try pg_rewind before a full copy.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -112,40 +112,40 @@ def reinit(
 
     Example: quorate reinit pg-main pg2 --rewind --dry-run
     """
-    _override(group, Arguments("reinit", member, rewind=rewind), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
+    _override(group, Arguments("reinit", member, rewind=rewind), Confirmation(reason, dry_run, yes, accept_data_loss), options)
 
 
-def _promote(group: str | None, site: str | None, arguments: Arguments, given: Confirmation, asked: Asked) -> None:
+def _promote(group: str | None, site: str | None, arguments: Arguments, confirmation: Confirmation, options: ClientOptions) -> None:
     if site is not None:
-        refuse_with_site({"--to": arguments.node, "--restored": arguments.restored})
-        move_to_site(SiteRequest(arguments.kind, site, group, arguments.assume_down), given, asked)
+        reject_with_site({"--to": arguments.node, "--restored": arguments.restored})
+        move_to_site(SiteRequest(arguments.kind, site, group, arguments.assume_down), confirmation, options)
     elif group is None or arguments.node is None:
         raise UsageError(f"expected GROUP and --to, or --site (see: quorate {arguments.kind} --help)")
     else:
-        _override(group, arguments, given, asked)
+        _override(group, arguments, confirmation, options)
 
 
-def _override(group: str, arguments: Arguments, given: Confirmation, asked: Asked) -> None:
-    configuration = asked.configuration()
+def _override(group: str, arguments: Arguments, confirmation: Confirmation, options: ClientOptions) -> None:
+    configuration = options.configuration()
     _validate(configuration, group, arguments)
-    client = asked.client(configuration).among({*configuration.groups[group].members, *configuration.groups[group].witnesses})
+    client = options.client(configuration).among({*configuration.groups[group].members, *configuration.groups[group].witnesses})
     planner, plan = plan_order(client, group, arguments)
     if not plan.refusal:
-        print_plan(plan, asked.output)
+        print_plan(plan, options.output)
     refusal = plan.refusal
-    if not refusal and not given.dry_run:
-        refusal = unconfirmed(group, given, needs_acceptance=plan.needs_acceptance)
+    if not refusal and not confirmation.dry_run:
+        refusal = confirm_plan(group, confirmation, needs_acceptance=plan.needs_acceptance)
     if refusal:
-        if asked.output is Output.JSON:
-            _report(group, arguments, plan, Result("refused", refusal), asked.output)
+        if options.output is Output.JSON:
+            _report(group, arguments, plan, Result("refused", refusal), options.output)
         raise Refused(refusal)
-    if given.dry_run:
-        _report(group, arguments, plan, Result("planned", "this was a dry run, so nothing was changed"), asked.output)
+    if confirmation.dry_run:
+        _report(group, arguments, plan, Result("planned", "this was a dry run, so nothing was changed"), options.output)
         return
-    with deferred_interrupts() as interrupted:
-        order = submit_order(client.only(planner), group, arguments, plan, given.reason)
-        result = OrderWatch(client.preferring(planner), group, order, interrupted).follow()
-    _report(group, arguments, plan, result, asked.output, order.identity)
+    with deferred_interrupts() as is_interrupted:
+        order = submit_order(client.only(planner), group, arguments, plan, confirmation.reason)
+        result = OrderWatch(client.preferring(planner), group, order, is_interrupted).follow()
+    _report(group, arguments, plan, result, options.output, order.identity)
     raise typer.Exit(result.exit_code)
 
 
@@ -154,10 +154,10 @@ def _validate(configuration: Configuration, group: str, arguments: Arguments) ->
 
     The names in --assume-down are left to the agent, because a node that was removed from this file may still be a voter.
     """
-    refuse_unknown("group", group, configuration.groups)
+    require_known("group", group, configuration.groups)
     if configuration.groups[group].has_external_failover:
         raise Refused(f"Redis Sentinel fails over {group}, so {arguments.kind} does not apply to it")
-    refuse_stranger(configuration, group, arguments.node or "", "" if arguments.kind == "reinit" else "--to ")
+    require_member(configuration, group, arguments.node or "", "" if arguments.kind == "reinit" else "--to ")
     if arguments.node in arguments.assume_down:
         raise UsageError(f"{arguments.node} cannot be both promoted and assumed down")
 
@@ -165,8 +165,8 @@ def _validate(configuration: Configuration, group: str, arguments: Arguments) ->
 def _report(group: str, arguments: Arguments, plan: PlanStatus, result: Result, output: Output, identity: str | None = None) -> None:
     if output is Output.JSON:
         subject = {"identity": identity, "group": group, "kind": arguments.kind, "node": arguments.node}
-        say_json(subject | {"outcome": result.outcome, "sentence": result.sentence, "notes": result.notes, "plan": plan})
+        echo_json(subject | {"outcome": result.outcome, "sentence": result.sentence, "notes": result.notes, "plan": plan})
         return
-    say(f"{result.outcome}: {result.sentence}")
+    echo(f"{result.outcome}: {result.sentence}")
     for line in result.notes:
-        say(line)
+        echo(line)

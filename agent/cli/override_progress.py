@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from agent.cli.api_client import ApiClient
-from agent.cli.errors import CANNOT_TELL, INTERRUPTED, NO, OK, NobodyAnswered, Refused
-from agent.cli.operator_requests import POLL_S, WAIT_S, await_clients, who
-from agent.cli.options import note
+from agent.cli.errors import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK, EXIT_UNKNOWN, NoAgentReachable, Refused
+from agent.cli.operator_requests import POLL_S, REQUEST_TIMEOUT_S, await_clients, operator_name
+from agent.cli.options import echo_stderr
 from agent.decision.command import IntentOutcome
 from agent.decision.order import ABANDON_AFTER_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, ServiceState
@@ -23,12 +23,12 @@ from agent.reporting.verdict import error_line
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import has_passed
 
-OPEN_S = ORDER_TIMEOUT_S + 2 * ABANDON_AFTER_S
+ORDER_CLOSE_TIMEOUT_S = ORDER_TIMEOUT_S + 2 * ABANDON_AFTER_S
 """The agents close a failover or recovery order within this time."""
 SETTLE_S = 15.0
 """How long the other members get to follow the new primary, or to be found diverged, before they are reported."""
-WITHDRAW_S = 20.0
-REPEAT_S = (2.0, 30.0)
+WITHDRAW_TIMEOUT_S = 20.0
+REPEAT_INTERVALS_S = (2.0, 30.0)
 """The interval between two progress lines within the same 10% of a copy: on a terminal, and in a log."""
 STAGES = {
     (False, False): "waiting for {node} to take the lease",
@@ -45,7 +45,7 @@ class Result:
 
     outcome: str
     sentence: str
-    exit_code: int = NO
+    exit_code: int = EXIT_FAILURE
     notes: tuple[str, ...] = ()
 
 
@@ -56,11 +56,13 @@ def deferred_interrupts() -> Iterator[Callable[[], bool]]:
     An exception could otherwise arrive during the submission, and leave behind an order whose ID is unknown.
     """
     received: list[int] = []
-    before = {number: signal.signal(number, lambda got, _: received.append(got)) for number in (signal.SIGINT, signal.SIGTERM)}
+    previous_handlers = {
+        number: signal.signal(number, lambda signum, _: received.append(signum)) for number in (signal.SIGINT, signal.SIGTERM)
+    }
     try:
         yield lambda: bool(received)
     finally:
-        for number, handler in before.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)
 
 
@@ -68,36 +70,36 @@ def verify_result(
     result: Result,
     client: ApiClient,
     group: str,
-    interrupted: Callable[[], bool],
+    is_interrupted: Callable[[], bool],
     label: str,
     *,
-    wanted_leader: str | None = None,
+    expected_leader: str | None = None,
     before: GroupStatus | None = None,
 ) -> Result:
     """Return `result` if clients can use the group, or else a failed or unknown result. `before` is the status before a switchover."""
     try:
-        status, problem = await_clients(client, group, before, wanted_leader, interrupted=interrupted, label=label)
-    except (NobodyAnswered, Refused) as error:
-        return Result("unknown", f"{result.sentence}. Whether clients can use {group} is unknown: {error}", CANNOT_TELL)
+        status, problem = await_clients(client, group, before, expected_leader, is_interrupted=is_interrupted, label=label)
+    except (NoAgentReachable, Refused) as error:
+        return Result("unknown", f"{result.sentence}. Whether clients can use {group} is unknown: {error}", EXIT_UNKNOWN)
     if not problem:
         return result
     sentence = f"{result.sentence}. However, {problem}. See: quorate status {group}"
-    return Result("failed", sentence, INTERRUPTED if interrupted() else NO, tuple(_notes(status)))
+    return Result("failed", sentence, EXIT_INTERRUPTED if is_interrupted() else EXIT_FAILURE, tuple(_notes(status)))
 
 
 class OrderWatch:
     """Polls one order and its group, and prints each change after `label`."""
 
-    def __init__(self, client: ApiClient, group: str, order: OrderStatus, interrupted: Callable[[], bool], label: str = "") -> None:
+    def __init__(self, client: ApiClient, group: str, order: OrderStatus, is_interrupted: Callable[[], bool], label: str = "") -> None:
         self._client = client
         self._group = group
         self._order = order
-        self._interrupted = interrupted
+        self._is_interrupted = is_interrupted
         self._label = label
         self._path = f"/api/v1/groups/{group}/orders/{order.identity}"
-        self._see = f"See: quorate status {group}"
+        self._status_hint = f"See: quorate status {group}"
         self._clock = SystemClock()
-        self._shown = ""
+        self._last_shown = ""
         self._repeat_at = self._clock.now()
         self._status: GroupStatus | None = None
         self._old_error: str | None = None
@@ -109,35 +111,39 @@ class OrderWatch:
     # -------------------------------------------------------------- failover and recover
 
     def _follow_promotion(self) -> Result:
-        if not self._wait(self._is_closed, OPEN_S) and not self._withdraw():
-            return Result("unknown", f"the order could not be withdrawn, and may still take effect. {self._see}", CANNOT_TELL)
+        if not self._wait(self._is_closed, ORDER_CLOSE_TIMEOUT_S) and not self._withdraw():
+            return Result("unknown", f"the order could not be withdrawn, and may still take effect. {self._status_hint}", EXIT_UNKNOWN)
         order = self._order
         if order.outcome != IntentOutcome.DONE:
             cause = f"the order was {order.sentence}" if order.is_cancelled else order.sentence
             outcome = "cancelled" if order.is_cancelled else str(order.outcome)
-            return Result(outcome, f"{cause}. It changed no lease. {self._see}", INTERRUPTED if self._interrupted() else NO)
-        is_decided = self._wait(self._is_promotion_over, WAIT_S)
-        if not is_decided and self._interrupted():
-            return Result("done", f"the order had already taken effect, and {order.sentence}. {self._see}", INTERRUPTED)
+            return Result(
+                outcome, f"{cause}. It changed no lease. {self._status_hint}", EXIT_INTERRUPTED if self._is_interrupted() else EXIT_FAILURE
+            )
+        is_decided = self._wait(self._is_promotion_over, REQUEST_TIMEOUT_S)
+        if not is_decided and self._is_interrupted():
+            return Result("done", f"the order had already taken effect, and {order.sentence}. {self._status_hint}", EXIT_INTERRUPTED)
         if not is_decided:
-            return Result("unknown", f"{order.sentence}, but accepts no writes after {WAIT_S:.0f} s. {self._see}", CANNOT_TELL)
+            return Result(
+                "unknown", f"{order.sentence}, but accepts no writes after {REQUEST_TIMEOUT_S:.0f} s. {self._status_hint}", EXIT_UNKNOWN
+            )
         self._wait(lambda status: all(map(_is_settled, status.members)) and not status.orders, SETTLE_S, is_quiet=True)
         assert self._status is not None
         status = self._status
         if status.leader != order.node:
-            return Result("failed", f"{order.node} got the lease, but has lost it again. {self._see}")
+            return Result("failed", f"{order.node} got the lease, but has lost it again. {self._status_hint}")
         verb = "remains" if order.keeps_primary else "is"
-        result = Result("done", f"{order.node} {verb} the leader of {self._group} in epoch {status.epoch}", OK, tuple(_notes(status)))
-        return verify_result(result, self._client, self._group, self._interrupted, self._label, wanted_leader=order.node)
+        result = Result("done", f"{order.node} {verb} the leader of {self._group} in epoch {status.epoch}", EXIT_OK, tuple(_notes(status)))
+        return verify_result(result, self._client, self._group, self._is_interrupted, self._label, expected_leader=order.node)
 
     def _withdraw(self) -> bool:
         """Withdraw the order, and return whether it is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
-        note(f"{self._label}withdrawing the order")
-        end = self._clock.now().after(WITHDRAW_S)
-        while self._order.outcome is None and not has_passed(end, self._clock.now()):
+        echo_stderr(f"{self._label}withdrawing the order")
+        deadline = self._clock.now().after(WITHDRAW_TIMEOUT_S)
+        while self._order.outcome is None and not has_passed(deadline, self._clock.now()):
             try:
-                self._order = self._client.post(f"{self._path}/withdraw", {"who": who()}, is_repeatable=True).parsed(OrderStatus)
-            except (NobodyAnswered, Refused) as error:
+                self._order = self._client.post(f"{self._path}/withdraw", {"who": operator_name()}, is_repeatable=True).parsed(OrderStatus)
+            except (NoAgentReachable, Refused) as error:
                 self._show(str(error))
             time.sleep(POLL_S)
         return self._order.outcome is not None
@@ -157,15 +163,17 @@ class OrderWatch:
     def _follow_rebuild(self) -> Result:
         node = self._order.node
         if self._wait(self._is_closed, None) and self._order.outcome != IntentOutcome.DONE:
-            return Result(str(self._order.outcome), f"{self._order.sentence}. {self._see}")
-        if self._order.outcome is not None and self._wait(lambda status: _streams_from_leader(status, node), WAIT_S):
-            result = Result("done", f"{node} was rebuilt and is streaming", OK)
-            return verify_result(result, self._client, self._group, self._interrupted, self._label)
-        if self._interrupted():
-            return Result("running", f"stopped watching; the rebuild of {node} continues. {self._see}", INTERRUPTED)
+            return Result(str(self._order.outcome), f"{self._order.sentence}. {self._status_hint}")
+        if self._order.outcome is not None and self._wait(lambda status: _streams_from_leader(status, node), REQUEST_TIMEOUT_S):
+            result = Result("done", f"{node} was rebuilt and is streaming", EXIT_OK)
+            return verify_result(result, self._client, self._group, self._is_interrupted, self._label)
+        if self._is_interrupted():
+            return Result("running", f"stopped watching; the rebuild of {node} continues. {self._status_hint}", EXIT_INTERRUPTED)
         if self._order.outcome is None:
-            return Result("unknown", f"cannot read the order; the rebuild may still be running. {self._see}", CANNOT_TELL)
-        return Result("unknown", f"{node} was rebuilt, but is not streaming after {WAIT_S:.0f} s. {self._see}", CANNOT_TELL)
+            return Result("unknown", f"cannot read the order; the rebuild may still be running. {self._status_hint}", EXIT_UNKNOWN)
+        return Result(
+            "unknown", f"{node} was rebuilt, but is not streaming after {REQUEST_TIMEOUT_S:.0f} s. {self._status_hint}", EXIT_UNKNOWN
+        )
 
     # -------------------------------------------------------------- polling
 
@@ -178,8 +186,8 @@ class OrderWatch:
 
         Without a timeout, wait for as long as an agent responds.
         """
-        end = self._clock.now().after(timeout_s or WAIT_S)
-        while not self._interrupted() and not has_passed(end, self._clock.now()):
+        deadline = self._clock.now().after(timeout_s or REQUEST_TIMEOUT_S)
+        while not self._is_interrupted() and not has_passed(deadline, self._clock.now()):
             try:
                 self._status = self._client.read(GroupStatus, f"/api/v1/groups/{self._group}")
                 if condition(self._status):
@@ -187,14 +195,14 @@ class OrderWatch:
                 if not is_quiet:
                     self._show_progress(self._status)
                 if timeout_s is None:
-                    end = self._clock.now().after(WAIT_S)
-            except (NobodyAnswered, Refused) as error:
+                    deadline = self._clock.now().after(REQUEST_TIMEOUT_S)
+            except (NoAgentReachable, Refused) as error:
                 self._show(str(error))
             time.sleep(POLL_S)
         return False
 
     def _show_progress(self, status: GroupStatus) -> None:
-        member = next((each for each in status.members if each.name == self._order.node), None)
+        member = next((candidate for candidate in status.members if candidate.name == self._order.node), None)
         if member is None:
             return
         if member.rebuild is not None:
@@ -207,15 +215,15 @@ class OrderWatch:
 
     def _show_rebuild(self, node: str, progress: RebuildProgress) -> None:
         stage = f"{progress.phase} {percent_of(progress) // 10}"
-        if stage != self._shown or has_passed(self._repeat_at, self._clock.now()):
-            note(f"  {node}: {progress_text(progress)}")
-            self._shown = stage
-            self._repeat_at = self._clock.now().after(REPEAT_S[not sys.stderr.isatty()])
+        if stage != self._last_shown or has_passed(self._repeat_at, self._clock.now()):
+            echo_stderr(f"  {node}: {progress_text(progress)}")
+            self._last_shown = stage
+            self._repeat_at = self._clock.now().after(REPEAT_INTERVALS_S[not sys.stderr.isatty()])
 
     def _show(self, line: str) -> None:
-        if line != self._shown:
-            note(f"  {self._label}{line}")
-            self._shown = line
+        if line != self._last_shown:
+            echo_stderr(f"  {self._label}{line}")
+            self._last_shown = line
 
 
 def _streams_from_leader(status: GroupStatus, node: str) -> bool:
@@ -235,8 +243,10 @@ def _notes(status: GroupStatus) -> Iterator[str]:
             command = OrderRequest(OrderKind.REINIT, member.name, rewind=rewind).command_line(status.name)
             yield f"{member.name} is kept read-only, because {member.diverged.sentence}. Save what you need from it, then run: {command}"
         elif not member.is_reachable:
-            absent = "is left out as a voter" if member.name in status.left_out else "is unreachable"
-            held = "" if status.engine == "service" or member.role == "witness" else " If it has extra writes, it is then kept read-only."
-            yield f"{member.name} {absent}. Start its agent when the host is available.{held}"
+            absence_text = "is left out as a voter" if member.name in status.left_out else "is unreachable"
+            read_only_hint = (
+                "" if status.engine == "service" or member.role == "witness" else " If it has extra writes, it is then kept read-only."
+            )
+            yield f"{member.name} {absence_text}. Start its agent when the host is available.{read_only_hint}"
         elif not member.healthy and member.state is not ServiceState.PRIMARY:
             yield f"{member.name}: {member.problem}. See: quorate status {status.name}"

@@ -10,15 +10,15 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
-from agent.cli.options import Output, OutputOption, console, note, say, say_json
+from agent.cli.options import Output, OutputOption, console, echo, echo_json, echo_stderr
 from agent.group.disk.decision_record import load_record
 from agent.group.disk.replay import Replayed, command_names
 from agent.group.disk.replay import replay as decide_again
 from agent.toolkit.codec import to_json
 from agent.toolkit.errors import UsageError
 
-DIFFERENT = 1
-UNREADABLE = 64
+EXIT_DIFFERENT = 1
+EXIT_UNREADABLE = 64
 
 app = typer.Typer()
 
@@ -37,32 +37,32 @@ def replay(
     """
     replayed: dict[str, Replayed] = {}
     unreadable: list[str] = []
-    for file in _files(records):
+    for file in _record_files(records):
         try:
-            replayed[str(file)] = _replayed(file)
+            replayed[str(file)] = _replay_file(file)
         except UsageError as error:
             unreadable.append(str(error))
-            note(f"quorate: {error}")
+            echo_stderr(f"quorate: {error}")
     if output is Output.JSON:
         _show_json(replayed, unreadable)
     elif replayed:
         _show_table(replayed)
-    if unreadable or _different(replayed):
-        raise typer.Exit(DIFFERENT if _different(replayed) else UNREADABLE)
+    if unreadable or _count_different(replayed):
+        raise typer.Exit(EXIT_DIFFERENT if _count_different(replayed) else EXIT_UNREADABLE)
 
 
-def _files(given: list[Path]) -> list[Path]:
+def _record_files(paths: list[Path]) -> list[Path]:
     """Return the record files without duplicates. The files of a directory are in the order in which they were written."""
-    found: dict[Path, None] = {}
-    for path in given:
-        inside = sorted(path.glob("*.json")) if path.is_dir() else [path]
-        if not inside:
+    files: dict[Path, None] = {}
+    for path in paths:
+        path_files = sorted(path.glob("*.json")) if path.is_dir() else [path]
+        if not path_files:
             raise UsageError(f"no decision records found in {path}")
-        found |= dict.fromkeys(inside)
-    return list(found)
+        files |= dict.fromkeys(path_files)
+    return list(files)
 
 
-def _replayed(file: Path) -> Replayed:
+def _replay_file(file: Path) -> Replayed:
     record = load_record(file)
     try:
         return decide_again(record)
@@ -75,8 +75,8 @@ def _replayed(file: Path) -> Replayed:
 
 def _show_table(replayed: dict[str, Replayed]) -> None:
     table = Table("Record", "Time (UTC)", "Node", "State", "Rule", "Commands", "Replay", "Reason", box=None, pad_edge=False)
-    for file, each in replayed.items():
-        record = each.record
+    for file, result in replayed.items():
+        record = result.record
         table.add_row(
             Path(file).name,
             time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(record.wall_s)),
@@ -84,29 +84,29 @@ def _show_table(replayed: dict[str, Replayed]) -> None:
             record.situation or "-",
             record.rule or "-",
             ", ".join(command_names(record.commands)) or "-",
-            Text("DIFFERENT", "bold red") if each.differences else Text("same", "green"),
+            Text("DIFFERENT", "bold red") if result.differences else Text("same", "green"),
             Text(record.sentence),
         )
     console().print(table)
-    for file, each in replayed.items():
-        for difference in each.differences:
-            say(f"{file}: {difference}")
-    say(f"{len(replayed)} replayed, {_different(replayed)} different")
+    for file, result in replayed.items():
+        for difference in result.differences:
+            echo(f"{file}: {difference}")
+    echo(f"{len(replayed)} replayed, {_count_different(replayed)} different")
 
 
 def _show_json(replayed: dict[str, Replayed], unreadable: list[str]) -> None:
-    say_json(
+    echo_json(
         {
             "replayed": len(replayed),
-            "different": _different(replayed),
+            "different": _count_different(replayed),
             "unreadable": unreadable,
-            "records": [_as_json(file, each) for file, each in replayed.items()],
+            "records": [_as_json(file, result) for file, result in replayed.items()],
         }
     )
 
 
-def _different(replayed: dict[str, Replayed]) -> int:
-    return sum(bool(each.differences) for each in replayed.values())
+def _count_different(replayed: dict[str, Replayed]) -> int:
+    return sum(bool(result.differences) for result in replayed.values())
 
 
 def _as_json(file: str, replayed: Replayed) -> dict[str, object]:

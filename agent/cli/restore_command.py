@@ -12,7 +12,7 @@ import typer
 from agent.cli.errors import Refused
 from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption
-from agent.cli.options import Asked, GroupArgument, asking
+from agent.cli.options import ClientOptions, GroupArgument, client_command
 from agent.cli.override_commands import AcceptOption, AssumeDownOption, DryRunOption
 from agent.cli.restore_dump import run_dump
 from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
@@ -20,12 +20,12 @@ from agent.toolkit.errors import UsageError
 
 app = typer.Typer()
 
-STAGE_ONLY = "Restore a read-only copy, and leave the job waiting for `quorate job confirm` or `abort`."
-DUMP = "Leave the group as it is, and write a pg_dump archive of --database at the target to this new file."
-TABLE = "With --dump: only this table, with its partitions. Can be repeated."
+STAGE_ONLY_HELP = "Restore a read-only copy, and leave the job waiting for `quorate job confirm` or `abort`."
+DUMP_HELP = "Leave the group as it is, and write a pg_dump archive of --database at the target to this new file."
+TABLE_HELP = "With --dump: only this table, with its partitions. Can be repeated."
 
 
-@asking(app)
+@client_command(app)
 def restore(
     group: GroupArgument,
     to: TargetOption = None,
@@ -33,12 +33,12 @@ def restore(
     timeline: TimelineOption = None,
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     backup: BackupOption = None,
-    dump: Annotated[Path | None, typer.Option("--dump", metavar="FILE", help=DUMP, show_default=False)] = None,
+    dump: Annotated[Path | None, typer.Option("--dump", metavar="FILE", help=DUMP_HELP, show_default=False)] = None,
     database: Annotated[str | None, typer.Option("--database", metavar="NAME", help="With --dump: the database to dump.")] = None,
-    tables: Annotated[list[str] | None, typer.Option("--table", metavar="NAME", help=TABLE, show_default=False)] = None,
-    stage_only: Annotated[bool, typer.Option("--stage-only", help=STAGE_ONLY)] = False,
+    tables: Annotated[list[str] | None, typer.Option("--table", metavar="NAME", help=TABLE_HELP, show_default=False)] = None,
+    stage_only: Annotated[bool, typer.Option("--stage-only", help=STAGE_ONLY_HELP)] = False,
     assume_down: AssumeDownOption = None,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -54,14 +54,14 @@ def restore(
 
     Example: quorate restore pg-main --to "2027-01-05 14:29:00+01" --dry-run
     """
-    configuration = asked.configuration()
-    client = client_for(asked, configuration, group)
+    configuration = options.configuration()
+    client = client_for(options, configuration, group)
     engine = configuration.groups[group].engine
     target_of(to, engine)
     source = {"to": to, "repo": repo, "timeline": timeline, "backup": backup}
     if dump is not None:
         database = _dumped_database(engine, database, has_other_options=bool(stage_only or assume_down or detach))
-        command = JobCommand(client, group, "dump", _given({**source, "database": database, "tables": tables}), asked.output)
+        command = JobCommand(client, group, "dump", _without_unset({**source, "database": database, "tables": tables}), options.output)
         if dry_run:
             command.dry_run()
         else:
@@ -73,7 +73,9 @@ def restore(
     if stage_only and (yes or accept_data_loss):
         raise UsageError("--stage-only waits for `quorate job confirm`, so it cannot be combined with --yes or --accept-data-loss")
     down = sorted({name.strip() for names in assume_down or () for name in names.split(",")})
-    command = JobCommand(client, group, "restore", _given({**source, "assume_down": down, "stage_only": stage_only}), asked.output)
+    command = JobCommand(
+        client, group, "restore", _without_unset({**source, "assume_down": down, "stage_only": stage_only}), options.output
+    )
     if dry_run:
         command.dry_run()
         return
@@ -98,5 +100,5 @@ def _dumped_database(engine: str, database: str | None, *, has_other_options: bo
     return database
 
 
-def _given(options: Mapping[str, object]) -> dict[str, object]:
+def _without_unset(options: Mapping[str, object]) -> dict[str, object]:
     return {name: value for name, value in options.items() if value}

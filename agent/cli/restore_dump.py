@@ -14,10 +14,10 @@ from pathlib import Path
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.errors import INTERRUPTED, NobodyAnswered, Refused
-from agent.cli.job_progress import QUIET_S, JobCommand, follow, report
-from agent.cli.operator_requests import who
-from agent.cli.options import Output, note, say
+from agent.cli.errors import EXIT_INTERRUPTED, NoAgentReachable, Refused
+from agent.cli.job_progress import PROGRESS_INTERVAL_S, JobCommand, follow, report
+from agent.cli.operator_requests import operator_name
+from agent.cli.options import Output, echo, echo_stderr
 from agent.reporting.job_status import JobOutcome, JobStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
@@ -34,25 +34,25 @@ def run_dump(command: JobCommand, file: Path, database: str, reason: str, *, has
 
     The job is of no use without this command, so any error or Ctrl-C aborts it.
     """
-    with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _draft_of(file) as draft:
+    with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _temporary_file_for(file) as temporary_file:
         job = command.start(reason)
         try:
             job = follow(command.client, job, None, detaches=False)
             if job.outcome is None:
-                _download(command.client.only(str(job.results["node"])), job, draft, file)
+                _download(command.client.only(str(job.results["node"])), job, temporary_file, file)
         except (KeyboardInterrupt, typer.Abort):
             _abort(command.client, job, "the command was interrupted")
-            raise typer.Exit(INTERRUPTED) from None
+            raise typer.Exit(EXIT_INTERRUPTED) from None
         except QuorateError:
             _abort(command.client, job, "the dump could not be downloaded")
             raise
     if job.outcome is JobOutcome.SUCCEEDED:
         raise Refused(f"job {job.identity} was confirmed before its dump was downloaded. Run the command again")
     if job.outcome is None:
-        job = command.client.post(f"/api/v1/jobs/{job.identity}/confirm", {"who": who()}, is_repeatable=True).parsed(JobStatus)
+        job = command.client.post(f"/api/v1/jobs/{job.identity}/confirm", {"who": operator_name()}, is_repeatable=True).parsed(JobStatus)
         job = follow(command.client, job, None, after_event=job.events[-1].number + 1)
     report(job, command.output)
-    print_line = say if command.output is Output.TABLE else note
+    print_line = echo if command.output is Output.TABLE else echo_stderr
     for line in load_instructions(file, database, has_tables=has_tables):
         print_line(line)
 
@@ -71,7 +71,7 @@ def _interrupted_by(*numbers: signal.Signals) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _draft_of(file: Path) -> Iterator[Path]:
+def _temporary_file_for(file: Path) -> Iterator[Path]:
     """Yield an empty temporary file next to `file`, which only its owner can read."""
     _require_absent(file)
     try:
@@ -90,46 +90,46 @@ def _require_absent(file: Path) -> None:
         raise UsageError(f"--dump: {file} already exists. Move it away, or choose another name")
 
 
-def _download(client: ApiClient, job: JobStatus, draft: Path, file: Path) -> None:
+def _download(client: ApiClient, job: JobStatus, temporary_file: Path, file: Path) -> None:
     clock = SystemClock()
     digest = hashlib.sha256()
     size_bytes = int(str(job.results["size_bytes"]))
-    printed = clock.now()
+    printed_at = clock.now()
     try:
-        with draft.open("wb") as output:
-            while output.tell() < size_bytes and (part := _part(client, job, output.tell())):
-                output.write(part)
-                digest.update(part)
-                if observer_elapsed_s(printed, clock.now()) >= QUIET_S:
-                    note(f"    downloading, {size_text(output.tell())} of {size_text(size_bytes)}")
-                    printed = clock.now()
+        with temporary_file.open("wb") as output:
+            while output.tell() < size_bytes and (chunk := _download_chunk(client, job, output.tell())):
+                output.write(chunk)
+                digest.update(chunk)
+                if observer_elapsed_s(printed_at, clock.now()) >= PROGRESS_INTERVAL_S:
+                    echo_stderr(f"    downloading, {size_text(output.tell())} of {size_text(size_bytes)}")
+                    printed_at = clock.now()
             output.flush()
             os.fsync(output.fileno())
         if digest.hexdigest() != job.results["sha256"]:
             raise Refused("the downloaded dump has a wrong checksum. Run the command again")
         _require_absent(file)
-        draft.rename(file)
+        temporary_file.rename(file)
     except OSError as error:
         raise Refused(f"cannot write {file} ({size_text(size_bytes)}): {reason_of(error)}") from None
 
 
-def _part(client: ApiClient, job: JobStatus, offset: int) -> bytes:
+def _download_chunk(client: ApiClient, job: JobStatus, offset: int) -> bytes:
     path = f"/api/v1/jobs/{job.identity}/file?offset={offset}"
     for _ in range(DOWNLOAD_ATTEMPTS - 1):
-        with contextlib.suppress(NobodyAnswered):
+        with contextlib.suppress(NoAgentReachable):
             return client.get(path).body
     return client.get(path).body
 
 
-def _abort(client: ApiClient, job: JobStatus, why: str) -> None:
+def _abort(client: ApiClient, job: JobStatus, reason: str) -> None:
     try:
-        client.post(f"/api/v1/jobs/{job.identity}/abort", {"who": who(), "why": why}, is_repeatable=True)
+        client.post(f"/api/v1/jobs/{job.identity}/abort", {"who": operator_name(), "why": reason}, is_repeatable=True)
     except Refused:
         return  # the job has already ended
-    except NobodyAnswered:
-        note(f"To delete the restored copy: quorate job abort {job.identity}")
+    except NoAgentReachable:
+        echo_stderr(f"To delete the restored copy: quorate job abort {job.identity}")
     else:
-        note(f"aborted job {job.identity}; the restored copy is being deleted")
+        echo_stderr(f"aborted job {job.identity}; the restored copy is being deleted")
 
 
 def load_instructions(file: Path, database: str, *, has_tables: bool) -> list[str]:

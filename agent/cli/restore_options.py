@@ -10,12 +10,12 @@ from actions.postgres.restore_target import Target, parse_target
 from agent.toolkit.errors import UsageError
 from agent.toolkit.time_text import EXAMPLE, parse_time
 
-TARGETS = (
+TARGET_HELP = (
     f'Time to restore to, with a time zone, such as "{EXAMPLE}".'
     " For Postgres also backup:LABEL, name:RESTORE_POINT, lsn:LSN, xid:ID or before-xid:ID."
 )
 
-TargetOption = Annotated[str | None, typer.Option("--to", metavar="TARGET", help=TARGETS, show_default=False)]
+TargetOption = Annotated[str | None, typer.Option("--to", metavar="TARGET", help=TARGET_HELP, show_default=False)]
 RepoOption = Annotated[
     int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="Repository to read (default: the best for the target).")
 ]

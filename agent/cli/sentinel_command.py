@@ -14,43 +14,43 @@ import typer
 
 from agent.cli.api_client import client_of
 from agent.cli.defaults import DEFAULT_FILE
-from agent.cli.errors import NobodyAnswered, Refused
-from agent.cli.options import load_configuration, note, own_node, say
+from agent.cli.errors import NoAgentReachable, Refused
+from agent.cli.options import echo, echo_stderr, load_configuration, local_node
 from agent.toolkit.errors import UsageError
 
-AGAIN = 1
-NEVER_AGAIN = 2
-RECONFIG_WORDS = 7
-EVENT_WORDS = 2
+EXIT_RETRY = 1
+EXIT_NO_RETRY = 2
+RECONFIG_ARG_COUNT = 7
+EVENT_ARG_COUNT = 2
 
 app = typer.Typer()
 
 
-def told(words: list[str]) -> tuple[str, str]:
+def parse_event(args: list[str]) -> tuple[str, str]:
     """Return the master that the event is about ("" if it is about the Sentinel itself) and the message to log.
 
     Raises UsageError if the arguments are not in one of Sentinel's formats.
     """
-    if len(words) == RECONFIG_WORDS:
-        master, role, _, from_host, from_port, to_host, to_port = words
+    if len(args) == RECONFIG_ARG_COUNT:
+        master, role, _, from_host, from_port, to_host, to_port = args
         return master, f"Sentinel ({role}) is moving {master} from {from_host}:{from_port} to {to_host}:{to_port}"
-    if len(words) == EVENT_WORDS and words[0][:1] in {"+", "-"}:
-        return master_in(*words), f"Sentinel: {words[0]} {words[1]}"
+    if len(args) == EVENT_ARG_COUNT and args[0][:1] in {"+", "-"}:
+        return master_name_in(*args), f"Sentinel: {args[0]} {args[1]}"
     raise UsageError(
         "expected the arguments that Sentinel passes to its scripts: EVENT TEXT, or MASTER ROLE STATE and the old and new address"
     )
 
 
-def master_in(event: str, text: str) -> str:
+def master_name_in(event: str, text: str) -> str:
     """Return the master's name in an event's text, or "" if it has none, as for a new epoch.
 
     The formats are `master NAME …`, `slave … @ NAME …` and `NAME ip port ip port`.
     """
-    about, at, owner = text.partition(" @ ")
-    if at:
-        return owner.partition(" ")[0]
-    if about.startswith("master ") or event == "+switch-master":
-        return about.removeprefix("master ").partition(" ")[0]
+    subject, separator, master_part = text.partition(" @ ")
+    if separator:
+        return master_part.partition(" ")[0]
+    if subject.startswith("master ") or event == "+switch-master":
+        return subject.removeprefix("master ").partition(" ")[0]
     return ""
 
 
@@ -72,15 +72,17 @@ def sentinel_event(
 
     Example: quorate sentinel-event +switch-master "mymaster 192.0.2.21 6379 192.0.2.22 6379"
     """
-    master, sentence = told(words)
+    master, sentence = parse_event(words)
     configuration = load_configuration(config)
-    own = own_node(configuration, node)
+    node_name = local_node(configuration, node)
     try:
-        client_of(configuration, own, token_file).only(own).post("/api/v1/sentinel-event", {"master": master, "sentence": sentence[:300]})
-    except NobodyAnswered as error:
-        note(f"quorate: {error}")
-        raise typer.Exit(AGAIN) from None
+        client_of(configuration, node_name, token_file).only(node_name).post(
+            "/api/v1/sentinel-event", {"master": master, "sentence": sentence[:300]}
+        )
+    except NoAgentReachable as error:
+        echo_stderr(f"quorate: {error}")
+        raise typer.Exit(EXIT_RETRY) from None
     except Refused as error:
-        note(f"quorate: {error}")
-        raise typer.Exit(NEVER_AGAIN) from None
-    say(sentence)
+        echo_stderr(f"quorate: {error}")
+        raise typer.Exit(EXIT_NO_RETRY) from None
+    echo(sentence)

@@ -15,8 +15,8 @@ import typer
 from agent.cli.options import Output, OutputOption
 from agent.toolkit.errors import UsageError
 
-RUNS = 200
-MOST_DRIFT_PERCENT = 50.0
+DEFAULT_RUNS = 200
+MAX_DRIFT_PERCENT = 50.0
 
 app = typer.Typer()
 
@@ -35,7 +35,7 @@ EngineOption = Annotated[Engine | None, typer.Option("--engine", "-e", help="Ser
 @app.command()
 def simulate(
     runs: Annotated[
-        int | None, typer.Option("--runs", "-n", min=1, metavar="N", help=f"Number of runs (default: {RUNS}).", show_default=False)
+        int | None, typer.Option("--runs", "-n", min=1, metavar="N", help=f"Number of runs (default: {DEFAULT_RUNS}).", show_default=False)
     ] = None,
     seed: Annotated[int, typer.Option("--seed", "-s", min=0, metavar="S", help="Seed of the first run; later runs count up.")] = 0,
     jobs: Annotated[
@@ -46,7 +46,7 @@ def simulate(
         typer.Option(
             "--drift",
             min=0.0,
-            max=MOST_DRIFT_PERCENT,
+            max=MAX_DRIFT_PERCENT,
             metavar="PERCENT",
             help="Maximum clock rate error (default: the supported limit).",
             show_default=False,
@@ -87,23 +87,23 @@ def simulate(
 
     if interleavings is not None:
         raise typer.Exit(view.explore_all(interleavings, output))
-    is_one = trace or plan is not None
-    _refuse_contradictions(runs, is_one=is_one, mutants=mutants, with_plan=plan is not None, with_seed=seed != 0)
+    is_single_run = trace or plan is not None
+    _reject_conflicting_options(runs, is_single_run=is_single_run, mutants=mutants, with_plan=plan is not None, with_seed=seed != 0)
     if engine is not None and (plan is not None or mutants):
         raise UsageError("--engine cannot be combined with --plan or --mutants, which define their own engine")
-    share = RATE_ERROR if drift is None else drift / 100
+    rate_error = RATE_ERROR if drift is None else drift / 100
     shrinks = not no_shrink and plan is None
     name = EngineName(engine or Engine.POSTGRES)
-    order = view.SimulateOptions(
-        runs or RUNS, seed, jobs or cpu_count(), share, name, plan, save, output, trace=trace, mutants=mutants, shrinks=shrinks
+    options = view.SimulateOptions(
+        runs or DEFAULT_RUNS, seed, jobs or cpu_count(), rate_error, name, plan, save, output, trace=trace, mutants=mutants, shrinks=shrinks
     )
-    raise typer.Exit(view.simulate(order))
+    raise typer.Exit(view.simulate(options))
 
 
-def _refuse_contradictions(runs: int | None, *, is_one: bool, mutants: bool, with_plan: bool, with_seed: bool) -> None:
-    if is_one and runs not in (None, 1):
+def _reject_conflicting_options(runs: int | None, *, is_single_run: bool, mutants: bool, with_plan: bool, with_seed: bool) -> None:
+    if is_single_run and runs not in (None, 1):
         raise UsageError("--runs cannot be combined with --trace or --plan, which show a single run")
-    if is_one and mutants:
+    if is_single_run and mutants:
         raise UsageError("--mutants cannot be combined with --trace or --plan, because it needs many runs")
     if with_plan and with_seed:
         raise UsageError("--seed cannot be combined with --plan, which contains its own seed")

@@ -11,7 +11,7 @@ from rich.console import Console, Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from agent.cli.options import Output, console, note, say, say_json
+from agent.cli.options import Output, console, echo, echo_json, echo_stderr
 from agent.simulation import run, trace
 from agent.simulation.engines import EngineName
 from agent.simulation.mutants import hunting
@@ -27,14 +27,14 @@ from agent.toolkit import codec
 from agent.toolkit.codec import Json
 from agent.toolkit.errors import UsageError
 
-OK = 0
-NO = 1
-INTERRUPTED = 130
-LAST_LINES = 40
+EXIT_OK = 0
+EXIT_FAILURE = 1
+EXIT_INTERRUPTED = 130
+TRACE_TAIL_LINES = 40
 STYLES = {Tone.FAULT: "yellow", Tone.GOOD: "green", Tone.BAD: "red", Tone.PLAIN: ""}
 BAR_WIDTH = 40
-SHOWN_FAILURES = 10
-PROGRESS_EVERY_S = 0.2
+MAX_SHOWN_FAILURES = 10
+PROGRESS_INTERVAL_S = 0.2
 
 
 class Progress:
@@ -42,17 +42,17 @@ class Progress:
 
     def __init__(self, runs: int) -> None:
         self._runs = runs
-        self._shown_s = 0.0
+        self._shown_at_s = 0.0
         self._is_shown = False
 
-    def tell(self, tally: RunTotals, seconds: float) -> None:
+    def update(self, tally: RunTotals, seconds: float) -> None:
         """Update the line after a run, at most once per PROGRESS_INTERVAL_S."""
-        if seconds - self._shown_s >= PROGRESS_EVERY_S:
-            self._shown_s = seconds
+        if seconds - self._shown_at_s >= PROGRESS_INTERVAL_S:
+            self._shown_at_s = seconds
             rate = tally.runs / seconds
-            self.say(f"{tally.runs} of {self._runs} runs, {rate:.1f} per second, {tally.violations} violations")
+            self.show(f"{tally.runs} of {self._runs} runs, {rate:.1f} per second, {tally.violations} violations")
 
-    def say(self, sentence: str) -> None:
+    def show(self, sentence: str) -> None:
         """Replace the progress line with this message."""
         if sys.stderr.isatty():
             sys.stderr.write(f"\r\x1b[K{sentence}")
@@ -69,45 +69,46 @@ class Progress:
 # ------------------------------------------------------------------ many runs
 
 
-def report(found: SearchResult) -> RenderableType:
+def report(result: SearchResult) -> RenderableType:
     """Render the summary of many runs."""
-    tally = found.totals
-    healing = tally.recovery_times()
-    parts: list[RenderableType] = [_headline(tally, is_whole=found.is_complete)]
+    tally = result.totals
+    recovery = tally.recovery_times()
+    parts: list[RenderableType] = [_headline(tally, is_complete=result.is_complete)]
     parts += [Text(f"  {count:>6}  {name}", "red") for name, count in tally.violations_by_invariant().items()]
     parts += [
-        Text(f"  seed {each.seed} after {each.at_s:.1f} s: {each.invariant}: {each.sentence}") for each in tally.failed[:SHOWN_FAILURES]
+        Text(f"  seed {failure.seed} after {failure.at_s:.1f} s: {failure.invariant}: {failure.sentence}")
+        for failure in tally.failed[:MAX_SHOWN_FAILURES]
     ]
     parts.append(Text(f"promotions {tally.promotions}, takeovers {tally.takeovers}, runs that need an operator {tally.needs_operator}"))
-    parts.append(_healing(healing))
-    parts += [_bar(bar, before, healing.runs) for before, bar in _with_bound_before(tally.histogram())]
-    rate = tally.runs / found.seconds if found.seconds else 0.0
-    parts.append(Text(f"{found.seconds:.1f} s: {rate:.1f} runs per second, {tally.runs_per_core_s:.1f} per second and core"))
+    parts.append(_recovery_times(recovery))
+    parts += [_bar(bar, lower_bound_s, recovery.runs) for lower_bound_s, bar in _with_lower_bounds(tally.histogram())]
+    rate = tally.runs / result.seconds if result.seconds else 0.0
+    parts.append(Text(f"{result.seconds:.1f} s: {rate:.1f} runs per second, {tally.runs_per_core_s:.1f} per second and core"))
     return Group(*parts)
 
 
-def _headline(tally: RunTotals, *, is_whole: bool) -> Text:
+def _headline(tally: RunTotals, *, is_complete: bool) -> Text:
     line = Text(f"{tally.runs} runs", "bold")
-    line.append("" if is_whole else " (interrupted)", "yellow")
+    line.append("" if is_complete else " (interrupted)", "yellow")
     verdict = f", {tally.violations} violations" if tally.violations else ", no invariant broken"
     return line.append(verdict, "bold red" if tally.violations else "bold green")
 
 
-def _healing(healing: RecoveryTimes) -> Text:
-    if healing.p50_s is None:
+def _recovery_times(recovery: RecoveryTimes) -> Text:
+    if recovery.p50_s is None:
         return Text("no run recovered")
     return Text(
-        f"recovery time after the last fault: p50 {healing.p50_s:.1f} s, p95 {healing.p95_s:.1f} s, p99 {healing.p99_s:.1f} s, "
-        f"max {healing.max_s:.1f} s ({healing.runs} runs)"
+        f"recovery time after the last fault: p50 {recovery.p50_s:.1f} s, p95 {recovery.p95_s:.1f} s, p99 {recovery.p99_s:.1f} s, "
+        f"max {recovery.max_s:.1f} s ({recovery.runs} runs)"
     )
 
 
-def _with_bound_before(bars: Sequence[Bucket]) -> Iterator[tuple[float, Bucket]]:
+def _with_lower_bounds(bars: Sequence[Bucket]) -> Iterator[tuple[float, Bucket]]:
     return zip((0.0, *(bar.upto_s or 0.0 for bar in bars)), bars, strict=False)
 
 
-def _bar(bar: Bucket, before_s: float, runs: int) -> Text:
-    bound = f"over {before_s:g} s" if bar.upto_s is None else f"up to {bar.upto_s:g} s"
+def _bar(bar: Bucket, lower_bound_s: float, runs: int) -> Text:
+    bound = f"over {lower_bound_s:g} s" if bar.upto_s is None else f"up to {bar.upto_s:g} s"
     return Text(f"  {bound:>12} {bar.runs:>7} {'█' * round(BAR_WIDTH * bar.runs / runs) if runs else ''}")
 
 
@@ -138,28 +139,28 @@ def show_verdict(console: Console, ending: RunResult) -> None:
         console.print(Text(f"         {ending.violation} requires: {trace.meaning_of(ending.violation)}"), soft_wrap=True)
         return
     if ending.healed_s is not None:
-        how = f"recovered {ending.healed_s:.1f} s after the last fault"
+        outcome = f"recovered {ending.healed_s:.1f} s after the last fault"
     else:
-        how = "recovery needs an operator" if ending.needs_operator else "the run ended"
-    console.print(Text(f"{ending.at_s:8.3f} no invariant broken: {how}", "bold green"), soft_wrap=True)
+        outcome = "recovery needs an operator" if ending.needs_operator else "the run ended"
+    console.print(Text(f"{ending.at_s:8.3f} no invariant broken: {outcome}", "bold green"), soft_wrap=True)
 
 
 # ------------------------------------------------------------------ mutants
 
 
-def mutants(hunted: Sequence[MutantResult], failed: Sequence[FailedRun] = ()) -> RenderableType:
+def mutants(results: Sequence[MutantResult], failed: Sequence[FailedRun] = ()) -> RenderableType:
     """Render a table of the mutants and how many runs each survived. `failed` lists runs that also fail without a mutation."""
     table = Table(box=None, pad_edge=False, header_style="bold", title_justify="left")
     for column in ("mutant", "breaks", "caught"):
         table.add_column(column, no_wrap=True)
     table.add_column("what is removed")
-    for each in hunted:
-        caught = Text(f"after {each.runs} runs", "green") if each.caught else Text(f"SURVIVED {each.runs} runs", "bold red")
-        table.add_row(each.name, each.invariant, caught, each.sentence)
-    survived = sum(not each.caught for each in hunted)
-    closing = f"{len(hunted)} mutants, {survived} survived" if survived else f"{len(hunted)} mutants, all caught"
-    whole = [Text(f"seed {each.seed}: {each.invariant}: {each.sentence}", "bold red") for each in failed]
-    return Group(Text(""), table, Text(closing, "bold red" if survived else "bold green"), *whole)
+    for entry in results:
+        caught = Text(f"after {entry.runs} runs", "green") if entry.caught else Text(f"SURVIVED {entry.runs} runs", "bold red")
+        table.add_row(entry.name, entry.invariant, caught, entry.sentence)
+    survived = sum(not entry.caught for entry in results)
+    footer = f"{len(results)} mutants, {survived} survived" if survived else f"{len(results)} mutants, all caught"
+    baseline_failures = [Text(f"seed {entry.seed}: {entry.invariant}: {entry.sentence}", "bold red") for entry in failed]
+    return Group(Text(""), table, Text(footer, "bold red" if survived else "bold green"), *baseline_failures)
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +181,7 @@ class SimulateOptions:
 
 
 @dataclass(frozen=True, slots=True)
-class ShrunkAnswer:
+class ShrunkRun:
     """A minimised failing run, as JSON. `plan` is the input for `--plan`."""
 
     invariant: str
@@ -210,49 +211,49 @@ class SimulationReport:
     seconds: float = 0.0
     runs_per_second: float = 0.0
     runs_per_core_second: float = 0.0
-    shrunk: ShrunkAnswer | None = None
+    shrunk: ShrunkRun | None = None
     trace: list[str] = field(default_factory=list)
 
 
 # ------------------------------------------------------------------ running the simulation
 
 
-def simulate(order: SimulateOptions) -> int:
+def simulate(options: SimulateOptions) -> int:
     """Run the simulation, print the result, and return the exit code."""
     with run.quiet():
-        return _one(order) if order.trace or order.plan is not None else _many(order)
+        return _run_one(options) if options.trace or options.plan is not None else _run_many(options)
 
 
-def _many(order: SimulateOptions) -> int:
-    progress = Progress(order.runs)
-    found = search(range(order.seed, order.seed + order.runs), order.jobs, progress.tell, order.drift, order.engine)
+def _run_many(options: SimulateOptions) -> int:
+    progress = Progress(options.runs)
+    result = search(range(options.seed, options.seed + options.runs), options.jobs, progress.update, options.drift, options.engine)
     progress.clear()
-    answer = _answer(order, found)
-    if order.output is Output.TABLE:
-        console().print(report(found), soft_wrap=True)
-    if found.totals.failed and found.is_complete:
-        seed = found.totals.failed[0].seed
-        progress.say(f"minimising seed {seed}")
-        shrunk = shrink_seed(seed, order.drift, order.engine)
+    summary = _build_report(options, result)
+    if options.output is Output.TABLE:
+        console().print(report(result), soft_wrap=True)
+    if result.totals.failed and result.is_complete:
+        seed = result.totals.failed[0].seed
+        progress.show(f"minimising seed {seed}")
+        shrunk = shrink_seed(seed, options.drift, options.engine)
         progress.clear()
-        _show_failure(order, answer, shrunk, seed)
-    is_whole = found.is_complete and (not order.mutants or _mutants(order, answer, progress))
-    answer.interrupted = not is_whole
-    if order.output is Output.JSON:
-        say_json(answer, indent=None)
-    if not is_whole:
-        return INTERRUPTED
-    survived = any(not each.caught for each in answer.mutants)
-    return NO if answer.violations or survived else OK
+        _show_failure(options, summary, shrunk, seed)
+    is_complete = result.is_complete and (not options.mutants or _test_mutants(options, summary, progress))
+    summary.interrupted = not is_complete
+    if options.output is Output.JSON:
+        echo_json(summary, indent=None)
+    if not is_complete:
+        return EXIT_INTERRUPTED
+    survived = any(not mutant.caught for mutant in summary.mutants)
+    return EXIT_FAILURE if summary.violations or survived else EXIT_OK
 
 
-def _answer(order: SimulateOptions, found: SearchResult) -> SimulationReport:
-    tally = found.totals
+def _build_report(options: SimulateOptions, result: SearchResult) -> SimulationReport:
+    tally = result.totals
     return SimulationReport(
         runs=tally.runs,
         violations=tally.violations,
-        seed=order.seed,
-        drift_percent=round(order.drift * 100, 6),
+        seed=options.seed,
+        drift_percent=round(options.drift * 100, 6),
         by_invariant=dict(tally.violations_by_invariant()),
         failed=tally.failed,
         needs_person=tally.needs_operator,
@@ -260,52 +261,52 @@ def _answer(order: SimulateOptions, found: SearchResult) -> SimulationReport:
         takeovers=tally.takeovers,
         healing=tally.recovery_times(),
         histogram=tally.histogram(),
-        seconds=round(found.seconds, 3),
-        runs_per_second=round(tally.runs / found.seconds, 2) if found.seconds else 0.0,
+        seconds=round(result.seconds, 3),
+        runs_per_second=round(tally.runs / result.seconds, 2) if result.seconds else 0.0,
         runs_per_core_second=round(tally.runs_per_core_s, 2),
     )
 
 
-def _mutants(order: SimulateOptions, answer: SimulationReport, progress: Progress) -> bool:
+def _test_mutants(options: SimulateOptions, summary: SimulationReport, progress: Progress) -> bool:
     """Test every mutant and add the results to the report. Return False if interrupted."""
 
-    def told(hunted: MutantResult) -> None:
-        answer.mutants.append(hunted)
-        progress.say(f"{len(answer.mutants)} mutants tested, {sum(not each.caught for each in answer.mutants)} survived")
+    def on_result(result: MutantResult) -> None:
+        summary.mutants.append(result)
+        progress.show(f"{len(summary.mutants)} mutants tested, {sum(not mutant.caught for mutant in summary.mutants)} survived")
 
-    is_whole = hunting.check_all_mutants(told, order.jobs, first_seed=order.seed)
-    failed = hunting.unmutated_failures(answer.mutants, order.jobs) if is_whole else []
+    is_complete = hunting.check_all_mutants(on_result, options.jobs, first_seed=options.seed)
+    failed = hunting.unmutated_failures(summary.mutants, options.jobs) if is_complete else []
     progress.clear()
-    answer.mutants.sort(key=lambda each: each.name)
-    answer.violations += len(failed)
-    answer.failed += failed
-    if order.output is Output.TABLE:
-        console().print(mutants(answer.mutants, failed))
-    return is_whole
+    summary.mutants.sort(key=lambda mutant: mutant.name)
+    summary.violations += len(failed)
+    summary.failed += failed
+    if options.output is Output.TABLE:
+        console().print(mutants(summary.mutants, failed))
+    return is_complete
 
 
-def _one(order: SimulateOptions) -> int:
-    plan = run.draw(order.seed, order.drift, order.engine) if order.plan is None else _load(order.plan)
+def _run_one(options: SimulateOptions) -> int:
+    plan = run.draw(options.seed, options.drift, options.engine) if options.plan is None else _load(options.plan)
     world, ending = run.run_traced(plan)
-    answer = SimulationReport(1, int(ending.violation is not None), plan.seed, drift_percent=round(order.drift * 100, 6))
-    if ending.violation is not None and order.shrinks:
+    summary = SimulationReport(1, int(ending.violation is not None), plan.seed, drift_percent=round(options.drift * 100, 6))
+    if ending.violation is not None and options.shrinks:
         progress = Progress(1)
-        progress.say(f"seed {plan.seed} breaks {ending.violation} after {ending.at_s:.1f} s; minimising it")
+        progress.show(f"seed {plan.seed} breaks {ending.violation} after {ending.at_s:.1f} s; minimising it")
         shrunk = shrink_plan(plan)
         progress.clear()
-        _show_failure(order, answer, shrunk, plan.seed)
+        _show_failure(options, summary, shrunk, plan.seed)
     else:
-        answer.trace = [str(line) for line in ending.trace] if order.trace else []
-        if order.output is Output.TABLE:
+        summary.trace = [str(line) for line in ending.trace] if options.trace else []
+        if options.output is Output.TABLE:
             show_lines(console(), trace.describe(plan))
-            if order.trace:
+            if options.trace:
                 show_trace(console(), ending.trace)
             _show_end(world, ending)
         if ending.violation is not None:
-            _save(order, plan)
-    if order.output is Output.JSON:
-        say_json(answer, indent=None)
-    return NO if ending.violation is not None else OK
+            _save(options, plan)
+    if options.output is Output.JSON:
+        echo_json(summary, indent=None)
+    return EXIT_FAILURE if ending.violation is not None else EXIT_OK
 
 
 def _load(path: Path) -> Plan:
@@ -317,42 +318,42 @@ def _load(path: Path) -> Plan:
         raise UsageError(f"{path} is not a valid plan: {error}") from error
 
 
-def _save(order: SimulateOptions, plan: Plan) -> None:
+def _save(options: SimulateOptions, plan: Plan) -> None:
     """Write the plan to the file given with --save, if any."""
-    if order.save is None:
+    if options.save is None:
         return
     try:
-        order.save.write_bytes(codec.dumps(plan, indent=1) + b"\n")
+        options.save.write_bytes(codec.dumps(plan, indent=1) + b"\n")
     except OSError as error:
-        raise UsageError(f"{order.save}: {error.strerror}") from error
-    note(f"saved the plan. To replay it: quorate simulate --trace --plan {order.save}")
+        raise UsageError(f"{options.save}: {error.strerror}") from error
+    echo_stderr(f"saved the plan. To replay it: quorate simulate --trace --plan {options.save}")
 
 
-def _show_failure(order: SimulateOptions, answer: SimulationReport, shrunk: ShrinkResult | None, seed: int) -> None:
+def _show_failure(options: SimulateOptions, summary: SimulationReport, shrunk: ShrinkResult | None, seed: int) -> None:
     """Show the minimised failing plan, its trace, and how to reproduce it."""
     if shrunk is None:
-        note(f"seed {seed} did not fail when repeated. Runs must be deterministic, so this is a bug in the simulator")
+        echo_stderr(f"seed {seed} did not fail when repeated. Runs must be deterministic, so this is a bug in the simulator")
         return
     world, ending = run.run_traced(shrunk.plan)
-    lines = ending.trace if order.trace else ending.trace[-LAST_LINES:]
+    lines = ending.trace if options.trace else ending.trace[-TRACE_TAIL_LINES:]
     plan = codec.to_json(shrunk.plan)
-    answer.shrunk = ShrunkAnswer(ending.violation or "", ending.sentence, shrunk.tries, len(shrunk.plan.faults), plan)
-    answer.trace = [str(line) for line in lines]
-    if order.output is Output.TABLE:
-        say(f"\nseed {seed}, minimised in {shrunk.tries} runs:")
+    summary.shrunk = ShrunkRun(ending.violation or "", ending.sentence, shrunk.tries, len(shrunk.plan.faults), plan)
+    summary.trace = [str(line) for line in lines]
+    if options.output is Output.TABLE:
+        echo(f"\nseed {seed}, minimised in {shrunk.tries} runs:")
         show_lines(console(), trace.describe(shrunk.plan))
-        say("")
+        echo("")
         show_trace(console(), lines, hidden=len(ending.trace) - len(lines))
         _show_end(world, ending)
-        if order.save is None:
-            say("To reproduce it, save the next line to a file (or use --save FILE) and run `quorate simulate --trace --plan FILE`.")
-            say(codec.dumps(shrunk.plan).decode())
-    _save(order, shrunk.plan)
+        if options.save is None:
+            echo("To reproduce it, save the next line to a file (or use --save FILE) and run `quorate simulate --trace --plan FILE`.")
+            echo(codec.dumps(shrunk.plan).decode())
+    _save(options, shrunk.plan)
 
 
 def _show_end(world: World, ending: RunResult) -> None:
     """Print the outcome of the run and the final state of every host."""
-    say("")
+    echo("")
     show_verdict(console(), ending)
     show_lines(console(), (f"  {sentence}" for sentence in trace.describe_final_state(world)))
 
@@ -362,45 +363,45 @@ def _show_end(world: World, ending: RunResult) -> None:
 
 def explore_all(states: int, output: Output) -> int:
     """Explore the interleavings from every initial state, print the coverage, and return the exit code."""
-    found: list[ExplorationResult] = []
+    results: list[ExplorationResult] = []
     for configuration in interleavings.CONFIGURATIONS:
-        note(f"exploring: {configuration.name}")
-        found.append(interleavings.explore(configuration, states))
+        echo_stderr(f"exploring: {configuration.name}")
+        results.append(interleavings.explore(configuration, states))
     if output is Output.JSON:
-        say_json({"interleavings": found, "violations": sum(each.violation is not None for each in found)}, indent=None)
+        echo_json({"interleavings": results, "violations": sum(result.violation is not None for result in results)}, indent=None)
     else:
-        console().print(table(found), soft_wrap=True)
-        for each in found:
-            if each.violation is not None:
-                say(f"\n{each.configuration} breaks {each.violation.invariant}: {each.violation.sentence}")
-                say("\n".join(f"  {line}" for line in each.violation.schedule))
-    return OK if all(each.violation is None for each in found) else NO
+        console().print(table(results), soft_wrap=True)
+        for result in results:
+            if result.violation is not None:
+                echo(f"\n{result.configuration} breaks {result.violation.invariant}: {result.violation.sentence}")
+                echo("\n".join(f"  {line}" for line in result.violation.schedule))
+    return EXIT_OK if all(result.violation is None for result in results) else EXIT_FAILURE
 
 
 COLUMNS = ("initial state", "all orderings of", "deepest path", "states", "transitions", "seconds", "violated")
 
 
-def table(found: Sequence[ExplorationResult]) -> Table:
+def table(results: Sequence[ExplorationResult]) -> Table:
     """Return a table with one row per initial state, which is never cropped.
 
     The second column is the number of steps up to which every ordering was tried, or "all" if the exploration was complete.
     """
-    rows = [_row(each) for each in found]
-    shown = Table(box=None, header_style="bold")
+    rows = [_row(result) for result in results]
+    rendered = Table(box=None, header_style="bold")
     for number, column in enumerate(COLUMNS):
-        shown.add_column(column, no_wrap=True, min_width=max(len(row[number]) for row in (COLUMNS, *rows)))
+        rendered.add_column(column, no_wrap=True, min_width=max(len(row[number]) for row in (COLUMNS, *rows)))
     for row in rows:
-        shown.add_row(*row)
-    return shown
+        rendered.add_row(*row)
+    return rendered
 
 
-def _row(each: ExplorationResult) -> tuple[str, ...]:
+def _row(result: ExplorationResult) -> tuple[str, ...]:
     return (
-        each.configuration,
-        "all" if each.is_complete else f"{each.depth} steps",
-        ", ".join(f"{name} {count}" for name, count in sorted(each.steps.items())),
-        str(each.states),
-        str(each.transitions),
-        f"{each.seconds:.1f}",
-        "nothing" if each.violation is None else each.violation.invariant,
+        result.configuration,
+        "all" if result.is_complete else f"{result.depth} steps",
+        ", ".join(f"{name} {count}" for name, count in sorted(result.steps.items())),
+        str(result.states),
+        str(result.transitions),
+        f"{result.seconds:.1f}",
+        "nothing" if result.violation is None else result.violation.invariant,
     )

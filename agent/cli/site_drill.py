@@ -9,10 +9,10 @@ from typing import Self
 
 import typer
 
-from agent.cli.errors import CANNOT_TELL, NO, NobodyAnswered, Refused
+from agent.cli.errors import EXIT_FAILURE, EXIT_UNKNOWN, NoAgentReachable, Refused
 from agent.cli.job_progress import JobCommand, client_for, follow, result_lines
-from agent.cli.operator_requests import agrees
-from agent.cli.options import Asked, Output, note, say, say_json
+from agent.cli.operator_requests import confirm
+from agent.cli.options import ClientOptions, Output, echo, echo_json, echo_stderr
 from agent.configuration.site_choice import groups_for_site
 from agent.reporting.job_status import JobOutcome, JobStatus
 
@@ -26,13 +26,15 @@ class SiteDrill:
     output: Output
 
     @classmethod
-    def of(cls, asked: Asked, site: str, group: str | None, parameters: Mapping[str, object]) -> Self:
+    def of(cls, options: ClientOptions, site: str, group: str | None, parameters: Mapping[str, object]) -> Self:
         """Create the drill for the groups that `quorate switchover --site` would move. Raises UsageError."""
-        configuration = asked.configuration()
+        configuration = options.configuration()
         parameters = {**parameters, "site": site}
         names = groups_for_site(configuration, site, group)
         return cls(
-            site, tuple(JobCommand(client_for(asked, configuration, name), name, "site-drill", parameters) for name in names), asked.output
+            site,
+            tuple(JobCommand(client_for(options, configuration, name), name, "site-drill", parameters) for name in names),
+            options.output,
         )
 
     def dry_run(self) -> None:
@@ -41,22 +43,22 @@ class SiteDrill:
         lines = {plan.subject: [*plan.lines, *([f"refused: {plan.refusal}"] if plan.refusal else [])] for plan in plans}
         self._print({"plans": plans}, lines)
         if any(plan.refusal for plan in plans):
-            raise typer.Exit(NO)
+            raise typer.Exit(EXIT_FAILURE)
 
     def run(self, reason: str, *, yes: bool, detach: bool) -> None:
         """Start and follow the drills. Raises Refused, or typer.Exit unless all jobs succeed or are left running."""
-        self._refuse_unless_planned()
+        self._require_acceptable_plans()
         if not yes:
             self._confirm()
-            self._refuse_unless_planned()
+            self._require_acceptable_plans()
         jobs = self._start(reason)
         if not detach:
             jobs = [self._follow(command, job) for command, job in zip(self.commands, jobs, strict=True)]
         self._print({"jobs": jobs}, {job.subject: result_lines(job) for job in jobs})
-        if bad := {job.outcome for job in jobs} - {None, JobOutcome.SUCCEEDED}:
-            raise typer.Exit(CANNOT_TELL if bad == {JobOutcome.UNDECIDED} else NO)
+        if failures := {job.outcome for job in jobs} - {None, JobOutcome.SUCCEEDED}:
+            raise typer.Exit(EXIT_UNKNOWN if failures == {JobOutcome.UNDECIDED} else EXIT_FAILURE)
 
-    def _refuse_unless_planned(self) -> None:
+    def _require_acceptable_plans(self) -> None:
         plans = [command.plan() for command in self.commands]
         if refusals := [f"{plan.subject}: {plan.refusal}" for plan in plans if plan.refusal]:
             raise Refused(". ".join(("nothing was changed", *refusals)))
@@ -65,7 +67,7 @@ class SiteDrill:
         groups = ", ".join(command.subject for command in self.commands)
         if not sys.stdin.isatty():
             raise Refused(f"this drill interrupts {groups} twice (clients are disconnected). To run it without a terminal, add --yes")
-        if not agrees(f"Move {groups} to site {self.site} and back? Clients are disconnected twice."):
+        if not confirm(f"Move {groups} to site {self.site} and back? Clients are disconnected twice."):
             raise Refused("cancelled")
 
     def _start(self, reason: str) -> list[JobStatus]:
@@ -73,25 +75,25 @@ class SiteDrill:
         try:
             for command in self.commands:
                 jobs.append(command.start(reason))  # noqa: PERF401 - a failure must keep the jobs that have started
-        except (Refused, NobodyAnswered):
+        except (Refused, NoAgentReachable):
             for job in jobs:
-                note(f"The drill of {job.subject} continues. To stop it: quorate job abort {job.identity}")
+                echo_stderr(f"The drill of {job.subject} continues. To stop it: quorate job abort {job.identity}")
             raise
         return jobs
 
     def _follow(self, command: JobCommand, job: JobStatus) -> JobStatus:
-        note(f"{job.subject}:")
+        echo_stderr(f"{job.subject}:")
         try:
             return follow(command.client, job, None)
         except typer.Exit:
             if len(self.commands) > 1:
-                note("The drills of the other groups continue too. See: quorate job list")
+                echo_stderr("The drills of the other groups continue too. See: quorate job list")
             raise
 
     def _print(self, document: Mapping[str, object], lines: Mapping[str, Sequence[str]]) -> None:
         if self.output is Output.JSON:
-            say_json({"site": self.site, **document})
+            echo_json({"site": self.site, **document})
             return
-        for group, of_group in lines.items():
-            for line in (f"{group}:", *(f"  {each}" for each in of_group)):
-                say(line)
+        for group, group_lines in lines.items():
+            for line in (f"{group}:", *(f"  {text}" for text in group_lines)):
+                echo(line)

@@ -14,10 +14,10 @@ from functools import partial
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.errors import CANNOT_TELL, INTERRUPTED, OK, NobodyAnswered, Refused
+from agent.cli.errors import EXIT_INTERRUPTED, EXIT_OK, EXIT_UNKNOWN, NoAgentReachable, Refused
 from agent.cli.operator_requests import follow_intent, submit_intent
-from agent.cli.options import Asked, Output, say, say_json
-from agent.cli.orders import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
+from agent.cli.options import ClientOptions, Output, echo, echo_json
+from agent.cli.orders import Arguments, Confirmation, confirm_plan, plan_order, print_plan, submit_order
 from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts, verify_result
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
@@ -29,7 +29,7 @@ from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 
 SWITCHOVER = "switchover"
-PROBE_S = 0.5
+PROBE_TIMEOUT_S = 0.5
 """How long to wait for a response from the agents that are assumed down. The wait overlaps with planning the groups."""
 
 
@@ -63,27 +63,31 @@ class Move:
     """The group's status when an ordinary switchover was planned."""
 
 
-def move_to_site(request: SiteRequest, given: Confirmation, asked: Asked) -> None:
-    configuration = asked.configuration()
-    moves = _plan_all(configuration, request, asked.client(configuration))
+def move_to_site(request: SiteRequest, confirmation: Confirmation, options: ClientOptions) -> None:
+    configuration = options.configuration()
+    moves = _plan_all(configuration, request, options.client(configuration))
     plans = [move.plan for move in moves if move.result is None and move.plan is not None]
     refusal = _refusal(moves)
     if not refusal and plans:
-        _print_plans(plans, asked.output)
-        if not given.dry_run:
-            refusal = unconfirmed(request.site, given, needs_acceptance=any(plan.needs_acceptance for plan in plans)) or _changed(moves)
+        _print_plans(plans, options.output)
+        if not confirmation.dry_run:
+            refusal = confirm_plan(
+                request.site, confirmation, needs_acceptance=any(plan.needs_acceptance for plan in plans)
+            ) or _changed_plan_refusal(moves)
     if refusal:
-        if asked.output is Output.JSON:
-            _report(request, _ended(moves, Result("refused", "nothing was changed")), Result("refused", refusal), asked.output)
+        if options.output is Output.JSON:
+            _report(
+                request, _with_default_result(moves, Result("refused", "nothing was changed")), Result("refused", refusal), options.output
+            )
         raise Refused(refusal)
-    if given.dry_run:
-        planned = Result("planned", "this was a dry run, so nothing was changed", OK)
-        _report(request, _ended(moves, Result("planned", "nothing was changed", OK)), planned, asked.output)
+    if confirmation.dry_run:
+        planned = Result("planned", "this was a dry run, so nothing was changed", EXIT_OK)
+        _report(request, _with_default_result(moves, Result("planned", "nothing was changed", EXIT_OK)), planned, options.output)
         return
-    with deferred_interrupts() as interrupted, ThreadPoolExecutor(len(moves)) as pool:
-        moves = list(pool.map(partial(_carry_out, reason=given.reason, interrupted=interrupted), moves))
+    with deferred_interrupts() as is_interrupted, ThreadPoolExecutor(len(moves)) as pool:
+        moves = list(pool.map(partial(_execute, reason=confirmation.reason, is_interrupted=is_interrupted), moves))
     result = _summary(request, {move.group: move.result for move in moves if move.result is not None})
-    _report(request, moves, result, asked.output)
+    _report(request, moves, result, options.output)
     raise typer.Exit(result.exit_code)
 
 
@@ -92,25 +96,25 @@ def move_to_site(request: SiteRequest, given: Confirmation, asked: Asked) -> Non
 
 def _plan_all(configuration: Configuration, request: SiteRequest, client: ApiClient) -> list[Move]:
     groups = groups_for_site(configuration, request.site, request.group)
-    there = nodes_named(configuration, (request.site,))
+    site_nodes = nodes_named(configuration, (request.site,))
     down = nodes_named(configuration, request.assume_down)
-    if there <= down:
+    if site_nodes <= down:
         raise UsageError(f"site {request.site} cannot be both promoted and assumed down")
-    nearest_first = replace(client, addresses=tuple(sorted(client.addresses, key=lambda address: address[0] not in there)))
+    site_first_client = replace(client, addresses=tuple(sorted(client.addresses, key=lambda address: address[0] not in site_nodes)))
     with ThreadPoolExecutor(len(groups) + len(down)) as pool:
-        answers = {node: pool.submit(client.answers, node, PROBE_S) for node in sorted(down)}
-        planned = [pool.submit(_plan, configuration, request, nearest_first, group) for group in groups]
-    if running := [node for node, answer in answers.items() if answer.result()]:
-        instead = f"For a planned move, use `{replace(request, kind=SWITCHOVER, assume_down=()).command_line(request.group)}`"
-        refused = Result("refused", f"--assume-down names {', '.join(running)}, where the agent is running. {instead}")
+        probes = {node: pool.submit(client.is_alive, node, PROBE_TIMEOUT_S) for node in sorted(down)}
+        planned = [pool.submit(_plan, configuration, request, site_first_client, group) for group in groups]
+    if running := [node for node, probe in probes.items() if probe.result()]:
+        hint = f"For a planned move, use `{replace(request, kind=SWITCHOVER, assume_down=()).command_line(request.group)}`"
+        refused = Result("refused", f"--assume-down names {', '.join(running)}, where the agent is running. {hint}")
         return [Move(group, client, result=refused) for group in groups]
-    return [each.result() for each in planned]
+    return [future.result() for future in planned]
 
 
 def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient, group: str) -> Move:
     """Plan the move of one group, without contacting the agents that are assumed down."""
     nodes = {*configuration.groups[group].members, *configuration.groups[group].witnesses}
-    there = nodes_named(configuration, (request.site,))
+    site_nodes = nodes_named(configuration, (request.site,))
     down = nodes_named(configuration, request.assume_down) & nodes
     client = client.among(nodes - down)
     arguments = Arguments("recover" if request.kind == SWITCHOVER else request.kind, None, tuple(sorted(down)))
@@ -120,12 +124,12 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
     move = Move(group, client, planner, replace(arguments, node=plan.node))
     primary = running_primary(status)
     has_one_consul = not consul_sites(configuration)
-    if primary in there and (plan.refusal or request.kind == SWITCHOVER):
-        return replace(move, result=Result("skipped", f"{primary} in site {request.site} is already the leader", OK))
+    if primary in site_nodes and (plan.refusal or request.kind == SWITCHOVER):
+        return replace(move, result=Result("skipped", f"{primary} in site {request.site} is already the leader", EXIT_OK))
     if primary is not None and primary not in down and request.assume_down and has_one_consul:
-        return replace(move, result=Result("skipped", f"{primary} is the leader, and the group needs no recovery", OK))
+        return replace(move, result=Result("skipped", f"{primary} is the leader, and the group needs no recovery", EXIT_OK))
     if request.kind == SWITCHOVER:
-        plan = switchover_plan(status, plan, there, is_order=not has_one_consul)
+        plan = switchover_plan(status, plan, site_nodes, is_order=not has_one_consul)
         move = replace(move, arguments=None, before=status) if has_one_consul else move
     plan = replace(plan, command=request.command_line(group), refusal=_in_terms_of_sites(plan, status, request))
     return replace(move, plan=plan, result=Result("refused", plan.refusal) if plan.refusal else None)
@@ -149,7 +153,7 @@ def _refusal(moves: Sequence[Move]) -> str:
     groups_by_refusal: dict[str, list[str]] = {}
     waits: list[tuple[int, str]] = []
     for move in moves:
-        if move.result is None or move.result.exit_code == OK:
+        if move.result is None or move.result.exit_code == EXIT_OK:
             continue
         if move.plan is not None and move.plan.retry_after_s is not None:
             waits.append((move.plan.retry_after_s, move.result.sentence))
@@ -171,7 +175,7 @@ def _print_plans(plans: Sequence[PlanStatus], output: Output) -> None:
         print_plan(replace(plan, warnings=warnings if plan is plans[-1] else ()), output)
 
 
-def _changed(moves: Sequence[Move]) -> str:
+def _changed_plan_refusal(moves: Sequence[Move]) -> str:
     """Return a refusal if any plan has changed since it was made, for example during the prompt, or else "".
 
     An agent would refuse such an order itself, but by then the other groups would have moved.
@@ -187,49 +191,51 @@ def _changed(moves: Sequence[Move]) -> str:
 # ------------------------------------------------------------------ executing the plans
 
 
-def _carry_out(move: Move, reason: str, interrupted: Callable[[], bool]) -> Move:
+def _execute(move: Move, reason: str, is_interrupted: Callable[[], bool]) -> Move:
     """Submit and follow the move of one group, and return it with its result.
 
     A skipped group is verified too, because the command may be repeated for a group that moved but was not usable.
     """
     label = f"{move.group}: "
     if move.result is not None:
-        return replace(move, result=verify_result(move.result, move.client, move.group, interrupted, label))
+        return replace(move, result=verify_result(move.result, move.client, move.group, is_interrupted, label))
     assert move.plan is not None
     node = move.plan.node
     try:
         if move.arguments is not None:
             order = submit_order(move.client.only(move.planner), move.group, move.arguments, move.plan, reason)
-            return replace(move, identity=order.identity, result=OrderWatch(move.client, move.group, order, interrupted, label).follow())
+            return replace(move, identity=order.identity, result=OrderWatch(move.client, move.group, order, is_interrupted, label).follow())
         move = replace(move, identity=submit_intent(move.client, SWITCHOVER, move.group, node, reason))
-        intent = follow_intent(move.client, move.group, str(move.identity), interrupted, label)
+        intent = follow_intent(move.client, move.group, str(move.identity), is_interrupted, label)
     except Refused as error:
         return replace(move, result=Result("refused", str(error)))
-    except NobodyAnswered as error:
-        return replace(move, result=Result("unknown", str(error), CANNOT_TELL))
+    except NoAgentReachable as error:
+        return replace(move, result=Result("unknown", str(error), EXIT_UNKNOWN))
     if intent is None or intent.outcome is None:
-        return replace(move, result=Result("running", "stopped watching; the switchover continues. See: quorate status", INTERRUPTED))
+        return replace(move, result=Result("running", "stopped watching; the switchover continues. See: quorate status", EXIT_INTERRUPTED))
     if intent.outcome is not IntentOutcome.DONE:
         return replace(move, result=Result(intent.outcome.value, intent.sentence))
-    done = Result("done", intent.sentence, OK)
-    return replace(move, result=verify_result(done, move.client, move.group, interrupted, label, wanted_leader=node, before=move.before))
+    done = Result("done", intent.sentence, EXIT_OK)
+    return replace(
+        move, result=verify_result(done, move.client, move.group, is_interrupted, label, expected_leader=node, before=move.before)
+    )
 
 
-def _ended(moves: Sequence[Move], result: Result) -> list[Move]:
+def _with_default_result(moves: Sequence[Move], result: Result) -> list[Move]:
     return [replace(move, result=move.result or result) for move in moves]
 
 
 def _summary(request: SiteRequest, results: Mapping[str, Result]) -> Result:
-    if left := [group for group, result in results.items() if result.outcome not in ("done", "skipped")]:
-        worst = max((results[group] for group in left), key=lambda result: result.exit_code)
-        again = f"Check `quorate status`, then run the command again; it skips the groups that are in site {request.site}"
-        return Result(worst.outcome, f"the {request.kind} of {', '.join(left)} is not complete. {again}", worst.exit_code)
+    if incomplete := [group for group, result in results.items() if result.outcome not in ("done", "skipped")]:
+        worst = max((results[group] for group in incomplete), key=lambda result: result.exit_code)
+        retry_hint = f"Check `quorate status`, then run the command again; it skips the groups that are in site {request.site}"
+        return Result(worst.outcome, f"the {request.kind} of {', '.join(incomplete)} is not complete. {retry_hint}", worst.exit_code)
     moved = [group for group, result in results.items() if result.outcome == "done"]
     sentence = f"site {request.site} has the leader of {', '.join(moved)}" if moved else "there was nothing to do"
     return Result("done", sentence, max(result.exit_code for result in results.values()))
 
 
-def _report(request: SiteRequest, moves: Sequence[Move], whole: Result, output: Output) -> None:
+def _report(request: SiteRequest, moves: Sequence[Move], overall: Result, output: Output) -> None:
     ended = [(move, move.result) for move in moves if move.result is not None]
     if output is Output.JSON:
         groups = [
@@ -237,11 +243,11 @@ def _report(request: SiteRequest, moves: Sequence[Move], whole: Result, output: 
             | {"outcome": result.outcome, "sentence": result.sentence, "notes": result.notes, "plan": move.plan}
             for move, result in ended
         ]
-        say_json({"kind": request.kind, "site": request.site, "outcome": whole.outcome, "sentence": whole.sentence, "groups": groups})
+        echo_json({"kind": request.kind, "site": request.site, "outcome": overall.outcome, "sentence": overall.sentence, "groups": groups})
         return
     for move, result in ended:
         if result.outcome != "planned":
-            say(f"{move.group}: {result.outcome}, {result.sentence}")
+            echo(f"{move.group}: {result.outcome}, {result.sentence}")
         for line in result.notes:
-            say(f"  {line}")
-    say(f"{whole.outcome}: {whole.sentence}")
+            echo(f"  {line}")
+    echo(f"{overall.outcome}: {overall.sentence}")

@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.api_client import ApiClient, agents_in, client_at
-from agent.cli.errors import NobodyAnswered, Refused
-from agent.cli.options import Asked, GroupArgument, Output, asking, console, note, refuse_unknown, say, say_json
+from agent.cli.api_client import ApiClient, client_at, read_known_agents
+from agent.cli.errors import NoAgentReachable, Refused
+from agent.cli.options import ClientOptions, GroupArgument, Output, client_command, console, echo, echo_json, echo_stderr, require_known
 from agent.coordination.history import HistoryEntry
 from agent.decision.explain import NO_CANDIDATE, Blocker
 from agent.decision.situation import Situation
@@ -18,18 +18,18 @@ from agent.reporting.explanation import Explanation
 from agent.reporting.history_check import contradictions
 from agent.reporting.status import EXIT_CODES, StatusDocument, from_json, worst_of
 
-WATCH_S = 1.0
+WATCH_INTERVAL_S = 1.0
 
 app = typer.Typer()
 
 OptionalGroup = Annotated[str | None, typer.Argument(metavar="[GROUP]", help="Show only this group.", show_default=False)]
 
 
-@asking(app)
+@client_command(app)
 def status(
     group: OptionalGroup = None,
     *,
-    asked: Asked,
+    options: ClientOptions,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh every second until Ctrl-C.")] = False,
     details: Annotated[bool, typer.Option("--details", "-d", help="Also show the epoch, lease, votes, fencing and all checks.")] = False,
     check: Annotated[bool, typer.Option("--check", help="Print one line per group or problem, and exit like a Nagios plugin.")] = False,
@@ -42,38 +42,38 @@ def status(
 
     Example: quorate status pg-main --watch
     """
-    client, _ = _client(asked, group)
+    client, _ = _client(options, group)
     if check:
-        raise typer.Exit(_check(_document(client, group), group, asked.output))
+        raise typer.Exit(_print_check(_read_status(client, group), group, options.output))
     while True:
         try:
-            _show_status(client, group, asked.output, watch=watch, details=details)
-        except NobodyAnswered as error:
+            _show_status(client, group, options.output, watch=watch, details=details)
+        except NoAgentReachable as error:
             if not watch:
                 raise
-            note(str(error))
+            echo_stderr(str(error))
         if not watch:
             return
-        time.sleep(WATCH_S)
+        time.sleep(WATCH_INTERVAL_S)
 
 
-def _check(document: StatusDocument, group: str | None, output: Output) -> int:
+def _print_check(document: StatusDocument, group: str | None, output: Output) -> int:
     """Print the verdicts for a script or monitoring system, and return the Nagios plugin exit code."""
-    of_group = tuple(each.verdict for each in document.groups if each.name == group and each.verdict is not None)
-    of_backups = tuple(filter(None, (backup_verdict(each) for each in document.backups if each.group == group)))
-    verdicts = document.verdicts if group is None else (*of_group, *of_backups)
+    group_verdicts = tuple(entry.verdict for entry in document.groups if entry.name == group and entry.verdict is not None)
+    backup_verdicts = tuple(filter(None, (backup_verdict(entry) for entry in document.backups if entry.group == group)))
+    verdicts = document.verdicts if group is None else (*group_verdicts, *backup_verdicts)
     if output is Output.JSON:
-        say_json(verdicts)
+        echo_json(verdicts)
     else:
         for verdict in verdicts:
-            say(verdict.line)
+            echo(verdict.line)
     return EXIT_CODES[worst_of(verdict.level for verdict in verdicts)]
 
 
 def _show_status(client: ApiClient, group: str | None, output: Output, *, watch: bool, details: bool) -> None:
-    document = _document(client, group)
+    document = _read_status(client, group)
     if output is Output.JSON:
-        say_json(document if group is None else document.group(group), indent=None if watch else 2)
+        echo_json(document if group is None else document.group(group), indent=None if watch else 2)
         return
     from agent.cli.status_view import render  # noqa: PLC0415 - rich is slow; only for tables
 
@@ -84,47 +84,47 @@ def _show_status(client: ApiClient, group: str | None, output: Output, *, watch:
     screen.print(render(document, group, columns=screen.width, details=details, histories=histories))
 
 
-def _histories_of_paused(client: ApiClient, document: StatusDocument, only: str | None) -> dict[str, tuple[HistoryEntry, ...]]:
+def _histories_of_paused(client: ApiClient, document: StatusDocument, selected_group: str | None) -> dict[str, tuple[HistoryEntry, ...]]:
     """Return the history of each paused group, which is the only record of who paused it and why.
 
     The history is stored in the coordinator, so the status is shown without it while the coordinator is down.
     """
-    paused = [group.name for group in document.groups if group.paused and only in (None, group.name)]
+    paused = [group.name for group in document.groups if group.paused and selected_group in (None, group.name)]
     if not paused or not document.coordination.up:
         return {}
     try:
         return {name: client.read(tuple[HistoryEntry, ...], f"/api/v1/history/{name}") for name in paused}
-    except (NobodyAnswered, Refused):
+    except (NoAgentReachable, Refused):
         return {}
 
 
-def _document(client: ApiClient, group: str | None) -> StatusDocument:
+def _read_status(client: ApiClient, group: str | None) -> StatusDocument:
     """Return the status from the first node that responds or, with a group, from the first node that knows the group."""
     if group is not None:
         client = client.only(client.get(f"/api/v1/groups/{group}").node)
     return from_json(client.get("/api/v1/status").body)
 
 
-@asking(app)
-def explain(group: GroupArgument, *, asked: Asked) -> None:
+@client_command(app)
+def explain(group: GroupArgument, *, options: ClientOptions) -> None:
     """Show the failover candidate and what blocks a failover.
 
     Also lists why other members are not eligible, their last errors, and the active rules.
 
     Example: quorate explain pg-main
     """
-    client, _ = _client(asked, group)
+    client, _ = _client(options, group)
     explanation = client.read(Explanation, f"/api/v1/explain/{group}")
-    if asked.output is Output.JSON:
-        say_json(explanation)
+    if options.output is Output.JSON:
+        echo_json(explanation)
         return
     for line in explain_lines(explanation):
-        say(line)
+        echo(line)
 
 
 def explain_lines(explanation: Explanation) -> list[str]:
     """Return the explanation as lines of text."""
-    meaning = next((f" ({each.sentence})" for each in Situation if each.value == explanation.situation), "")
+    meaning = next((f" ({situation.sentence})" for situation in Situation if situation.value == explanation.situation), "")
     lines = [f"{explanation.group} as seen by {explanation.node}", f"State: {explanation.situation}{meaning}"]
     if explanation.waiting:
         lines.append(f"Writes are stalled: {explanation.waiting}")
@@ -150,11 +150,11 @@ def explain_lines(explanation: Explanation) -> list[str]:
     return lines
 
 
-@asking(app)
+@client_command(app)
 def history(
     group: OptionalGroup = None,
     *,
-    asked: Asked,
+    options: ClientOptions,
     verify: Annotated[bool, typer.Option("--verify", help="Check the history for inconsistencies; exit 1 if there are any.")] = False,
 ) -> None:
     """List failovers, switchovers, write stalls and pauses.
@@ -163,36 +163,36 @@ def history(
 
     Example: quorate history pg-main --verify
     """
-    client, groups = _client(asked, group)
+    client, groups = _client(options, group)
     names = groups if group is None else (group,)
     entries = {name: client.read(tuple[HistoryEntry, ...], f"/api/v1/history/{name}") for name in names}
-    found = _contradictions(entries) if verify else []
-    if asked.output is Output.JSON:
-        say_json({"history": entries, "contradictions": found} if verify else {"history": entries})
+    inconsistencies = _contradictions(entries) if verify else []
+    if options.output is Output.JSON:
+        echo_json({"history": entries, "contradictions": inconsistencies} if verify else {"history": entries})
     else:
         from agent.cli.status_view import history as view  # noqa: PLC0415 - rich is slow; only for tables
 
         screen = console()
         screen.print(view(entries, screen.width))
-        if verify and not found:
-            say("the history is consistent")
-    if found:
-        raise Refused("\n".join(found))
+        if verify and not inconsistencies:
+            echo("the history is consistent")
+    if inconsistencies:
+        raise Refused("\n".join(inconsistencies))
 
 
 def _contradictions(entries: dict[str, tuple[HistoryEntry, ...]]) -> list[str]:
-    return [f"{name}: {sentence}" for name, of_group in entries.items() for sentence in contradictions(of_group)]
+    return [f"{name}: {sentence}" for name, group_entries in entries.items() for sentence in contradictions(group_entries)]
 
 
 # ------------------------------------------------------------------ the API client
 
 
-def _client(asked: Asked, group: str | None) -> tuple[ApiClient, tuple[str, ...]]:
+def _client(options: ClientOptions, group: str | None) -> tuple[ApiClient, tuple[str, ...]]:
     """Return a client for the agents, and the names of all groups."""
-    known = agents_in(asked.config)
-    if known is not None and (group is None or group in known.groups) and (asked.node is None or asked.node in known.api):
-        return client_at(known.api, known.first(asked.node), asked.shown_token_file), known.groups
-    configuration = asked.configuration()
+    agents = read_known_agents(options.config)
+    if agents is not None and (group is None or group in agents.groups) and (options.node is None or options.node in agents.api):
+        return client_at(agents.api, agents.preferred_node(options.node), options.effective_token_file), agents.groups
+    configuration = options.configuration()
     if group is not None:
-        refuse_unknown("group", group, configuration.groups)
-    return asked.client(configuration), tuple(sorted(configuration.groups))
+        require_known("group", group, configuration.groups)
+    return options.client(configuration), tuple(sorted(configuration.groups))

@@ -42,17 +42,17 @@ from agent.toolkit.words import size_text
 COLOURS = {"healthy": "green", "degraded": "yellow", "unhealthy": "red", "unknown": "yellow"}
 GATE_COLOURS = {"open": "green", "closed": "red", "unknown": "yellow"}
 LEVEL_COLOURS = {Level.GOOD: "bold green", Level.FAIR: "bold yellow", Level.BAD: "bold red", Level.UNKNOWN: "bold yellow"}
-NONE = "-"
+NO_VALUE = "-"
 IN_TRANSIT_BYTES = 64 << 10
 STALE_REPORT_S = 30.0
 """The age from which another node's check results are marked as old. The web UI uses the same value."""
-READABLE = 30
+MIN_MESSAGE_WIDTH = 30
 """The width reserved for a message column. Less important columns are dropped to keep it free."""
 
 
 def render(
     document: StatusDocument,
-    only: str | None = None,
+    selected_group: str | None = None,
     *,
     columns: int = 200,
     details: bool = False,
@@ -68,26 +68,26 @@ def render(
         if document.watchdog is not None:
             parts.append(_watchdog(document.watchdog))
     parts += [Text(f"! {problem}", "red") for problem in _node_problems(document, details=details)]
-    for group in (group for group in document.groups if only in (None, group.name)):
-        pause = _pause((histories or {}).get(group.name, ()), document.wall_s) if group.paused else ""
+    for group in (group for group in document.groups if selected_group in (None, group.name)):
+        pause = _pause_text((histories or {}).get(group.name, ()), document.wall_s) if group.paused else ""
         _start_section(parts)
         parts += _group(group, columns, pause, details=details)
         parts += _backups(document.backups, group.name)
         parts += _jobs(document.jobs, group.name, document.wall_s)
-    for split in document.traffic if only is None else ():
+    for split in document.traffic if selected_group is None else ():
         _start_section(parts)
         parts += [Text(line, "red" if is_problem else "") for line, is_problem in traffic_lines(split)]
         parts += _jobs(document.jobs, split.name, document.wall_s)
-    if only is None and document.gates:
+    if selected_group is None and document.gates:
         _start_section(parts)
         parts.append(_gates(document))
-    if only is None and document.ha is not None:
+    if selected_group is None and document.ha is not None:
         parts += [Text(line) for line in _cloudspaces(document.ha)]
-    if only is None and document.checks:
+    if selected_group is None and document.checks:
         _start_section(parts)
         parts += _checks(document.checks, columns, document.node if document.others else "", details=details)
-    if only is None:
-        parts += [*_others(document.others), *_remediations(document.remediations, document.wall_s)]
+    if selected_group is None:
+        parts += [*_other_node_checks(document.others), *_remediations(document.remediations, document.wall_s)]
     return Group(*(parts or [Text(f"{document.node} has no groups and no checks")]))
 
 
@@ -102,7 +102,7 @@ def _node_problems(document: StatusDocument, *, details: bool) -> Iterator[str]:
     if not details and not document.coordination.up:
         yield f"{document.node} cannot reach the coordinator ({document.coordination.description})"
     if not details and document.watchdog is not None and not document.watchdog.alive:
-        yield SILENT_WATCHDOG
+        yield WATCHDOG_DOWN_TEXT
     yield from document.state_problems
 
 
@@ -113,29 +113,29 @@ def _headline(document: StatusDocument) -> Text:
     return line.append(f" ({coordination.description})")
 
 
-SILENT_WATCHDOG = "the watchdog is not responding, so this node cannot be the primary. Run: systemctl start quorate-watchdog"
+WATCHDOG_DOWN_TEXT = "the watchdog is not responding, so this node cannot be the primary. Run: systemctl start quorate-watchdog"
 
 
 def _watchdog(watchdog: WatchdogStatus) -> Text:
     """Render which protections the watchdog process has, and which it was denied."""
     if not watchdog.alive:
-        return Text(SILENT_WATCHDOG, "bold red")
-    told = {
+        return Text(WATCHDOG_DOWN_TEXT, "bold red")
+    protections = {
         "memory locking": watchdog.memory_locked,
         "real-time priority": watchdog.real_time,
         "OOM protection": watchdog.oom_protected,
         "device": watchdog.device,
     }
-    return Text(f"watchdog (PID {watchdog.pid}): " + "; ".join(_protection(name, answer) for name, answer in told.items() if answer))
+    return Text(f"watchdog (PID {watchdog.pid}): " + "; ".join(_protection(name, state) for name, state in protections.items() if state))
 
 
-def _protection(name: str, answer: str) -> str:
-    if answer == "yes":
+def _protection(name: str, state: str) -> str:
+    if state == "yes":
         return name
-    return f"{name} ({answer.removeprefix('yes, ')})" if answer.startswith("yes") else f"no {name} ({answer})"
+    return f"{name} ({state.removeprefix('yes, ')})" if state.startswith("yes") else f"no {name} ({state})"
 
 
-def _pause(entries: Sequence[HistoryEntry], wall_s: float) -> str:
+def _pause_text(entries: Sequence[HistoryEntry], wall_s: float) -> str:
     """Return who paused the group, when and why, or "" if the history does not record it."""
     last = next((entry for entry in reversed(entries) if entry.reason in PAUSES), None)
     if last is None or last.reason is not HistoryReason.PAUSED:
@@ -145,22 +145,22 @@ def _pause(entries: Sequence[HistoryEntry], wall_s: float) -> str:
 
 def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> Iterator[RenderableType]:
     yield from _verdict(group, pause)
-    said = "" if group.verdict is None else group.verdict.why
-    yield from (Text(f"  ! {problem}", "red") for problem in _problems(group, "" if details else said))
+    verdict_text = "" if group.verdict is None else group.verdict.why
+    yield from (Text(f"  ! {problem}", "red") for problem in _problems(group, "" if details else verdict_text))
     if details:
         yield Text(f"  {group.sentence} (state: {group.situation})")
-        yield Text("  " + ", ".join(_facts(group)))
+        yield Text("  " + ", ".join(_detail_items(group)))
     yield _members(group, columns)
     yield from _sites(group.sites)
     for member in group.members:
-        if member.last_error and (line := error_line(member.name, member.last_error)) not in said:
+        if member.last_error and (line := error_line(member.name, member.last_error)) not in verdict_text:
             yield Text(f"  {line}", "red")
-        if _is_kept_read_only(member) and (line := f"{member.name}: {member.problem}") not in said:
+        if _is_kept_read_only(member) and (line := f"{member.name}: {member.problem}") not in verdict_text:
             yield Text(f"  {line}", "red")
         if member.rebuild is not None:
             yield Text(f"  {member.name} is being rebuilt: {progress_text(member.rebuild)}")
-        for stranger in member.strangers:
-            yield Text(f"  {member.name} also replicates to {stranger}, which is not a member and never synchronous")
+        for client in member.strangers:
+            yield Text(f"  {member.name} also replicates to {client}, which is not a member and never synchronous")
     yield from (Text(f"  warning: {warning}", "yellow") for warning in group.warnings)
     for name in group.left_out:
         yield Text(f"  {name} was assumed down in a recovery, and does not vote until its agent is back", "yellow")
@@ -194,18 +194,18 @@ def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:
             yield Text(f"  {step.note}", "yellow")
 
 
-def _problems(group: GroupStatus, said: str) -> Iterator[str]:
+def _problems(group: GroupStatus, verdict_text: str) -> Iterator[str]:
     """Yield all problems except those that `verdict_text` already names."""
-    if group.paused and (group.verdict is None or (group.verdict.level is not Level.FAIR and PAUSED not in said)):
+    if group.paused and (group.verdict is None or (group.verdict.level is not Level.FAIR and PAUSED not in verdict_text)):
         yield f"{PAUSED}, so automatic failover is off"
     if group.lost_site is not None:  # all other problems are consequences of the lost site
         return
     repeated = _repeated_reasons(group)
     for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
-        if reason not in said and reason not in repeated:
+        if reason not in verdict_text and reason not in repeated:
             yield f"failover is blocked; {reason}"
     for subject, fault in _faults(group):
-        if fault not in said:
+        if fault not in verdict_text:
             yield f"{subject}: {fault}" if subject else fault
 
 
@@ -238,21 +238,23 @@ def _faults(group: GroupStatus) -> Iterator[tuple[str, str]]:
 def _sync_wait(wait: SyncWaitStatus) -> str:
     if wait.is_indefinite:
         return f"commits have been waiting for {' or '.join(wait.standbys) or 'a synchronous standby'} for {wait.silent_s:.1f} s"
-    end = f"in {wait.left_s:.1f} s" if wait.left_s else "as soon as the coordinator commits the change"
-    return f"no response from synchronous standby {', '.join(wait.standbys)} for {wait.silent_s:.1f} s; it leaves the sync set {end}"
+    removal_time = f"in {wait.left_s:.1f} s" if wait.left_s else "as soon as the coordinator commits the change"
+    return (
+        f"no response from synchronous standby {', '.join(wait.standbys)} for {wait.silent_s:.1f} s; it leaves the sync set {removal_time}"
+    )
 
 
-def _facts(group: GroupStatus) -> Iterator[str]:
+def _detail_items(group: GroupStatus) -> Iterator[str]:
     yield f"leader {group.leader or 'none'}"
-    yield f"epoch {NONE if group.epoch is None else group.epoch}"
+    yield f"epoch {NO_VALUE if group.epoch is None else group.epoch}"
     if group.sentinels:
         yield from (_sentinel(sentinel) for sentinel in group.sentinels)
         return
     yield _lease(group)
-    down = sum(vote.counts for vote in group.votes)
-    yield f"failover votes {down} of {NONE if group.votes_needed is None else group.votes_needed} required"
-    absence = f" (no kernel fence: {group.fences.kernel_problem})" if group.fences.kernel_problem else ""
-    yield f"fencing {'+'.join(group.fences.standing) or 'none'}{absence}"
+    vote_count = sum(vote.counts for vote in group.votes)
+    yield f"failover votes {vote_count} of {NO_VALUE if group.votes_needed is None else group.votes_needed} required"
+    kernel_fence_note = f" (no kernel fence: {group.fences.kernel_problem})" if group.fences.kernel_problem else ""
+    yield f"fencing {'+'.join(group.fences.standing) or 'none'}{kernel_fence_note}"
     if group.failsafe.absence:
         yield f"failsafe mode unavailable ({group.failsafe.absence})"
     if group.failsafe.promised_epoch is not None:
@@ -267,41 +269,43 @@ def _sentinel(sentinel: SentinelStatus) -> str:
 
 def _lease(group: GroupStatus) -> str:
     if group.lease_remaining_s is not None:
-        promises = (
+        failsafe_note = (
             f" in failsafe mode ({group.failsafe.promises} acknowledgements, {group.failsafe.needed} required)"
             if group.failsafe.active
             else ""
         )
-        return f"lease expires in {group.lease_remaining_s:.1f} s{promises}"
+        return f"lease expires in {group.lease_remaining_s:.1f} s{failsafe_note}"
     return "no lease seen" if group.lease_moved_s is None else f"lease renewed {group.lease_moved_s:.1f} s ago"
 
 
 def _members(group: GroupStatus, columns: int) -> Table:
     """Return a table with each member's name, role and health, followed by as many optional columns as fit."""
-    places = {site.name: place for place, site in enumerate(group.sites)}
-    group = replace(group, members=tuple(sorted(group.members, key=lambda member: places.get(member.site, 0))))
+    site_order = {site.name: index for index, site in enumerate(group.sites)}
+    group = replace(group, members=tuple(sorted(group.members, key=lambda member: site_order.get(member.site, 0))))
     rows = group.members
-    more: dict[str, tuple[str, ...]] = {
-        "Lag": tuple(_behind(member) for member in rows),
-        "Replay lag": tuple(_to_replay(member) for member in rows),
-        "Routing": tuple(", ".join(_pointing(member)) for member in rows),
+    optional_columns: dict[str, tuple[str, ...]] = {
+        "Lag": tuple(_lag_text(member) for member in rows),
+        "Replay lag": tuple(_replay_lag_text(member) for member in rows),
+        "Routing": tuple(", ".join(_routing_names(member)) for member in rows),
         "Upstream": tuple(member.upstream if member.receiving and member.upstream else "" for member in rows),
         "Last seen": tuple("never" if member.heartbeat_age_s is None else f"{member.heartbeat_age_s:.1f} s ago" for member in rows),
         **_positions(group),
     }
     roles = [_role(group, member) for member in rows]
-    titles, *names = _names(rows)
-    taken = sum(2 + max(map(len, column)) for column in zip(titles, *names, strict=True))
-    shown = _fitting(more, columns - taken - 4 - max(map(len, roles), default=0) - READABLE)
-    table = Table(f"  {titles[0]}", *titles[1:], "Role", "Health", *shown, box=None, pad_edge=False)
-    for place, member in enumerate(rows):
+    titles, *names = _name_columns(rows)
+    names_width = sum(2 + max(map(len, column)) for column in zip(titles, *names, strict=True))
+    shown_titles = _fitting_columns(optional_columns, columns - names_width - 4 - max(map(len, roles), default=0) - MIN_MESSAGE_WIDTH)
+    table = Table(f"  {titles[0]}", *titles[1:], "Role", "Health", *shown_titles, box=None, pad_edge=False)
+    for index, member in enumerate(rows):
         health = Text("healthy", "green") if member.healthy else Text(DIVERGED if _is_kept_read_only(member) else member.problem, "red")
-        role = Text(roles[place], "bold" if member.role is Role.LEADER else "")
-        table.add_row(f"  {names[place][0]}", *names[place][1:], role, health, *(more[title][place] or NONE for title in shown))
+        role = Text(roles[index], "bold" if member.role is Role.LEADER else "")
+        table.add_row(
+            f"  {names[index][0]}", *names[index][1:], role, health, *(optional_columns[title][index] or NO_VALUE for title in shown_titles)
+        )
     return table
 
 
-def _names(members: Sequence[MemberStatus]) -> list[tuple[str, ...]]:
+def _name_columns(members: Sequence[MemberStatus]) -> list[tuple[str, ...]]:
     """Return the rows of the leading columns (site and member), starting with a row of titles."""
     if not any(member.site for member in members):
         return [("Member",), *((member.name,) for member in members)]
@@ -315,11 +319,11 @@ def _sites(sites: Sequence[SiteStatus]) -> Iterator[Text]:
 
 def _site_state(site: SiteStatus) -> str:
     """Describe the state of a site, in the same wording as the web UI."""
-    words = ["active"] * site.is_active + ["unreachable"] * (not site.is_reachable)
+    labels = ["active"] * site.is_active + ["unreachable"] * (not site.is_reachable)
     if site.lag_s is not None and not site.is_active:
         lag = format_elapsed(site.lag_s)
-        words.append(f"up to {lag} behind" if site.lag_bytes is None else f"{lag} and {size_text(site.lag_bytes)} behind")
-    return ", ".join(words) or "reachable"
+        labels.append(f"up to {lag} behind" if site.lag_bytes is None else f"{lag} and {size_text(site.lag_bytes)} behind")
+    return ", ".join(labels) or "reachable"
 
 
 def _role(group: GroupStatus, member: MemberStatus) -> str:
@@ -345,31 +349,31 @@ def _is_running(member: MemberStatus) -> bool:
     return member.state is not ServiceState.DOWN
 
 
-def _fitting(more: Mapping[str, Sequence[str]], left: int) -> list[str]:
+def _fitting_columns(optional_columns: Mapping[str, Sequence[str]], remaining_width: int) -> list[str]:
     """Return the titles of the columns that fit into the remaining width, in order. Empty columns are left out."""
-    shown = []
-    for title, texts in more.items():
-        wide = 2 + max(len(text) for text in (title, *texts))
-        if any(texts) and wide <= left:
-            shown.append(title)
-            left -= wide
-    return shown
+    titles = []
+    for title, texts in optional_columns.items():
+        width = 2 + max(len(text) for text in (title, *texts))
+        if any(texts) and width <= remaining_width:
+            titles.append(title)
+            remaining_width -= width
+    return titles
 
 
-def _behind(member: MemberStatus) -> str:
+def _lag_text(member: MemberStatus) -> str:
     """Return the replication lag, or "" if there is none or the member's current position is unknown."""
     if not member.lag_bytes or not _is_running(member) or not member.is_reachable:
         return ""
-    late = f", {member.lag_s:.0f} s" if member.lag_s is not None and member.lag_s >= 1 else ""
-    return f"{size_text(member.lag_bytes)}{late}"
+    delay = f", {member.lag_s:.0f} s" if member.lag_s is not None and member.lag_s >= 1 else ""
+    return f"{size_text(member.lag_bytes)}{delay}"
 
 
-def _to_replay(member: MemberStatus) -> str:
+def _replay_lag_text(member: MemberStatus) -> str:
     """Return the replay lag, or "" for the small amount that is always in transit."""
     return size_text(member.replay_lag_bytes) if member.replay_lag_bytes and member.replay_lag_bytes > IN_TRANSIT_BYTES else ""
 
 
-def _pointing(member: MemberStatus) -> Iterator[str]:
+def _routing_names(member: MemberStatus) -> Iterator[str]:
     """Yield the names of the VIPs and endpoints that point to the member."""
     yield from (route.name for route in member.routes if route.present)
     yield from (endpoint.name for endpoint in member.signposts if endpoint.here)
@@ -378,17 +382,17 @@ def _pointing(member: MemberStatus) -> Iterator[str]:
 def _gates(document: StatusDocument) -> Table:
     table = Table("Gate", "State", "For", "Message", box=None, pad_edge=False)
     for gate in document.gates:
-        lasts = format_elapsed(document.wall_s - gate.since_wall_s)
-        table.add_row(gate.name, Text(gate.state, GATE_COLOURS.get(gate.state, "")), lasts, Text(gate.sentence))
+        duration = format_elapsed(document.wall_s - gate.since_wall_s)
+        table.add_row(gate.name, Text(gate.state, GATE_COLOURS.get(gate.state, "")), duration, Text(gate.sentence))
     return table
 
 
 def _cloudspaces(ha: HaStatus) -> Iterator[str]:
     """Yield the state of the two clusters in `ha`, and the differences between them that should not exist."""
-    places = [place for place in (ha.primary, ha.secondary) if place is not None]
+    cloudspaces = [cloudspace for cloudspace in (ha.primary, ha.secondary) if cloudspace is not None]
     clusters = []
-    for place, role, count in zip(places, ("primary", "secondary"), (*ha.available_nodes, None, None), strict=False):
-        name = (place.cloudspace_name or f"{role} cluster") + (f" ({place.region})" if place.region else "")
+    for cloudspace, role, count in zip(cloudspaces, ("primary", "secondary"), (*ha.available_nodes, None, None), strict=False):
+        name = (cloudspace.cloudspace_name or f"{role} cluster") + (f" ({cloudspace.region})" if cloudspace.region else "")
         nodes = "node count unknown" if count is None else f"{count} node{'' if count == 1 else 's'} ready"
         clusters.append(f"{name}: {nodes}")
     yield f"HA {'enabled' if ha.enabled else 'disabled'}. {'. '.join(clusters)}"
@@ -397,24 +401,26 @@ def _cloudspaces(ha: HaStatus) -> Iterator[str]:
 
 def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: bool) -> Iterator[RenderableType]:
     """Yield this node's unhealthy checks and a count of the rest, or all checks with `details`. The count names `node` if it is given."""
-    every = tuple(checks)
-    told = tuple(check for check in every if details or check.status != "healthy")
-    well = len(every) - len(told)
-    if told:
+    all_checks = tuple(checks)
+    listed = tuple(check for check in all_checks if details or check.status != "healthy")
+    healthy_count = len(all_checks) - len(listed)
+    if listed:
         is_wide = columns >= 120
         table = Table("Check", "Status", *(("Type", "Level", "ms") if is_wide else ()), "Message", box=None, pad_edge=False)
-        for check in told:
-            more = (check.kind, check.level, NONE if check.latency_s is None else f"{check.latency_s * 1000:.1f}") if is_wide else ()
-            table.add_row(check.name, Text(check.status, COLOURS.get(check.status, "")), *more, Text(check.sentence))
+        for check in listed:
+            extra_cells = (
+                (check.kind, check.level, NO_VALUE if check.latency_s is None else f"{check.latency_s * 1000:.1f}") if is_wide else ()
+            )
+            table.add_row(check.name, Text(check.status, COLOURS.get(check.status, "")), *extra_cells, Text(check.sentence))
         yield table
-    if well:
-        other = "other " if told else ""
-        subject = "check is" if well == 1 else "checks are"
+    if healthy_count:
+        other = "other " if listed else ""
+        subject = "check is" if healthy_count == 1 else "checks are"
         location = f" on {node}" if node else ""
-        yield Text(f"{well} {other}{subject} healthy{location}", "green")
+        yield Text(f"{healthy_count} {other}{subject} healthy{location}", "green")
 
 
-def _others(nodes: Iterable[OtherNode]) -> Iterator[RenderableType]:
+def _other_node_checks(nodes: Iterable[OtherNode]) -> Iterator[RenderableType]:
     """Yield the checks on other nodes that are not healthy."""
     for node in nodes:
         age = f" (last reported {format_elapsed(node.heard_s)} ago)" if node.heard_s is not None and node.heard_s > STALE_REPORT_S else ""
@@ -426,38 +432,44 @@ def _others(nodes: Iterable[OtherNode]) -> Iterator[RenderableType]:
 
 
 def _backups(statuses: Iterable[BackupStatus], group: str) -> Iterable[RenderableType]:
-    for each in (each for each in statuses if each.group == group):
-        if each.status == "healthy":
-            yield Text(f"backups: {each.sentence}")
+    for backup in (backup for backup in statuses if backup.group == group):
+        if backup.status == "healthy":
+            yield Text(f"backups: {backup.sentence}")
         else:
-            yield Text(f"! backups are {each.status}: {each.sentence}", "red" if each.status == "unhealthy" else "yellow")
+            yield Text(f"! backups are {backup.status}: {backup.sentence}", "red" if backup.status == "unhealthy" else "yellow")
 
 
 def _jobs(jobs: JobsStatus, group: str, wall_s: float) -> Iterable[RenderableType]:
     """Yield the group's running job, and the backups and drills that have failed or are overdue."""
     for job in (job for job in jobs.open if job.subject == group):
-        since = format_elapsed(max(0.0, wall_s - job.started_wall_s))
+        elapsed = format_elapsed(max(0.0, wall_s - job.started_wall_s))
         yield Text(
-            f"* {job.kind} running for {since}: {job.activity}. See: quorate job show {job.identity}", "yellow" if job.question else ""
+            f"* {job.kind} running for {elapsed}: {job.activity}. See: quorate job show {job.identity}", "yellow" if job.question else ""
         )
-    for each in (each for each in jobs.kinds if each.subject == group and each.needs_attention):
-        if each.has_failed and each.last is not None and each.last.outcome is JobOutcome.FAILED:
-            yield Text(f"! the last {each.kind} failed: {each.last.sentence}. See: quorate job show {each.last.identity}", "yellow")
+    for job_kind in (job_kind for job_kind in jobs.kinds if job_kind.subject == group and job_kind.needs_attention):
+        if job_kind.has_failed and job_kind.last is not None and job_kind.last.outcome is JobOutcome.FAILED:
+            yield Text(
+                f"! the last {job_kind.kind} failed: {job_kind.last.sentence}. See: quorate job show {job_kind.last.identity}", "yellow"
+            )
         else:
-            yield Text(f"! the {each.kind} is not succeeding. See: quorate job list {group} --kind {each.kind}", "yellow")
+            yield Text(f"! the {job_kind.kind} is not succeeding. See: quorate job list {group} --kind {job_kind.kind}", "yellow")
 
 
-def _remediations(told: RemediationsStatus | None, wall_s: float) -> Iterable[RenderableType]:
+def _remediations(status: RemediationsStatus | None, wall_s: float) -> Iterable[RenderableType]:
     """Yield the remediations that are running or waiting for approval, and whether remediation is paused."""
-    if told is None:
+    if status is None:
         return
-    if told.paused:
-        yield Text(f"! remediations were paused by {told.paused}. To resume: quorate remediation resume", "yellow")
-    for run in told.open:
-        todo = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
-        since = format_elapsed(max(0.0, wall_s - run.arrived_wall_s))
+    if status.paused:
+        yield Text(f"! remediations were paused by {status.paused}. To resume: quorate remediation resume", "yellow")
+    for run in status.open:
+        approval_hint = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
+        elapsed = format_elapsed(max(0.0, wall_s - run.arrived_wall_s))
         yield Text(
-            f"! {run.remediation} on {run.node} (alert {run.alert}, {since} ago): {run.sentence or state_label(run.state)}{todo}", "yellow"
+            (
+                f"! {run.remediation} on {run.node} (alert {run.alert}, {elapsed} ago): "
+                f"{run.sentence or state_label(run.state)}{approval_hint}"
+            ),
+            "yellow",
         )
 
 
@@ -466,21 +478,23 @@ def _remediations(told: RemediationsStatus | None, wall_s: float) -> Iterable[Re
 
 def history(entries: Mapping[str, Sequence[HistoryEntry]], columns: int) -> Table:
     """Return a table of leader changes and pauses, newest last. On a narrow screen the least important columns are dropped."""
-    rows = [(group, entry) for group, of_group in entries.items() for entry in of_group]
-    more: dict[str, tuple[str, ...]] = {
+    rows = [(group, entry) for group, group_entries in entries.items() for entry in group_entries]
+    optional_columns: dict[str, tuple[str, ...]] = {
         "Group": tuple(group if len(entries) > 1 else "" for group, _ in rows),
-        "Previous": tuple(entry.previous_leader or NONE for _, entry in rows),
-        "Data lost": tuple(_lost(entry) for _, entry in rows),
+        "Previous": tuple(entry.previous_leader or NO_VALUE for _, entry in rows),
+        "Data lost": tuple(_data_loss_text(entry) for _, entry in rows),
         "Epoch": tuple(str(entry.epoch) for _, entry in rows),
-        "TL": tuple(NONE if entry.timeline is None else str(entry.timeline) for _, entry in rows),
+        "TL": tuple(NO_VALUE if entry.timeline is None else str(entry.timeline) for _, entry in rows),
     }
-    leaders = max(len(name) for name in ("Leader", *(entry.leader for _, entry in rows)))
-    shown = _fitting(more, columns - leaders - len("  2026-12-24 08:28:17  write stall  Downtime  ") - READABLE)
-    table = Table("Time (UTC)", "Leader", "Event", "Downtime", *shown, "Details", box=None, pad_edge=False)
-    for place, (_, entry) in enumerate(rows):
+    leader_width = max(len(name) for name in ("Leader", *(entry.leader for _, entry in rows)))
+    shown_titles = _fitting_columns(
+        optional_columns, columns - leader_width - len("  2026-12-24 08:28:17  write stall  Downtime  ") - MIN_MESSAGE_WIDTH
+    )
+    table = Table("Time (UTC)", "Leader", "Event", "Downtime", *shown_titles, "Details", box=None, pad_edge=False)
+    for index, (_, entry) in enumerate(rows):
         ended = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(entry.ended_wall_s))
-        without = NONE if entry.reason in WITHOUT_DOWNTIME else f"{entry.duration_s:.2f} s"
-        cells = (ended, entry.leader, _event(entry), without, *(more[title][place] for title in shown))
+        downtime = NO_VALUE if entry.reason in WITHOUT_DOWNTIME else f"{entry.duration_s:.2f} s"
+        cells = (ended, entry.leader, _event(entry), downtime, *(optional_columns[title][index] for title in shown_titles))
         table.add_row(*cells, Text(entry.sentence))
     return table
 
@@ -503,7 +517,7 @@ def _event(entry: HistoryEntry) -> str:
     return EVENTS.get(entry.reason, "re-elected" if entry.leader == entry.previous_leader else "failover")
 
 
-def _lost(entry: HistoryEntry) -> str:
+def _data_loss_text(entry: HistoryEntry) -> str:
     if entry.reason not in (*LEADER_CHANGES, HistoryReason.REINIT) and not entry.lost_bytes:
-        return NONE
+        return NO_VALUE
     return "unknown" if entry.lost_bytes is None else size_text(entry.lost_bytes)

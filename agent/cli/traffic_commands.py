@@ -8,11 +8,11 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.api_client import ApiClient, agents_in, client_at
-from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.api_client import ApiClient, client_at, read_known_agents
+from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.job_progress import JobCommand, split_client
-from agent.cli.operator_requests import DetachOption, ReasonOption, who
-from agent.cli.options import Asked, Output, asking, say, say_json
+from agent.cli.operator_requests import DetachOption, ReasonOption, operator_name
+from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json
 from agent.cli.traffic_view import traffic_lines
 from agent.configuration.traffic import validate_rollout_steps
 from agent.reporting.traffic_status import CONFIRM_TIMEOUT_S, SETTLE_S, TrafficStatus, WeightsAccepted
@@ -26,12 +26,12 @@ POLL_S = 0.2
 app = typer.Typer()
 
 
-@asking(app)
+@client_command(app)
 def rollout(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the traffic split.", show_default=False)],
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     to: Annotated[str | None, typer.Option("--to", metavar="SIDE", help="Refuse unless this is the new side.", show_default=False)] = None,
     steps: Annotated[
         str | None, typer.Option("--steps", metavar="LIST", help="Percentages, such as 10,100. 100 is blue-green.", show_default=False)
@@ -47,39 +47,43 @@ def rollout(
 
     Example: quorate rollout shop --to green --reason v1.4
     """
-    parameters = {"to": to, "steps": None if steps is None else _steps(steps), "hold": None if hold is None else _duration(hold)}
-    given = {key: value for key, value in parameters.items() if value is not None}
-    command = JobCommand(split_client(asked, asked.configuration(), name), name, "rollout", given, asked.output)
+    parameters = {
+        "to": to,
+        "steps": None if steps is None else _parse_steps(steps),
+        "hold": None if hold is None else _validate_duration(hold),
+    }
+    set_parameters = {key: value for key, value in parameters.items() if value is not None}
+    command = JobCommand(split_client(options, options.configuration(), name), name, "rollout", set_parameters, options.output)
     if dry_run:
         command.dry_run()
     else:
         command.run(reason, detach=detach)
 
 
-def _steps(written: str) -> tuple[int, ...]:
-    words = written.replace("%", "").replace(",", " ").split()
+def _parse_steps(text: str) -> tuple[int, ...]:
+    tokens = text.replace("%", "").replace(",", " ").split()
     try:
-        return validate_rollout_steps(tuple(int(word) if re.fullmatch(r"[0-9]{1,3}", word) else 0 for word in words))
+        return validate_rollout_steps(tuple(int(token) if re.fullmatch(r"[0-9]{1,3}", token) else 0 for token in tokens))
     except ValueError as error:
         raise UsageError(f"--steps: {error}") from None
 
 
-def _duration(written: str) -> str:
+def _validate_duration(text: str) -> str:
     try:
-        parse_duration_s(written)
+        parse_duration_s(text)
     except ValueError as error:
         raise UsageError(f"--hold: {error}") from None
-    return written
+    return text
 
 
-@asking(app)
+@client_command(app)
 def traffic(
     name: Annotated[
         str | None, typer.Argument(metavar="[NAME]", help="Name of the traffic split. Default: all.", show_default=False)
     ] = None,
     reason: ReasonOption = "",
     *,
-    asked: Asked,
+    options: ClientOptions,
     weights: Annotated[
         list[str] | None,
         typer.Option("--set", metavar="SIDE=PERCENT", help="Set the weights; the other side gets the rest.", show_default=False),
@@ -96,23 +100,26 @@ def traffic(
     """
     if (weights and release) or (force and not weights) or (name is None and (weights or release)):
         raise UsageError("expected NAME with either --set or --release, and --force only with --set")
-    given = _weights(weights or [])
+    new_weights = _parse_weights(weights or [])
     if name is None:
-        configuration = asked.configuration()
+        configuration = options.configuration()
         if not configuration.traffic:
             raise UsageError("the configuration has no traffic section")
-        _show([split_client(asked, configuration, each).read(TrafficStatus, _path(each)) for each in configuration.traffic], asked.output)
+        _show(
+            [split_client(options, configuration, split).read(TrafficStatus, _path(split)) for split in configuration.traffic],
+            options.output,
+        )
         return
-    client = _client(asked, name)
+    client = _client(options, name)
     response = client.get(_path(name))
     before = response.parsed(TrafficStatus)
-    if not given and not release:
-        _show(before, asked.output)
+    if not new_weights and not release:
+        _show(before, options.output)
         return
-    body = {"who": who(), "why": reason, **({} if release else {"weights": given, "force": force})}
+    body = {"who": operator_name(), "why": reason, **({} if release else {"weights": new_weights, "force": force})}
     response = client.preferring(response.node).post(f"{_path(name)}/release" if release else _path(name), body, is_repeatable=True)
     serial = response.parsed(WeightsAccepted).serial
-    _verify(client.preferring(response.node), before, serial, asked.output, is_forced=force)
+    _verify(client.preferring(response.node), before, serial, options.output, is_forced=force)
 
 
 def _verify(client: ApiClient, before: TrafficStatus, serial: int, output: Output, *, is_forced: bool) -> None:
@@ -125,28 +132,30 @@ def _verify(client: ApiClient, before: TrafficStatus, serial: int, output: Outpu
     if status.serial > serial:
         raise Refused("the change was stored, but a later change has replaced it")
     if waiting:
-        raise NobodyAnswered(f"the change is stored, but not confirmed by {', '.join(waiting)}")
+        raise NoAgentReachable(f"the change is stored, but not confirmed by {', '.join(waiting)}")
     if status.outage and not is_forced:
         raise Refused(f"the weights are set, but {status.outage}")
 
 
-def _client(asked: Asked, name: str) -> ApiClient:
+def _client(options: ClientOptions, name: str) -> ApiClient:
     """Return a client for the split.
 
     Like `status`, this needs only the agents' addresses, so that an error elsewhere in the file does not stop it in an emergency.
     """
-    known = agents_in(asked.config)
-    if known is not None and name in known.splits and (asked.node is None or asked.node in known.api):
-        return client_at(known.api, known.first(asked.node), asked.shown_token_file)
-    return split_client(asked, asked.configuration(), name)
+    agents = read_known_agents(options.config)
+    if agents is not None and name in agents.splits and (options.node is None or options.node in agents.api):
+        return client_at(agents.api, agents.preferred_node(options.node), options.effective_token_file)
+    return split_client(options, options.configuration(), name)
 
 
 def _path(name: str) -> str:
     return f"/api/v1/traffic/{name}"
 
 
-def _weights(options: list[str]) -> dict[str, int]:
-    pairs = [re.fullmatch(r"\s*([a-z0-9_-]+)\s*=\s*([0-9]{1,3})\s*%?\s*", each) for option in options for each in option.split(",")]
+def _parse_weights(options: list[str]) -> dict[str, int]:
+    pairs = [
+        re.fullmatch(r"\s*([a-z0-9_-]+)\s*=\s*([0-9]{1,3})\s*%?\s*", assignment) for option in options for assignment in option.split(",")
+    ]
     weights = {pair[1]: int(pair[2]) for pair in pairs if pair is not None}
     if len(weights) != len(pairs) or len(weights) > 2:
         raise UsageError("--set: expected SIDE=PERCENT for one side or for both, such as blue=90,green=10")
@@ -165,10 +174,10 @@ def _await_proxies(client: ApiClient, name: str, serial: int) -> tuple[TrafficSt
         time.sleep(POLL_S)
 
 
-def _show(found: TrafficStatus | list[TrafficStatus], output: Output) -> None:
+def _show(statuses: TrafficStatus | list[TrafficStatus], output: Output) -> None:
     if output is Output.JSON:
-        say_json(found)
+        echo_json(statuses)
         return
-    for status in found if isinstance(found, list) else [found]:
+    for status in statuses if isinstance(statuses, list) else [statuses]:
         for line, _ in traffic_lines(status):
-            say(line)
+            echo(line)

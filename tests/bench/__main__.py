@@ -23,14 +23,14 @@ from pathlib import Path
 from agent.toolkit.codec import dumps
 from tests.bench import machine, parts, results, table
 from tests.bench.contenders import CONTENDERS, Contender
-from tests.bench.drivers import driver_of
+from tests.bench.drivers import create_driver
 from tests.bench.faults import Fault
 from tests.bench.results import Run
 from tests.bench.run import run
 from tests.bench.services import SERVICES
 from tests.install.parts import CannotObtain, cache_bin
-from tests.lab.network import LabFailed, why_impossible
-from tests.lab.priority import share_of_the_processor
+from tests.lab.network import LabFailed, unsupported_reason
+from tests.lab.priority import high_cpu_share
 from tests.lab.servers.consul.consul import ConsulNotReady
 from tests.tidy import written
 
@@ -51,32 +51,32 @@ def main() -> int:
         try:
             available = _available(contenders)
         except CannotObtain as error:
-            say(f"the benchmark cannot run: {error}")
+            print_progress(f"the benchmark cannot run: {error}")
             return EX_SOFTWARE
-        with share_of_the_processor():
+        with high_cpu_share():
             for _ in range(PASSES):
                 _measure([cell for cell in _remaining(cells, arguments) if cell[0] in available], arguments)
-    runs = results.kept(arguments.folder)
+    runs = results.load_runs(arguments.folder)
     if arguments.output == "json":
         sys.stdout.write(dumps(runs, indent=1).decode() + "\n")
     else:
-        for service in (service for service in SERVICES if any(CONTENDERS[each.contender].service is service for each in runs)):
+        for service in (service for service in SERVICES if any(CONTENDERS[entry.contender].service is service for entry in runs)):
             sys.stdout.write(table.comparison(service, results.by_cell(runs)) + "\n")
     if arguments.publish:
         cells = [(contender, fault) for contender in CONTENDERS.values() for fault in contender.faults]
     if incomplete := dict.fromkeys(f"{contender.name} {fault.value}" for contender, fault in _remaining(cells, arguments)):
-        say(f"{len(incomplete)} cells have fewer than {arguments.runs} runs, such as {', '.join(list(incomplete)[:5])}")
+        print_progress(f"{len(incomplete)} cells have fewer than {arguments.runs} runs, such as {', '.join(list(incomplete)[:5])}")
         if arguments.publish:
-            say("nothing was published")
+            print_progress("nothing was published")
         return 1
     if arguments.publish:
         results.publish(results.Published(machine.describe(), tuple(runs)))
         written.main()
-        say("updated README.md, its chart and docs/measurements.md")
+        print_progress("updated README.md, its chart and docs/measurements.md")
     return 0
 
 
-def say(line: str) -> None:
+def print_progress(line: str) -> None:
     """Print a progress message to standard error."""
     sys.stderr.write(f"bench: {line}\n")
     sys.stderr.flush()
@@ -105,54 +105,54 @@ def _positive(text: str) -> int:
     return int(text)
 
 
-def _names(known: Iterable[str]) -> Callable[[str], list[str]]:
-    choices = list(known)
+def _names(valid_names: Iterable[str]) -> Callable[[str], list[str]]:
+    choices = list(valid_names)
 
     def names(text: str) -> list[str]:
-        wanted = text.split(",")
-        if unknown := [name for name in wanted if name not in choices]:
+        selected = text.split(",")
+        if unknown := [name for name in selected if name not in choices]:
             raise argparse.ArgumentTypeError(f"{', '.join(unknown)}: unknown; expected some of {', '.join(choices)}")
-        return wanted
+        return selected
 
     return names
 
 
 def _available(contenders: Sequence[Contender]) -> list[Contender]:
     """Obtain the required programs, and return the contenders for which all are available."""
-    missing = parts.prepare(contenders, say)
-    if (impossible := why_impossible()) is not None:
-        raise CannotObtain(impossible)
-    for each in missing.values():
-        say(f"LEFT OUT: {each.part.left_out}: {each.cause} ({each.part.how})")
+    missing = parts.prepare(contenders, print_progress)
+    if (reason := unsupported_reason()) is not None:
+        raise CannotObtain(reason)
+    for entry in missing.values():
+        print_progress(f"LEFT OUT: {entry.part.left_out}: {entry.cause} ({entry.part.hint})")
     return [contender for contender in contenders if missing.keys().isdisjoint(parts.parts_of(contender))]
 
 
 def _remaining(cells: Sequence[Cell], arguments: argparse.Namespace) -> list[Cell]:
     """Return one entry for each missing run. The runs of one cell are far apart, so that a slow minute affects only one."""
-    done = results.by_cell(results.kept(arguments.folder))
+    finished_runs = results.by_cell(results.load_runs(arguments.folder))
     return [
         (contender, fault)
         for number in range(arguments.runs)
         for contender, fault in cells
-        if number >= len(done.get((contender.name, fault), ()))
+        if number >= len(finished_runs.get((contender.name, fault), ()))
     ]
 
 
 def _measure(todo: Sequence[Cell], arguments: argparse.Namespace) -> None:
-    for is_alone, workers in ((True, 1), (False, arguments.side_by_side)):
-        batch = [(contender, fault) for contender, fault in todo if contender.runs_alone(fault) is is_alone]
+    for runs_alone, workers in ((True, 1), (False, arguments.side_by_side)):
+        batch = [(contender, fault) for contender, fault in todo if contender.runs_alone(fault) is runs_alone]
         if batch:
-            say(f"{len(batch)} runs, {workers} at a time; saving to {arguments.folder}")
+            print_progress(f"{len(batch)} runs, {workers} at a time; saving to {arguments.folder}")
         with ThreadPoolExecutor(workers) as pool:
             futures = [pool.submit(_run, contender, fault) for contender, fault in batch]
             try:
                 for number, future in enumerate(as_completed(futures), start=1):
                     result, message = future.result()
                     if result is not None:
-                        results.keep(arguments.folder, result)
-                    say(f"{number}/{len(batch)} {message}")
+                        results.append_run(arguments.folder, result)
+                    print_progress(f"{number}/{len(batch)} {message}")
             except KeyboardInterrupt:
-                say("interrupted; the finished runs are saved")
+                print_progress("interrupted; the finished runs are saved")
                 os._exit(EX_INTERRUPTED)  # the current runs would take minutes to end, and their hosts end with this process
 
 
@@ -160,7 +160,7 @@ def _run(contender: Contender, fault: Fault) -> tuple[Run | None, str]:
     began_s = time.monotonic()
     result = None
     try:
-        result = run(contender, fault, driver_of)
+        result = run(contender, fault, create_driver)
         summary = _summary(result)
     except (LabFailed, ConsulNotReady, AssertionError, OSError, subprocess.TimeoutExpired) as error:
         summary = f"not measured: {str(error)[:2000]}"
@@ -174,7 +174,7 @@ def _summary(result: Run) -> str:
         f"split brain {table.overlap_cell([result])}",
         *([] if result.lost is None else [f"lost {result.lost} of {result.acknowledged}"]),
         f"load {result.load}",
-        *([] if result.counts else [f"discarded because the sampler was {result.blind_s:.1f} s late"]),
+        *([] if result.is_valid else [f"discarded because the sampler was {result.blind_s:.1f} s late"]),
     )
     return ", ".join(figures)
 

@@ -30,8 +30,8 @@ STYLE = (
 
 def draw(cells: Cells) -> str:
     """Return the chart as SVG. Both panels have the same linear scale."""
-    contenders = [each for each in contenders_of(POSTGRES) if not each.is_sync]
-    medians_s = {(each.name, fault): table.median_s(cells[each.name, fault]) for each in contenders for fault in PANELS}
+    contenders = [entry for entry in contenders_of(POSTGRES) if not entry.is_sync]
+    medians_s = {(entry.name, fault): table.median_s(cells[entry.name, fault]) for entry in contenders for fault in PANELS}
     longest_s = max(table.BOUND_S if value == math.inf else value for value in medians_s.values())
     shapes = [_text(16, 26, TITLE, "bold"), *(_text(x, 54, PANELS[fault]) for x, fault in _panels())]
     y = 46
@@ -46,9 +46,9 @@ def draw(cells: Cells) -> str:
         for x, fault in _panels():
             median_s = medians_s[contender.name, fault]
             width = max(1.0, BAR_PX * min(1.0, median_s / longest_s))
-            kind = "own" if contender.product is Product.QUORATE else "peer"
-            shapes.append(f'<rect class="{kind}" x="{x}" y="{y - 12}" width="{width:.1f}" height="15"/>')
-            shapes.append(_text(x + width + 6, y, f"{table.seconds(median_s)} s"))
+            css_class = "own" if contender.product is Product.QUORATE else "peer"
+            shapes.append(f'<rect class="{css_class}" x="{x}" y="{y - 12}" width="{width:.1f}" height="15"/>')
+            shapes.append(_text(x + width + 6, y, f"{table.format_seconds(median_s)} s"))
     height = y + 18
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH_PX}" height="{height}" viewBox="0 0 {WIDTH_PX} {height}" role="img">',
@@ -65,5 +65,5 @@ def _panels() -> Iterator[tuple[int, Fault]]:
     return ((LABELS_PX + number * PANEL_PX, fault) for number, fault in enumerate(PANELS))
 
 
-def _text(x: float, y: int, text: str, kind: str = "plain") -> str:
-    return f'<text class="{kind}" x="{x:.1f}" y="{y}">{escape(text)}</text>'
+def _text(x: float, y: int, text: str, css_class: str = "plain") -> str:
+    return f'<text class="{css_class}" x="{x:.1f}" y="{y}">{escape(text)}</text>'

@@ -226,5 +226,9 @@ def contenders_of(service: Service) -> list[Contender]:
     return [contender for contender in _ALL if contender.service is service]
 
 
-def quorate_beside(peer: Contender) -> Contender:
-    return next(each for each in contenders_of(peer.service) if each.product is Product.QUORATE and each.category == peer.category)
+def matching_quorate(peer: Contender) -> Contender:
+    return next(
+        contender
+        for contender in contenders_of(peer.service)
+        if contender.product is Product.QUORATE and contender.category == peer.category
+    )

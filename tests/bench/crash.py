@@ -29,10 +29,10 @@ STEPS = {
     "route.changed": "assign the VIP",
 }
 """The steps of a failover, by the log event that ends each one."""
-LATE_S = 0.5
+MAX_REPORT_DELAY_S = 0.5
 """How long after the first write an agent may still report a step."""
-SAMPLE_S = 0.05
-RUN_S = 180
+SAMPLE_INTERVAL_S = 0.05
+RUN_TIMEOUT_S = 180
 
 Ticks = dict[float, tuple[int, int]]
 """The machine's idle and total clock ticks, by seconds since boot."""
@@ -43,9 +43,9 @@ def run(logs: Path) -> Ticks:
     command = [sys.executable, "-m", "tests.lab", "run", "tests/lab/scenarios/service_killed.yaml", "--logs", str(logs)]
     ticks = {}
     with ThreadPoolExecutor(1) as thread:
-        lab = thread.submit(subprocess.run, command, cwd=ROOT, capture_output=True, text=True, timeout=RUN_S)
-        while wait([lab], SAMPLE_S).not_done:
-            counts = [int(word) for word in Path("/proc/stat").read_text(encoding="ascii").split()[1:9]]
+        lab = thread.submit(subprocess.run, command, cwd=ROOT, capture_output=True, text=True, timeout=RUN_TIMEOUT_S)
+        while wait([lab], SAMPLE_INTERVAL_S).not_done:
+            counts = [int(value) for value in Path("/proc/stat").read_text(encoding="ascii").split()[1:9]]
             ticks[now_ns() / 1e9] = counts[3] + counts[4], sum(counts)
     if lab.result().returncode not in (0, 1):
         sys.exit(lab.result().stderr)
@@ -56,11 +56,11 @@ def profile(logs: Path, ticks: Ticks) -> dict[str, float]:
     writes_s = [row.at_ns / 1e9 for row in read_ledger((logs / "client/ledger").read_text(encoding="ascii"))]
     began_s, ended_s = max(itertools.pairwise(writes_s), key=lambda gap: gap[1] - gap[0])
     lines = (line for log in logs.glob("*/agent.log") for line in log.read_text(encoding="utf-8").splitlines())
-    events = sorted((each["fields"]["boot_s"], each["event"]) for each in map(json.loads, lines) if each["event"] in STEPS)
+    events = sorted((record["fields"]["boot_s"], record["event"]) for record in map(json.loads, lines) if record["event"] in STEPS)
     figures = {}
     last_s = began_s
     for event, step in STEPS.items():
-        reported_s = max(at_s for at_s, name in events if name == event and began_s <= at_s <= ended_s + LATE_S)
+        reported_s = max(at_s for at_s, name in events if name == event and began_s <= at_s <= ended_s + MAX_REPORT_DELAY_S)
         at_s = min(max(reported_s, last_s), ended_s)  # the VIP and the first write can precede the report of the promotion
         figures[f"{step}, ms"] = 1000 * (at_s - last_s)
         last_s = at_s
@@ -80,7 +80,7 @@ def main() -> None:
         with tempfile.TemporaryDirectory(prefix="q-crash-") as name:
             for label, value in profile(Path(name), run(Path(name))).items():
                 results.setdefault(label, []).append(value)
-    rows = ([label, *(f"{pick(values):.0f}" for pick in (statistics.median, min, max))] for label, values in results.items())
+    rows = ([label, *(f"{statistic(values):.0f}" for statistic in (statistics.median, min, max))] for label, values in results.items())
     sys.stdout.write(markdown(["", "median", "minimum", "maximum"], rows))
 
 

@@ -10,7 +10,7 @@ from typing import Self
 
 from tests.bench.faults import Fault
 
-START_WITHIN_S = 90.0
+START_TIMEOUT_S = 90.0
 
 
 class Driver(ABC):
@@ -31,11 +31,11 @@ class Driver(ABC):
         """The files that record when each member accepted writes or had the VIP. Some may not exist yet."""
 
     @abstractmethod
-    def present(self, name: str) -> frozenset[int] | None:
+    def read_row_ids(self, name: str) -> frozenset[int] | None:
         """Return the IDs of the client's rows on this member, or None if it does not respond or the service stores no rows."""
 
     @abstractmethod
-    def do(self, fault: Fault) -> None:
+    def inject(self, fault: Fault) -> None:
         """Inject the fault on the host of the initial primary."""
 
     @abstractmethod

@@ -20,26 +20,26 @@ from tests.bench.parts import POSTGRES_BIN
 from tests.bench.patroni import Patroni
 from tests.bench.quorate import Quorate
 from tests.bench.repmgr import Repmgr
-from tests.bench.scene import LEADER, Scene
+from tests.bench.scene import LEADER, Testbed
 from tests.bench.sentinel import Sentinel
 from tests.install import needs
 from tests.lab.network import LabFailed
 
-OTHER = "h2"
+DEFAULT_CONSUL_LEADER = "h2"
 """The host of Consul's leader, unless the fault requires that to be the primary's host."""
 
 
-def driver_of(contender: Contender, fault: Fault) -> Driver:
+def create_driver(contender: Contender, fault: Fault) -> Driver:
     """Return the contender's driver with its hosts created. Raise LabFailed if a program is missing."""
-    consul_leader = LEADER if fault is Fault.HOST_DEAD_CONSUL_LEADER else OTHER
+    consul_leader = LEADER if fault is Fault.HOST_DEAD_CONSUL_LEADER else DEFAULT_CONSUL_LEADER
     match contender.settings:
         case QuorateSettings() as settings:
             return Quorate(contender, settings, consul_leader)
         case PatroniSettings() as settings:
             program = _find("Patroni")
-            return Patroni(_with_consul(consul_leader, contender.consul), settings, program, is_sync=contender.is_sync)
+            return Patroni(_testbed_with_consul(consul_leader, contender.consul), settings, program, is_sync=contender.is_sync)
         case RepmgrSettings() as settings:
-            return Repmgr(Scene(POSTGRES_BIN), settings)
+            return Repmgr(Testbed(POSTGRES_BIN), settings)
         case SentinelSettings() as settings:
             return Sentinel(settings)
         case KeepalivedSettings() as settings:
@@ -52,11 +52,11 @@ def _find(name: str) -> Path:
     return program
 
 
-def _with_consul(leader: str, settings: ConsulSettings) -> Scene:
-    scene = Scene(POSTGRES_BIN)
+def _testbed_with_consul(leader: str, settings: ConsulSettings) -> Testbed:
+    testbed = Testbed(POSTGRES_BIN)
     try:
-        scene.start_consul(_find("Consul"), leader, settings)
+        testbed.start_consul(_find("Consul"), leader, settings)
     except BaseException:
-        scene.close()
+        testbed.close()
         raise
-    return scene
+    return testbed

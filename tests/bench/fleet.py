@@ -29,10 +29,10 @@ from agent.decision.lease import LeaseRecord
 from agent.toolkit.processes import cpu_time_s, stat_fields
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents
 from tests.bench.weight import pss_mb
-from tests.integration.test_weight import status_of
+from tests.integration.test_weight import proc_status
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan
 from tests.plugins.left_out import require_part
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 
 GROUP_SIZE = 5
 RENEW_S = 1.0
@@ -52,11 +52,11 @@ class FleetConsul(ServerPlan):
 
 @contextlib.contextmanager
 def running_consul() -> Iterator[ConsulServer]:
-    with tempfile.TemporaryDirectory(prefix="q-consul-") as folder:
-        consul = ConsulServer(FleetConsul("consul", Path(folder), require_part("Consul")))
+    with tempfile.TemporaryDirectory(prefix="q-consul-") as directory:
+        consul = ConsulServer(FleetConsul("consul", Path(directory), require_part("Consul")))
         consul.start()
         try:
-            ConsulCluster([consul]).wait_leader(PATIENCE_S)
+            ConsulCluster([consul]).wait_leader(WAIT_LIMIT_S)
             yield consul
         finally:
             consul.kill()
@@ -81,14 +81,14 @@ class Totals:
 
 
 def read_totals(consul: ConsulServer, pids: Sequence[int] = ()) -> Totals:
-    entries = json.loads(consul.ask("/v1/kv/?recurse", timeout_s=PATIENCE_S))
+    entries = json.loads(consul.request("/v1/kv/?recurse", timeout_s=WAIT_LIMIT_S))
     values = {entry["Key"]: base64.b64decode(entry["Value"] or "") for entry in entries}
     (loopback,) = (line for line in Path("/proc/net/dev").read_text(encoding="ascii").splitlines() if line.strip().startswith("lo:"))
     return Totals(
         time.monotonic(),
         {pid: cpu_time_s(stat_fields(pid)) for pid in pids},
         int(loopback.partition(":")[2].split()[0]),
-        int(json.loads(consul.ask("/v1/agent/self", timeout_s=PATIENCE_S))["Stats"]["raft"]["last_log_index"]),
+        int(json.loads(consul.request("/v1/agent/self", timeout_s=WAIT_LIMIT_S))["Stats"]["raft"]["last_log_index"]),
         {key: member for key, value in values.items() if "/members/" in key and (member := decode(MemberValue, value))},
         {key: lease for key, value in values.items() if key.endswith("/lease") and (lease := decode_lease(value))},
     )
@@ -96,7 +96,7 @@ def read_totals(consul: ConsulServer, pids: Sequence[int] = ()) -> Totals:
 
 async def start_fleet(agents: ServiceAgents, consul: ConsulServer, names: Sequence[str]) -> None:
     """Start the groups one at a time, so that the startup of one does not starve the leaders of the others."""
-    key = agents.folder / "peer.key"
+    key = agents.directory / "peer.key"
     key.write_text(os.urandom(16).hex(), encoding="ascii")
     key.chmod(0o600)
     groups = [names[first : first + GROUP_SIZE] for first in range(0, len(names), GROUP_SIZE)]
@@ -109,8 +109,8 @@ async def start_fleet(agents: ServiceAgents, consul: ConsulServer, names: Sequen
     for count, members in enumerate(groups, start=1):
         for name in members:
             agents.start(name, configuration)
-        await eventually_async(lambda count=count: len(read_totals(consul).leases) == count, PATIENCE_S, f"{count} groups have a lease")
-    await eventually_async(lambda: len(read_totals(consul).heartbeats) == len(names), PATIENCE_S, "every agent has written a heartbeat")
+        await eventually_async(lambda count=count: len(read_totals(consul).leases) == count, WAIT_LIMIT_S, f"{count} groups have a lease")
+    await eventually_async(lambda: len(read_totals(consul).heartbeats) == len(names), WAIT_LIMIT_S, "every agent has written a heartbeat")
 
 
 async def measure(size: int, duration_s: float) -> dict[str, str]:
@@ -128,13 +128,13 @@ async def measure(size: int, duration_s: float) -> dict[str, str]:
             cpu = {pid: 100 * (after.cpu_s[pid] - before.cpu_s[pid]) / elapsed_s for pid in after.cpu_s}
             return {
                 "an agent's CPU, % of one core: median (maximum)": summary([cpu[pid] for pid in pids], 1),
-                "an agent's RSS, MB": summary([status_of(pid)["VmRSS"] / 1024 for pid in pids], 0),
+                "an agent's RSS, MB": summary([proc_status(pid)["VmRSS"] / 1024 for pid in pids], 0),
                 "an agent's PSS, MB": summary([pss_mb(pid) for pid in pids], 0),
                 "traffic per agent, kB/s": f"{(after.traffic_bytes - before.traffic_bytes) / elapsed_s / size / 1000:.0f}",
                 "connections to Consul per agent": f"{count_connections(consul.plan.http_port) / size:.1f}",
                 "Consul's writes a second": f"{(after.raft_index - before.raft_index) / elapsed_s:.1f}",
                 "Consul's CPU, % of one core": f"{cpu[consul.pid]:.0f}",
-                "Consul's RSS, MB": f"{status_of(consul.pid)['VmRSS'] / 1024:.0f}",
+                "Consul's RSS, MB": f"{proc_status(consul.pid)['VmRSS'] / 1024:.0f}",
                 **cadence(before, after),
                 "load average": f"{os.getloadavg()[0]:.1f}",
             }
@@ -159,11 +159,11 @@ def summary(values: Sequence[float], digits: int) -> str:
 
 def enter_namespace() -> None:
     """Run this command again in a new network namespace, unless it already is in one."""
-    own = str(Path("/proc/self/ns/net").readlink())
-    if os.environ.setdefault(OUTER_NAMESPACE, own) == own:
+    namespace = str(Path("/proc/self/ns/net").readlink())
+    if os.environ.setdefault(OUTER_NAMESPACE, namespace) == namespace:
         as_root = () if os.geteuid() == 0 else ("--map-root-user",)
         os.execvp("unshare", ("unshare", "--net", *as_root, *sys.orig_argv))  # noqa: S606, S607 - util-linux
-    subprocess.run((require_part("iproute2"), "link", "set", "lo", "up"), check=True, timeout=PATIENCE_S)
+    subprocess.run((require_part("iproute2"), "link", "set", "lo", "up"), check=True, timeout=WAIT_LIMIT_S)
 
 
 def main() -> None:

@@ -38,13 +38,13 @@ from tests.install import debian, needs
 from tests.install.parts import Part, find_program
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 
 PACKAGE = "prometheus-blackbox-exporter"
 BLACKBOX = Part(
     name="blackbox_exporter",
     purpose="compare the cost of HTTP checks",
-    how=f"put {PACKAGE} on PATH",
+    hint=f"put {PACKAGE} on PATH",
     find=lambda: find_program(PACKAGE),
     obtain=lambda _: debian.unpack((PACKAGE,), (f"usr/bin/{PACKAGE}",)),
     cost=f"unpacking {PACKAGE} into the cache (a few seconds)",
@@ -108,21 +108,21 @@ class Bench:
     def start_quorate(self, name: str, title: str, *, has_group: bool, has_checks: bool = True) -> Contender:
         address = f"127.0.0.1:{free_port()}"
         urls = self.urls(name) if has_checks else ()
-        tree = {
+        config = {
             "coordination": {"consul": {"url": list(self.consul_urls), "prefix": name}},
             "nodes": {name: {"api": address}},
             "checks": {f"c{n}": {"type": "http", "url": url, "every": f"{self.every_s}s"} for n, url in enumerate(urls)},
         }
-        self.agents.start(name, tree | ({"groups": {name: group_of([name])}} if has_group else {}))
+        self.agents.start(name, config | ({"groups": {name: group_of([name])}} if has_group else {}))
         return Contender(name, title, address, is_quorate=True)
 
     def start_blackbox(self, name: str, title: str) -> Contender:
         address = f"127.0.0.1:{free_port()}"
-        config = self.agents.folder / f"{name}.yaml"
+        config = self.agents.directory / f"{name}.yaml"
         module = {"prober": "http", "http": {"preferred_ip_protocol": "ip4", "follow_redirects": False}}
         config.write_text(yaml.safe_dump({"modules": {"http_2xx": module}}), encoding="utf-8")
         command = [str(BLACKBOX.find()), f"--config.file={config}", f"--web.listen-address={address}"]
-        self.agents.supervisor.start(Program(name, command, self.agents.folder / f"{name}.log"))
+        self.agents.supervisor.start(Program(name, command, self.agents.directory / f"{name}.log"))
         return Contender(name, title, address, is_quorate=False)
 
     async def scrape(self, contender: Contender, *, in_batches: bool) -> None:
@@ -144,10 +144,10 @@ class Bench:
         return pid, *workers_of(pid)
 
     async def measure(self, contenders: Sequence[Contender], duration_s: float) -> dict[str, Round]:
-        pids = {each.name: self.pids(each) for each in contenders}
+        pids = {entry.name: self.pids(entry) for entry in contenders}
 
         def totals() -> dict[str, Round]:
-            cpu_s = {name: sum(cpu_time_s(stat_fields(pid)) for pid in each) for name, each in pids.items()}
+            cpu_s = {name: sum(cpu_time_s(stat_fields(pid)) for pid in entry) for name, entry in pids.items()}
             return {name: Round(self.target.requests[name], self.target.connections[name], cpu_s[name]) for name in pids}
 
         before = totals()
@@ -170,53 +170,55 @@ async def is_ready(contender: Contender) -> bool:
 async def compare(bench: Bench, rounds: int, round_s: float) -> None:
     spaced = bench.start_blackbox("spaced", "blackbox_exporter, probes evenly spaced")
     batched = bench.start_blackbox("batched", "blackbox_exporter, one batch a second")
-    alone = bench.start_quorate("alone", "quorate in no group: the agent", has_group=False)
+    ungrouped = bench.start_quorate("alone", "quorate in no group: the agent", has_group=False)
     grouped = bench.start_quorate("grouped", "quorate in a group: agent and check worker", has_group=True)
     idle = bench.start_quorate("idle", "quorate in a group, without checks", has_group=True, has_checks=False)
-    contenders = (spaced, batched, alone, grouped, idle)
+    contenders = (spaced, batched, ungrouped, grouped, idle)
 
     async def wait_until_ready() -> None:
-        for each in contenders:
-            await eventually_async(partial(is_ready, each), PATIENCE_S, f"{each.title} is ready")
+        for entry in contenders:
+            await eventually_async(partial(is_ready, entry), WAIT_LIMIT_S, f"{entry.title} is ready")
 
     await wait_until_ready()
     async with asyncio.TaskGroup() as tasks:
-        scrapers = [tasks.create_task(bench.scrape(each, in_batches=each is batched)) for each in (spaced, batched)]
+        scrapers = [tasks.create_task(bench.scrape(entry, in_batches=entry is batched)) for entry in (spaced, batched)]
         await asyncio.sleep(WARM_UP_S)
         measured = [await bench.measure(contenders, round_s) for _ in range(rounds)]
         for scraper in scrapers:
             scraper.cancel()
     await wait_until_ready()
-    rows = {each.title: [one[each.name] for one in measured] for each in contenders if each is not idle}
+    rows = {entry.title: [sample[entry.name] for sample in measured] for entry in contenders if entry is not idle}
     rows["the same, minus an agent that runs only the group"] = [
-        one[grouped.name]._replace(cpu_s=one[grouped.name].cpu_s - one[idle.name].cpu_s) for one in measured
+        sample[grouped.name]._replace(cpu_s=sample[grouped.name].cpu_s - sample[idle.name].cpu_s) for sample in measured
     ]
-    say(f"{bench.checks} checks every {bench.every_s} s; median (range) of {rounds} rounds of {round_s:g} s; load {os.getloadavg()[0]:.1f}")
+    print_line(
+        f"{bench.checks} checks every {bench.every_s} s; median (range) of {rounds} rounds of {round_s:g} s; load {os.getloadavg()[0]:.1f}"
+    )
     print_table(rows, (rows[spaced.title], rows[batched.title]), round_s)
-    if any(sum(one.checks for one in row) < 0.95 * rounds * round_s * bench.checks / bench.every_s for row in rows.values()):
-        say("Some checks did not keep their interval, so the machine is too busy for this number of checks.")
+    if any(sum(sample.checks for sample in row) < 0.95 * rounds * round_s * bench.checks / bench.every_s for row in rows.values()):
+        print_line("Some checks did not keep their interval, so the machine is too busy for this number of checks.")
 
 
 def print_table(rows: Mapping[str, Sequence[Round]], peers: Sequence[Sequence[Round]], round_s: float) -> None:
-    say("| | checks a second | connections a check | checks per CPU-second | relative to spaced | relative to batched |")
-    say("| --- " * 6 + "|")
+    print_line("| | checks a second | connections a check | checks per CPU-second | relative to spaced | relative to batched |")
+    print_line("| --- " * 6 + "|")
     for title, row in rows.items():
-        checks = sum(one.checks for one in row)
+        checks = sum(sample.checks for sample in row)
         cells = (
             title,
             f"{checks / (len(row) * round_s):.0f}",
-            f"{sum(one.connections for one in row) / checks:.2f}",
-            summary([one.rate for one in row], 0),
-            *(summary([one.rate / other.rate for one, other in zip(row, peer, strict=True)], 2) for peer in peers),
+            f"{sum(sample.connections for sample in row) / checks:.2f}",
+            summary([sample.rate for sample in row], 0),
+            *(summary([sample.rate / other.rate for sample, other in zip(row, peer, strict=True)], 2) for peer in peers),
         )
-        say(f"| {' | '.join(cells)} |")
+        print_line(f"| {' | '.join(cells)} |")
 
 
 def summary(values: Sequence[float], digits: int) -> str:
     return f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f}-{max(values):.{digits}f})"
 
 
-def say(line: str) -> None:
+def print_line(line: str) -> None:
     sys.stdout.write(f"{line}\n")
 
 
@@ -225,7 +227,7 @@ async def main() -> None:
     for option, default in (("--checks", 500), ("--every-s", 5), ("--rounds", 3), ("--round-s", 20)):
         parser.add_argument(option, type=int, default=default)
     options = parser.parse_args()
-    if needs.prepare_part(BLACKBOX, say) is not None:
+    if needs.prepare_part(BLACKBOX, print_line) is not None:
         raise SystemExit(1)
     target = Target()
     with loopback_cluster(require_part("Consul"), servers=1) as consul:

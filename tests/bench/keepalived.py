@@ -13,23 +13,23 @@ from pathlib import Path
 
 from agent.watchdog.process import service_pids
 from tests.bench.contenders import KeepalivedSettings
-from tests.bench.driver import START_WITHIN_S
-from tests.bench.lab_driver import VIP, LabPeer
+from tests.bench.driver import START_TIMEOUT_S
+from tests.bench.lab_driver import VIP, LabPeerDriver
 from tests.bench.scene import LEADER
 from tests.bench.services import PROXY_PAIR
-from tests.lab.engines.service import PORT, directory, program
+from tests.lab.engines.service import PORT, service_dir, traefik_command
 from tests.lab.group_file import INTERFACE
 from tests.lab.host import LabHost
 from tests.lab.network import LabFailed
 from tests.polling import eventually
 
-STANDS_BY = "Entering BACKUP STATE"
+BACKUP_STATE_MESSAGE = "Entering BACKUP STATE"
 
 
-def configuration(settings: KeepalivedSettings, *, first: bool) -> str:
+def configuration(settings: KeepalivedSettings, *, is_preferred: bool) -> str:
     """Return keepalived.conf. `is_preferred` is true for the host that should have the VIP while both are healthy."""
-    state = "MASTER" if first else "BACKUP"
-    priority = 101 if first else 100
+    state = "MASTER" if is_preferred else "BACKUP"
+    priority = 101 if is_preferred else 100
     version = 2 if float(settings.advert_int_s).is_integer() else 3  # VRRP version 2 is the default, but rounds to whole seconds
     return f"""\
 global_defs {{
@@ -57,7 +57,7 @@ vrrp_instance pair {{
 """
 
 
-class Keepalived(LabPeer):
+class Keepalived(LabPeerDriver):
     """Two hosts, each with keepalived and the service."""
 
     def __init__(self, settings: KeepalivedSettings, binary: Path) -> None:
@@ -68,45 +68,49 @@ class Keepalived(LabPeer):
     def start_service(self) -> None:
         """Start the services before keepalived, because a script that fails at startup would cause a failover."""
         for host in self.lab.members():
-            self.lab.engine.start_beside(host, {})
-            command = ["env", f"--chdir={directory(host)}", *program(host)]
-            host.host.keep("service", command, host.folder / "service.log", restart=False)
+            self.lab.engine.start_companions(host, {})
+            command = ["env", f"--chdir={service_dir(host)}", *traefik_command(host)]
+            host.host.start_unit("service", command, host.directory / "service.log", restart=False)
         for host in self.lab.members():
-            eventually(lambda host=host: _answers(host), START_WITHIN_S, f"the service of {host.name} responds")
+            eventually(lambda host=host: _responds(host), START_TIMEOUT_S, f"the service of {host.name} responds")
             self._start(host)
-        eventually(lambda: self.lab.primary() is self.lab.hosts[LEADER], START_WITHIN_S, "the first host has the address")
+        eventually(lambda: self.lab.primary() is self.lab.hosts[LEADER], START_TIMEOUT_S, "the first host has the address")
         others = [host for host in self.lab.members() if host.name != LEADER]
         eventually(
-            lambda: all(STANDS_BY in _log(host).read_text(encoding="utf-8") for host in others), START_WITHIN_S, "the other is a backup"
+            lambda: all(BACKUP_STATE_MESSAGE in _log_file(host).read_text(encoding="utf-8") for host in others),
+            START_TIMEOUT_S,
+            "the other is a backup",
         )
 
     def kill_agent(self, host: LabHost) -> None:
         """Stop all its processes first. Otherwise the VRRP process may see its parent die, and remove the address before it is killed."""
-        pids = service_pids(str(_folder(host)), 0)
-        for number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
+        pids = service_pids(str(_keepalived_dir(host)), 0)
+        for signal_number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
             with contextlib.suppress(ProcessLookupError):  # the track script has exited
-                os.kill(pid, number)
+                os.kill(pid, signal_number)
 
     def _start(self, host: LabHost) -> None:
-        folder = _folder(host)
-        folder.mkdir()
-        file = folder / "keepalived.conf"
-        file.write_text(configuration(self._settings, first=host.name == LEADER), encoding="utf-8")
-        tested = host.host.run([str(self._binary), f"--config-test={folder / 'test.log'}", "--use-file", str(file)])
-        if tested.returncode != 0:  # otherwise it would run with different settings than the table states
-            raise LabFailed(f"keepalived rejects its configuration: {(folder / 'test.log').read_text(encoding='utf-8')[-500:]}")
+        directory = _keepalived_dir(host)
+        directory.mkdir()
+        file = directory / "keepalived.conf"
+        file.write_text(configuration(self._settings, is_preferred=host.name == LEADER), encoding="utf-8")
+        config_test = host.host.run([str(self._binary), f"--config-test={directory / 'test.log'}", "--use-file", str(file)])
+        if config_test.returncode != 0:  # otherwise it would run with different settings than the table states
+            raise LabFailed(f"keepalived rejects its configuration: {(directory / 'test.log').read_text(encoding='utf-8')[-500:]}")
         options = ["--vrrp", "--dont-fork", "--log-console", "--log-detail", "--use-file", str(file)]
-        pids = ["--pid", str(folder / "pid"), "--vrrp_pid", str(folder / "vrrp.pid")]  # all hosts share one file system
-        host.host.keep("keepalived", ["env", f"--chdir={folder}", str(self._binary), *options, *pids], _log(host), restart=False)
+        pids = ["--pid", str(directory / "pid"), "--vrrp_pid", str(directory / "vrrp.pid")]  # all hosts share one file system
+        host.host.start_unit(
+            "keepalived", ["env", f"--chdir={directory}", str(self._binary), *options, *pids], _log_file(host), restart=False
+        )
 
 
-def _folder(host: LabHost) -> Path:
-    return host.folder / "keepalived"
+def _keepalived_dir(host: LabHost) -> Path:
+    return host.directory / "keepalived"
 
 
-def _log(host: LabHost) -> Path:
-    return host.folder / "keepalived.log"
+def _log_file(host: LabHost) -> Path:
+    return host.directory / "keepalived.log"
 
 
-def _answers(host: LabHost) -> bool:
+def _responds(host: LabHost) -> bool:
     return host.host.run(["curl", "-sf", "-o", "/dev/null", "--max-time", "1", f"http://127.0.0.1:{PORT}/"]).returncode == 0

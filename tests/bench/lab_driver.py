@@ -20,7 +20,7 @@ from tests.bench.scene import LEADER, with_settings
 from tests.bench.services import Service
 from tests.lab.host import LabHost
 from tests.lab.lab import Lab
-from tests.lab.scenario import Expect, HostPart, Scenario, Start
+from tests.lab.scenario import Expect, HostSpec, Scenario, Start
 
 VIP = "192.0.2.100/24"
 
@@ -43,7 +43,7 @@ def scenario_of(service: Service, group: dict[str, JsonValue], consul_leader: st
         return Scenario(engine=service.engine, start=start, group=group)
     return Scenario(
         engine=service.engine,
-        hosts={LEADER: HostPart(), "h2": HostPart(), "h3": HostPart(witness=True)},
+        hosts={LEADER: HostSpec(), "h2": HostSpec(), "h3": HostSpec(witness=True)},
         start=start,
         group={**group, "vip": VIP},
         expect=Expect(vip_overlap_s_max=0),  # makes every member record when it has the VIP
@@ -62,16 +62,16 @@ class LabDriver(Driver):
 
     @property
     def ledger(self) -> Path:
-        return self.lab.client.folder / "ledger"
+        return self.lab.client.directory / "ledger"
 
     @property
     def samples(self) -> Sequence[Path]:
-        return (self.lab.client.folder / "samples", *(host.folder / "vip.samples" for host in self.lab.members()))
+        return (self.lab.client.directory / "samples", *(host.directory / "vip.samples" for host in self.lab.members()))
 
-    def present(self, name: str) -> frozenset[int] | None:
-        return self.lab.engine.present(self.lab.hosts[name], timeout_s=10.0)
+    def read_row_ids(self, name: str) -> frozenset[int] | None:
+        return self.lab.engine.read_row_ids(self.lab.hosts[name], timeout_s=10.0)
 
-    def do(self, fault: Fault) -> None:
+    def inject(self, fault: Fault) -> None:
         host = self.lab.hosts[LEADER]
         others = [name for name in self.lab.hosts if name != LEADER]
         if fault is Fault.SERVICE_KILLED:
@@ -87,7 +87,7 @@ class LabDriver(Driver):
         self.lab.close()
 
 
-class LabPeer(LabDriver):
+class LabPeerDriver(LabDriver):
     """A driver for a tool other than quorate. Neither Consul nor quorate's agents run."""
 
     def __init__(self, service: Service) -> None:

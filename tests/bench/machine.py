@@ -26,6 +26,6 @@ def describe() -> Machine:
 
 def _version(*command: str) -> str:
     """Return the first version number in the command's output."""
-    done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=240)
-    found = re.search(r"\d+\.\d+(\.\d+)?", done.stdout + done.stderr)
-    return found.group() if found else "of unknown version"
+    result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=240)
+    match = re.search(r"\d+\.\d+(\.\d+)?", result.stdout + result.stderr)
+    return match.group() if match else "of unknown version"

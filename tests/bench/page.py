@@ -27,15 +27,15 @@ NODES = ("n1", "n2", "n3")
 WARM_UP_S = 160
 """Long enough for 30 runs of each check, so that the overview has its full size."""
 LOADS = 9
-PAINTED = "const painted = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));"
-LISTED = """
+PAINT_SCRIPT = "const painted = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));"
+LIST_SCRIPT = """
     return (async () => {
         while (!(document.querySelector('[data-name=all]')?.textContent.split(' ')[1] >= arguments[0])) await painted();
         await painted();
         return performance.now();
     })();
 """
-SEARCHED = """
+SEARCH_SCRIPT = """
     const began = performance.now();
     window.search.value = 'n2 check-4';
     window.search.dispatchEvent(new Event('input'));
@@ -43,21 +43,21 @@ SEARCHED = """
 """
 
 
-def configure(folder: Path, api: dict[str, str], port: int, count: int) -> Path:
+def configure(directory: Path, api: dict[str, str], port: int, count: int) -> Path:
     addresses = (f"127.0.0.1:{port}", f"127.0.0.1:{free_port()}")
-    tree = {
-        "state_dir": str(folder / "state"),
-        "coordination": {"local": {"path": str(folder / "coordination.sqlite")}},
+    settings = {
+        "state_dir": str(directory / "state"),
+        "coordination": {"local": {"path": str(directory / "coordination.sqlite")}},
         "nodes": {node: {"api": address} for node, address in api.items()},
         "checks": {f"check-{number}": {"type": "tcp", "address": addresses[number % 20 == 0], "every": "5s"} for number in range(count)},
     }
-    config = folder / "quorate.yaml"
-    config.write_text(yaml.safe_dump(tree), encoding="utf-8")
+    config = directory / "quorate.yaml"
+    config.write_text(yaml.safe_dump(settings), encoding="utf-8")
     return config
 
 
 async def measure(browser: Browser, address: str, total: int) -> None:
-    own_ms = 0.0
+    first_list_ms = 0.0
     loads_ms = list[float]()
     searches_ms = list[float]()
     for _ in range(1 + LOADS):
@@ -65,13 +65,13 @@ async def measure(browser: Browser, address: str, total: int) -> None:
         await asyncio.sleep(METRICS_CACHE_S + 0.1)  # so that the overview does not come from the agent's cache
         await asyncio.to_thread(browser.open, f"http://{address}/")
         if not loads_ms:
-            own_ms = await asyncio.to_thread(browser.run, PAINTED + LISTED, 1)
-        loads_ms.append(await asyncio.to_thread(browser.run, PAINTED + LISTED, total))
-        searches_ms.append(await asyncio.to_thread(browser.run, PAINTED + SEARCHED))
+            first_list_ms = await asyncio.to_thread(browser.run, PAINT_SCRIPT + LIST_SCRIPT, 1)
+        loads_ms.append(await asyncio.to_thread(browser.run, PAINT_SCRIPT + LIST_SCRIPT, total))
+        searches_ms.append(await asyncio.to_thread(browser.run, PAINT_SCRIPT + SEARCH_SCRIPT))
     status = await client.fetch_status(address)
     assert status is not None
     sys.stdout.write(f"{total} checks, {len(status.check_verdicts)} problems; load {os.getloadavg()[0]:.1f}\n")
-    sys.stdout.write(f"first load: {own_ms:.0f} ms, and {loads_ms[0]:.0f} ms until the other nodes have published their checks\n")
+    sys.stdout.write(f"first load: {first_list_ms:.0f} ms, and {loads_ms[0]:.0f} ms until the other nodes have published their checks\n")
     for label, times_ms in (("later loads", loads_ms[1:]), ("search", searches_ms)):
         sys.stdout.write(f"{label}: median {statistics.median(times_ms):.0f} ms, maximum {max(times_ms):.0f} ms\n")
 
@@ -81,12 +81,12 @@ async def main() -> None:
     api = {node: f"127.0.0.1:{free_port()}" for node in NODES}
     supervisor = Supervisor()
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0, backlog=1024) as target:
-        with tempfile.TemporaryDirectory(prefix="q-page-") as folder, Browser(require_part("Chromium")) as browser:
-            config = configure(Path(folder), api, target.sockets[0].getsockname()[1], count)
+        with tempfile.TemporaryDirectory(prefix="q-page-") as directory, Browser(require_part("Chromium")) as browser:
+            config = configure(Path(directory), api, target.sockets[0].getsockname()[1], count)
             try:
                 for node in NODES:
                     command = [sys.executable, "-m", "agent", "agent", "--config", str(config), "--node", node]
-                    supervisor.start(Program(node, command, Path(folder) / f"{node}.log"))
+                    supervisor.start(Program(node, command, Path(directory) / f"{node}.log"))
                 await asyncio.sleep(WARM_UP_S)
                 browser.size(1280, 800)
                 await measure(browser, api[NODES[0]], count * len(NODES))

@@ -8,20 +8,20 @@ from pathlib import Path
 
 from tests.bench.contenders import Contender, Product
 from tests.install import needs
-from tests.install.parts import Missing, Say
+from tests.install.parts import LogFunction, Missing
 
 POSTGRES_BIN = Path("/", needs.POSTGRES_BIN)
-OF_PRODUCT = {Product.PATRONI: "Patroni", Product.KEEPALIVED: "keepalived"}
+PRODUCT_PARTS = {Product.PATRONI: "Patroni", Product.KEEPALIVED: "keepalived"}
 
 
 def parts_of(contender: Contender) -> list[str]:
-    tool = [OF_PRODUCT[contender.product]] if contender.product in OF_PRODUCT else []
+    tool = [PRODUCT_PARTS[contender.product]] if contender.product in PRODUCT_PARTS else []
     return ["Consul", "nftables", "iproute2", contender.service.part, *tool]
 
 
-def prepare(contenders: Sequence[Contender], say: Say) -> dict[str, Missing]:
+def prepare(contenders: Sequence[Contender], log: LogFunction) -> dict[str, Missing]:
     """Obtain the programs that the contenders need, and return those that are unavailable. May raise system.NotConfirmed."""
     os.environ["PG_BIN"] = str(POSTGRES_BIN)
     needs.use_cache()
-    wanted = {name for contender in contenders for name in parts_of(contender)}
-    return {missing.part.name: missing for missing in needs.prepare(say, tuple(wanted))}
+    names = {name for contender in contenders for name in parts_of(contender)}
+    return {missing.part.name: missing for missing in needs.prepare(log, tuple(names))}

@@ -10,14 +10,14 @@ import json
 from pathlib import Path
 
 from tests.bench.contenders import PatroniSettings
-from tests.bench.driver import START_WITHIN_S
-from tests.bench.postgres_peer import PostgresPeer
-from tests.bench.scene import HBA, LEADER, PORT, POSTGRES_SETTINGS, Scene, as_postgres
+from tests.bench.driver import START_TIMEOUT_S
+from tests.bench.postgres_peer import PostgresPeerDriver
+from tests.bench.scene import HBA, LEADER, PORT, POSTGRES_SETTINGS, Testbed, as_postgres
 from tests.lab.network import Host
 from tests.polling import eventually
 
 API_PORT = 8008
-WELL = {"running", "streaming"}
+HEALTHY_STATES = {"running", "streaming"}
 
 
 def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir: Path, *, is_sync: bool) -> dict[str, object]:
@@ -52,43 +52,43 @@ def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir
     }
 
 
-class Patroni(PostgresPeer):
+class Patroni(PostgresPeerDriver):
     """Three hosts with Patroni."""
 
     agent_units = ("patroni",)
 
-    def __init__(self, scene: Scene, settings: PatroniSettings, program: Path, *, is_sync: bool) -> None:
-        super().__init__(scene)
+    def __init__(self, testbed: Testbed, settings: PatroniSettings, program: Path, *, is_sync: bool) -> None:
+        super().__init__(testbed)
         self._settings = settings
         self._program = program
         self._is_sync = is_sync
 
     def start_service(self) -> None:
         """Start the first host alone, so that it bootstraps the cluster and becomes the primary."""
-        self._start(self.scene.hosts[LEADER])
-        eventually(lambda: self.scene.psql(LEADER, "SELECT pg_is_in_recovery()") == "f", START_WITHIN_S, "Patroni's first primary")
+        self._start(self.testbed.hosts[LEADER])
+        eventually(lambda: self.testbed.psql(LEADER, "SELECT pg_is_in_recovery()") == "f", START_TIMEOUT_S, "Patroni's first primary")
         self.make_tables()
-        for name, host in self.scene.hosts.items():
+        for name, host in self.testbed.hosts.items():
             if name != LEADER:
                 self._start(host)
         self.wait_streaming()
-        eventually(self._says_well, START_WITHIN_S, "Patroni reports all three as healthy")
+        eventually(self._is_healthy, START_TIMEOUT_S, "Patroni reports all three as healthy")
 
     def _start(self, host: Host) -> None:
-        folder = self.scene.folder / host.name
-        folder.mkdir()
-        file = folder / "patroni.yml"
-        tree = configuration(host, self._settings, folder / "data", self.scene.bin_dir, is_sync=self._is_sync)
-        file.write_text(json.dumps(tree), encoding="utf-8")
-        host.keep("patroni", [*as_postgres(), str(self._program), str(file)], folder / "patroni.log")
+        directory = self.testbed.directory / host.name
+        directory.mkdir()
+        file = directory / "patroni.yml"
+        config = configuration(host, self._settings, directory / "data", self.testbed.bin_dir, is_sync=self._is_sync)
+        file.write_text(json.dumps(config), encoding="utf-8")
+        host.start_unit("patroni", [*as_postgres(), str(self._program), str(file)], directory / "patroni.log")
 
-    def _says_well(self) -> bool:
-        host = self.scene.hosts[LEADER]
-        done = host.run(["curl", "-sf", "--max-time", "2", f"http://{host.address}:{API_PORT}/cluster"])
-        if done.returncode != 0:
+    def _is_healthy(self) -> bool:
+        host = self.testbed.hosts[LEADER]
+        result = host.run(["curl", "-sf", "--max-time", "2", f"http://{host.address}:{API_PORT}/cluster"])
+        if result.returncode != 0:
             return False
-        members = json.loads(done.stdout)["members"]
-        leads = any(member["name"] == LEADER and member["role"] == "leader" for member in members)
+        members = json.loads(result.stdout)["members"]
+        has_leader = any(member["name"] == LEADER and member["role"] == "leader" for member in members)
         if self._is_sync and not any(member["role"] == "sync_standby" for member in members):
             return False
-        return leads and len(members) == len(self.scene.hosts) and all(member["state"] in WELL for member in members)
+        return has_leader and len(members) == len(self.testbed.hosts) and all(member["state"] in HEALTHY_STATES for member in members)

@@ -6,9 +6,9 @@ from abc import abstractmethod
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.bench.driver import START_WITHIN_S, Driver
+from tests.bench.driver import START_TIMEOUT_S, Driver
 from tests.bench.faults import Fault
-from tests.bench.scene import LEADER, Scene
+from tests.bench.scene import LEADER, Testbed
 from tests.lab.network import LabFailed
 from tests.lab.template import SQL
 from tests.polling import eventually
@@ -17,18 +17,18 @@ ROLES_SQL = ("CREATE ROLE plain LOGIN", "CREATE ROLE quorate_rewind LOGIN")
 """The roles that the lab's tables are granted to."""
 
 
-class PostgresPeer(Driver):
+class PostgresPeerDriver(Driver):
     """Drives a Postgres failover tool. `agent_units` are the units that the fault `agent_killed` kills."""
 
     agent_units: tuple[str, ...]
 
-    def __init__(self, scene: Scene) -> None:
-        self.scene = scene
+    def __init__(self, testbed: Testbed) -> None:
+        self.testbed = testbed
 
     def start(self) -> None:
         self.start_service()
-        self.scene.start_client()
-        eventually(lambda: self.ledger.exists() and self.ledger.stat().st_size > 0, START_WITHIN_S, "the first row is acknowledged")
+        self.testbed.start_client()
+        eventually(lambda: self.ledger.exists() and self.ledger.stat().st_size > 0, START_TIMEOUT_S, "the first row is acknowledged")
 
     @abstractmethod
     def start_service(self) -> None:
@@ -36,27 +36,27 @@ class PostgresPeer(Driver):
 
     @property
     def ledger(self) -> Path:
-        return self.scene.client_folder / "ledger"
+        return self.testbed.client_dir / "ledger"
 
     @property
     def samples(self) -> Sequence[Path]:
-        return (self.scene.client_folder / "samples",)
+        return (self.testbed.client_dir / "samples",)
 
-    def present(self, name: str) -> frozenset[int] | None:
-        rows = self.scene.psql(name, "SELECT id FROM lab_ledger")
+    def read_row_ids(self, name: str) -> frozenset[int] | None:
+        rows = self.testbed.psql(name, "SELECT id FROM lab_ledger")
         return None if rows is None else frozenset(int(row) for row in rows.split())
 
-    def do(self, fault: Fault) -> None:
-        self.scene.do(fault, self.agent_units)
+    def inject(self, fault: Fault) -> None:
+        self.testbed.inject(fault, self.agent_units)
 
     def close(self) -> None:
-        self.scene.close()
+        self.testbed.close()
 
     def make_tables(self) -> None:
         """Create the ledger table and the sampler's row on the initial primary."""
         for statement in (*ROLES_SQL, *SQL):
-            if self.scene.psql(LEADER, statement) is None:
+            if self.testbed.psql(LEADER, statement) is None:
                 raise LabFailed(f"the primary refused: {statement[:60]}")
 
     def wait_streaming(self) -> None:
-        eventually(lambda: self.scene.streaming() == len(self.scene.hosts) - 1, START_WITHIN_S, "both standbys stream")
+        eventually(lambda: self.testbed.count_streaming() == len(self.testbed.hosts) - 1, START_TIMEOUT_S, "both standbys stream")

@@ -9,16 +9,16 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.bench.contenders import RepmgrSettings
-from tests.bench.driver import START_WITHIN_S
-from tests.bench.postgres_peer import PostgresPeer
-from tests.bench.scene import HBA, LEADER, MEMBERS, POSTGRES_SETTINGS, Scene, as_postgres
+from tests.bench.driver import START_TIMEOUT_S
+from tests.bench.postgres_peer import PostgresPeerDriver
+from tests.bench.scene import HBA, LEADER, MEMBERS, POSTGRES_SETTINGS, Testbed, as_postgres
 from tests.lab.network import Host, LabFailed
 from tests.polling import eventually
 
 CONNECT_TIMEOUT_S = 2
 """The value in the examples of repmgr's documentation."""
-WATCHES = "starting monitoring of node"
-WATCHES_UPSTREAM = "monitoring upstream node"
+MONITORING_MESSAGE = "starting monitoring of node"
+MONITORING_UPSTREAM_MESSAGE = "monitoring upstream node"
 
 
 def configuration(host: Host, settings: RepmgrSettings, data_dir: Path, bin_dir: Path) -> str:
@@ -41,42 +41,42 @@ def configuration(host: Host, settings: RepmgrSettings, data_dir: Path, bin_dir:
     return "".join(f"{name}='{value}'\n" for name, value in values.items())
 
 
-class Repmgr(PostgresPeer):
+class Repmgr(PostgresPeerDriver):
     """Three hosts, each with Postgres and repmgrd."""
 
     agent_units = ("repmgrd",)
 
-    def __init__(self, scene: Scene, settings: RepmgrSettings) -> None:
-        super().__init__(scene)
+    def __init__(self, testbed: Testbed, settings: RepmgrSettings) -> None:
+        super().__init__(testbed)
         self._settings = settings
 
     def start_service(self) -> None:
         """Start the primary, clone and register the standbys, and start the daemons, in the documentation's order."""
-        for host in self.scene.hosts.values():
-            self._folder(host).mkdir()
-            text = configuration(host, self._settings, self._folder(host) / "data", self.scene.bin_dir)
-            (self._folder(host) / "repmgr.conf").write_text(text, encoding="utf-8")
-        self._start_primary(self.scene.hosts[LEADER])
-        standbys = [host for name, host in self.scene.hosts.items() if name != LEADER]
+        for host in self.testbed.hosts.values():
+            self._host_dir(host).mkdir()
+            text = configuration(host, self._settings, self._host_dir(host) / "data", self.testbed.bin_dir)
+            (self._host_dir(host) / "repmgr.conf").write_text(text, encoding="utf-8")
+        self._start_primary(self.testbed.hosts[LEADER])
+        standbys = [host for name, host in self.testbed.hosts.items() if name != LEADER]
         for host in standbys:
             self._repmgr(
-                host, "-h", self.scene.hosts[LEADER].address, "-U", "repmgr", "-d", "repmgr", "standby", "clone", "--fast-checkpoint"
+                host, "-h", self.testbed.hosts[LEADER].address, "-U", "repmgr", "-d", "repmgr", "standby", "clone", "--fast-checkpoint"
             )
             self._start_postgres(host)
             self._repmgr(host, "standby", "register")
         self.wait_streaming()
-        for host in self.scene.hosts.values():
-            program = str(self.scene.bin_dir / "repmgrd")
-            command = [*as_postgres(), program, "-f", str(self._folder(host) / "repmgr.conf"), "--daemonize=false", "--no-pid-file"]
-            host.keep("repmgrd", command, self._folder(host) / "repmgrd.out")
-        eventually(lambda: all(self._watches(host) for host in standbys), START_WITHIN_S, "both standbys' repmgrd watch the primary")
+        for host in self.testbed.hosts.values():
+            program = str(self.testbed.bin_dir / "repmgrd")
+            command = [*as_postgres(), program, "-f", str(self._host_dir(host) / "repmgr.conf"), "--daemonize=false", "--no-pid-file"]
+            host.start_unit("repmgrd", command, self._host_dir(host) / "repmgrd.out")
+        eventually(lambda: all(self._is_monitoring(host) for host in standbys), START_TIMEOUT_S, "both standbys' repmgrd watch the primary")
 
-    def _folder(self, host: Host) -> Path:
-        return self.scene.folder / host.name
+    def _host_dir(self, host: Host) -> Path:
+        return self.testbed.directory / host.name
 
     def _start_primary(self, host: Host) -> None:
-        data_dir = self._folder(host) / "data"
-        self._run(host, str(self.scene.bin_dir / "initdb"), "-U", "postgres", "-A", "trust", "-k", "-E", "UTF8", "-D", str(data_dir))
+        data_dir = self._host_dir(host) / "data"
+        self._run(host, str(self.testbed.bin_dir / "initdb"), "-U", "postgres", "-A", "trust", "-k", "-E", "UTF8", "-D", str(data_dir))
         settings = {**POSTGRES_SETTINGS, "shared_preload_libraries": "repmgr"}
         with (data_dir / "postgresql.conf").open("a", encoding="utf-8") as file:
             file.write("".join(f"{name} = '{value}'\n" for name, value in settings.items()))
@@ -84,25 +84,27 @@ class Repmgr(PostgresPeer):
         self._start_postgres(host)
         self.make_tables()
         for statement in ("CREATE ROLE repmgr LOGIN SUPERUSER", "CREATE DATABASE repmgr OWNER repmgr"):
-            if self.scene.psql(host.name, statement) is None:
+            if self.testbed.psql(host.name, statement) is None:
                 raise LabFailed(f"{host.name} refused: {statement}")
         self._repmgr(host, "primary", "register")
 
     def _start_postgres(self, host: Host) -> None:
-        data_dir = self._folder(host) / "data"
-        self._run(host, str(self.scene.bin_dir / "pg_ctl"), "-D", str(data_dir), "-l", str(data_dir.parent / "postgres.log"), "-w", "start")
+        data_dir = self._host_dir(host) / "data"
+        self._run(
+            host, str(self.testbed.bin_dir / "pg_ctl"), "-D", str(data_dir), "-l", str(data_dir.parent / "postgres.log"), "-w", "start"
+        )
 
-    def _repmgr(self, host: Host, *words: str) -> None:
-        self._run(host, str(self.scene.bin_dir / "repmgr"), "-f", str(self._folder(host) / "repmgr.conf"), *words)
+    def _repmgr(self, host: Host, *args: str) -> None:
+        self._run(host, str(self.testbed.bin_dir / "repmgr"), "-f", str(self._host_dir(host) / "repmgr.conf"), *args)
 
     def _run(self, host: Host, *command: str) -> None:
-        log = self._folder(host) / "start.log"
+        log = self._host_dir(host) / "start.log"
         with log.open("ab") as file:
-            exit_code = host.popen([*as_postgres(), *command], stdout=file, stderr=file).wait(START_WITHIN_S)
+            exit_code = host.popen([*as_postgres(), *command], stdout=file, stderr=file).wait(START_TIMEOUT_S)
         if exit_code != 0:
             raise LabFailed(f"{host.name}: {' '.join(command[:1] + command[-2:])}: {log.read_text(encoding='utf-8')[-500:]}")
 
-    def _watches(self, host: Host) -> bool:
-        log = self._folder(host) / "repmgrd.log"
+    def _is_monitoring(self, host: Host) -> bool:
+        log = self._host_dir(host) / "repmgrd.log"
         text = log.read_text(encoding="utf-8", errors="replace") if log.exists() else ""
-        return WATCHES in text or WATCHES_UPSTREAM in text
+        return MONITORING_MESSAGE in text or MONITORING_UPSTREAM_MESSAGE in text

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from tests.bench import chart, table
 from tests.bench.contenders import CONTENDERS, Product, contenders_of
 from tests.bench.faults import Fault
-from tests.bench.results import LATE_S, Cells, Published, by_cell
+from tests.bench.results import MAX_BLIND_S, Cells, Published, by_cell
 from tests.bench.services import SERVICES
 
 CHART = "docs/images/failover-times.svg"
@@ -35,8 +35,11 @@ def headline(results: Published) -> str:
     default = CONTENDERS["quorate-postgres-defaults-sync"]
     tuned = CONTENDERS["quorate-postgres-tuned-sync"]
     headings = [f"default lease (`ttl` {default.settings.timeout_s:g} s)", f"tuned lease (`ttl` {tuned.settings.timeout_s:g} s)"]
-    rows = [[text, *(table.outage_cell(cells[each.name, fault], " s") for each in (default, tuned))] for fault, text in HEADLINE.items()]
-    runs = [run for each in (default, tuned) for fault in Fault for run in cells[each.name, fault]]
+    rows = [
+        [text, *(table.outage_cell(cells[contender.name, fault], " s") for contender in (default, tuned))]
+        for fault, text in HEADLINE.items()
+    ]
+    runs = [run for contender in (default, tuned) for fault in Fault for run in cells[contender.name, fault]]
     return "\n".join(
         (
             _paragraph("The write downtime that a client saw on three hosts with Postgres 15 and `durability: sync`, as median (min-max):"),
@@ -63,36 +66,36 @@ def comparison(results: Published) -> str:
     tables = (f"### {service.title}\n\n{table.comparison(service, cells)}" for service in SERVICES)
     settings = table.markdown(["tool", "defaults", "tuned"], _settings())
     sync = _paragraph("*Sync* adds `durability: sync` for quorate, and `synchronous_mode` for Patroni. The other rows are asynchronous.")
-    return "\n".join((_paragraph(" ".join(_circumstances(results))), *tables, f"### Settings\n\n{settings}", sync))
+    return "\n".join((_paragraph(" ".join(_describe_conditions(results))), *tables, f"### Settings\n\n{settings}", sync))
 
 
-def _circumstances(results: Published) -> Iterator[str]:
+def _describe_conditions(results: Published) -> Iterator[str]:
     machine = results.machine
     days = sorted({run.at[:10] for run in results.runs})
     versions = ", ".join(f"{name} {version}" for name, version in machine.versions.items())
-    when = f"on {days[0]}" if len(days) == 1 else f"from {days[0]} to {days[-1]}"
-    yield f"Measured {when} with {machine.cores} cores, {machine.memory_gib} GiB and Linux {machine.kernel}: {versions}."
+    period = f"on {days[0]}" if len(days) == 1 else f"from {days[0]} to {days[-1]}"
+    yield f"Measured {period} with {machine.cores} cores, {machine.memory_gib} GiB and Linux {machine.kernel}: {versions}."
     load = statistics.median(run.load for run in results.runs if CONTENDERS[run.contender].runs_alone(run.fault))
     yield f"Each cell has {_runs_per_cell(by_cell(results.runs))}. The median load average in the runs that ran alone was {load:.1f}."
     if load > machine.cores:
         yield "The cores were overloaded, so short times include waiting for a CPU."
-    if late := sum(not run.counts for run in results.runs):
-        yield f"Runs whose sampler was late by more than {LATE_S:g} s were repeated ({late} of {len(results.runs)})."
+    if late := sum(not run.is_valid for run in results.runs):
+        yield f"Runs whose sampler was late by more than {MAX_BLIND_S:g} s were repeated ({late} of {len(results.runs)})."
 
 
 def _settings() -> Iterator[list[str]]:
     for service in SERVICES:
-        asynchronous = [each for each in contenders_of(service) if not each.is_sync]
-        for product in dict.fromkeys(each.product for each in asynchronous):
+        asynchronous = [contender for contender in contenders_of(service) if not contender.is_sync]
+        for product in dict.fromkeys(contender.product for contender in asynchronous):
             label = f"quorate ({service.title})" if product is Product.QUORATE else product.value
-            yield [label, *(str(each.settings) for each in asynchronous if each.product is product)]
-    yield ["Consul, for quorate and Patroni", *dict.fromkeys(str(each.consul) for each in CONTENDERS.values())]
+            yield [label, *(str(contender.settings) for contender in asynchronous if contender.product is product)]
+    yield ["Consul, for quorate and Patroni", *dict.fromkeys(str(contender.consul) for contender in CONTENDERS.values())]
 
 
 def _runs_per_cell(cells: Cells) -> str:
-    least = min(map(len, cells.values()))
+    fewest = min(map(len, cells.values()))
     most = max(map(len, cells.values()))
-    return f"{least} to {most} runs" if least != most else f"{least} runs" if least > 1 else "one run"
+    return f"{fewest} to {most} runs" if fewest != most else f"{fewest} runs" if fewest > 1 else "one run"
 
 
 def _paragraph(text: str) -> str:

@@ -16,7 +16,7 @@ from tests.bench.faults import Fault
 
 FILE = "runs.jsonl"
 PUBLISHED = Path(__file__).with_name("published.json")
-LATE_S = 1.0
+MAX_BLIND_S = 1.0
 """A run whose sampler was late by more than this in total does not count."""
 
 
@@ -40,8 +40,8 @@ class Run:
     at: str
 
     @property
-    def counts(self) -> bool:
-        return self.blind_s <= LATE_S
+    def is_valid(self) -> bool:
+        return self.blind_s <= MAX_BLIND_S
 
 
 @dataclass(frozen=True)
@@ -65,15 +65,15 @@ class Published:
 Cells = Mapping[tuple[str, Fault], Sequence[Run]]
 
 
-def keep(folder: Path, run: Run) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
-    with (folder / FILE).open("ab") as file:
+def append_run(directory: Path, run: Run) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
+    with (directory / FILE).open("ab") as file:
         file.write(dumps(run) + b"\n")
 
 
-def kept(folder: Path) -> list[Run]:
+def load_runs(directory: Path) -> list[Run]:
     """Return all runs saved in this directory. An incomplete last line is ignored."""
-    file = folder / FILE
+    file = directory / FILE
     content = file.read_bytes() if file.exists() else b""
     return [loads(Run, line) for line in content[: content.rfind(b"\n") + 1].splitlines()]
 
@@ -92,6 +92,6 @@ def by_cell(runs: Iterable[Run]) -> dict[tuple[str, Fault], list[Run]]:
     """Group the valid runs by contender and fault."""
     cells: dict[tuple[str, Fault], list[Run]] = {}
     for run in runs:
-        if run.counts:
+        if run.is_valid:
             cells.setdefault((run.contender, run.fault), []).append(run)
     return cells

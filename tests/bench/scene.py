@@ -20,11 +20,11 @@ from typing import Self
 
 from agent.demo.throwaway_postgres import _SETTINGS as THROWAWAY_SETTINGS
 from tests.bench.contenders import ConsulSettings
-from tests.bench.driver import START_WITHIN_S
+from tests.bench.driver import START_TIMEOUT_S
 from tests.bench.faults import Fault
 from tests.lab.client import Plan
 from tests.lab.network import ROOT, Host, LabFailed, Network
-from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan, plans_of
+from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan, cluster_plans
 
 MEMBERS: Mapping[str, int] = {"h1": 11, "h2": 12, "h3": 13}
 CLIENT_NUMBER = 100
@@ -49,7 +49,9 @@ HBA = (
 
 def with_settings(plan: ServerPlan, settings: ConsulSettings) -> ServerPlan:
     """Apply the benchmark's Consul settings to a plan. Gossip keeps Consul's default timing, on which serfHealth depends."""
-    return dataclasses.replace(plan, quick_gossip=False, raft_multiplier=settings.raft_multiplier, cleans_up=settings.cleanup_dead_servers)
+    return dataclasses.replace(
+        plan, quick_gossip=False, raft_multiplier=settings.raft_multiplier, removes_dead_servers=settings.cleanup_dead_servers
+    )
 
 
 class HostedServer(ConsulServer):
@@ -65,53 +67,53 @@ class HostedServer(ConsulServer):
         return self._started and self._host.is_up
 
     def start(self) -> None:
-        self.plan.folder.mkdir(parents=True, exist_ok=True)
-        file = self.plan.folder / "consul.json"
+        self.plan.directory.mkdir(parents=True, exist_ok=True)
+        file = self.plan.directory / "consul.json"
         file.write_text(json.dumps(self.plan.configuration()), encoding="utf-8")
         command = [str(self.plan.binary), "agent", f"-config-file={file}"]
-        self._host.keep("consul", command, self.log, {"GOMAXPROCS": "2"})
+        self._host.start_unit("consul", command, self.log, {"GOMAXPROCS": "2"})
         self._started = True
 
 
-class Scene:
+class Testbed:
     """The hosts, Consul and the client. Call `close`, or use it as a context manager."""
 
     def __init__(self, bin_dir: Path) -> None:
         self.bin_dir = bin_dir
         self.network = Network()
-        self.folder = self.network.folder
+        self.directory = self.network.directory
         self.hosts = {name: self.network.add(name, number) for name, number in MEMBERS.items()}
         self.client = self.network.add("client", CLIENT_NUMBER)
-        self.client_folder = self.folder / "measured"
+        self.client_dir = self.directory / "measured"
 
     # ------------------------------------------------------------------ services
 
     def start_consul(self, binary: Path, leader: str, settings: ConsulSettings) -> ConsulCluster:
         """Start three Consul servers, and wait until the one on `leader` is their leader and accepts writes."""
         addresses = [host.address for host in self.hosts.values()]
-        plans = plans_of(list(self.hosts), addresses, self.folder / "consul", binary)
+        plans = cluster_plans(list(self.hosts), addresses, self.directory / "consul", binary)
         servers = []
         for plan, host in zip(plans, self.hosts.values(), strict=True):
-            asked_from_there = dataclasses.replace(with_settings(plan, settings), prefix=tuple(host.enter([])))
-            servers.append(HostedServer(asked_from_there, host))
+            hosted_plan = dataclasses.replace(with_settings(plan, settings), prefix=tuple(host.enter([])))
+            servers.append(HostedServer(hosted_plan, host))
         cluster = ConsulCluster(servers)
         cluster.start()
-        cluster.make_leader(servers[list(self.hosts).index(leader)], START_WITHIN_S)
+        cluster.make_leader(servers[list(self.hosts).index(leader)], START_TIMEOUT_S)
         return cluster
 
     def start_client(self) -> None:
         """Start the writer and the sampler. Both use the members' own addresses, and the writer tries them in turn."""
-        self.client_folder.mkdir()
+        self.client_dir.mkdir()
         members = {name: self.conninfo(name) for name in self.hosts}
         plan = Plan(
-            str(self.client_folder),
+            str(self.client_dir),
             targets=list(members.values()),
             members={name: f"{conninfo} options='-c synchronous_commit=local'" for name, conninfo in members.items()},
         )
-        file = self.client_folder / "plan.json"
+        file = self.client_dir / "plan.json"
         file.write_text(json.dumps(asdict(plan)), encoding="utf-8")
-        self.client.keep(
-            "client", [sys.executable, "-m", "tests.lab.client", str(file)], self.folder / "client.log", {"PYTHONPATH": str(ROOT)}
+        self.client.start_unit(
+            "client", [sys.executable, "-m", "tests.lab.client", str(file)], self.directory / "client.log", {"PYTHONPATH": str(ROOT)}
         )
 
     def conninfo(self, name: str) -> str:
@@ -123,17 +125,17 @@ class Scene:
         if not host.is_up:
             return None
         conninfo = f"host={host.address} port={PORT} user=postgres dbname=postgres connect_timeout=2"
-        done = host.run([str(self.bin_dir / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql, conninfo], timeout_s)
-        return done.stdout.strip() if done.returncode == 0 else None
+        result = host.run([str(self.bin_dir / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql, conninfo], timeout_s)
+        return result.stdout.strip() if result.returncode == 0 else None
 
-    def streaming(self) -> int:
+    def count_streaming(self) -> int:
         """Return how many standbys stream from the initial primary, or 0 if it does not respond."""
-        answer = self.psql(LEADER, "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND NOT pg_is_in_recovery()")
-        return int(answer or 0)
+        output = self.psql(LEADER, "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND NOT pg_is_in_recovery()")
+        return int(output or 0)
 
     # ------------------------------------------------------------------ faults
 
-    def do(self, fault: Fault, agent_units: tuple[str, ...]) -> None:
+    def inject(self, fault: Fault, agent_units: tuple[str, ...]) -> None:
         """Inject the fault on the initial primary's host. `agent_units` are the units that `agent_killed` kills."""
         host = self.hosts[LEADER]
         others = [name for name in self.hosts if name != LEADER]
@@ -145,7 +147,7 @@ class Scene:
             self.network.partition([LEADER], others)
         else:
             for unit in agent_units:
-                host.hold(unit, signal.SIGKILL)
+                host.stop_unit(unit, signal.SIGKILL)
 
     def close(self) -> None:
         self.network.close()

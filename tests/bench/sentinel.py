@@ -7,17 +7,17 @@ directly, without querying the Sentinels.
 from __future__ import annotations
 
 from tests.bench.contenders import SentinelSettings
-from tests.bench.driver import START_WITHIN_S
-from tests.bench.lab_driver import LabPeer
+from tests.bench.driver import START_TIMEOUT_S
+from tests.bench.lab_driver import LabPeerDriver
 from tests.bench.scene import LEADER
 from tests.bench.services import REDIS
 from tests.lab.engines.redis import PORT
-from tests.lab.engines.sentinel import configure_sentinel, knows_all, start_redis, start_sentinel
+from tests.lab.engines.sentinel import configure_sentinel, is_sentinel_ready, start_redis, start_sentinel
 from tests.lab.host import LabHost
 from tests.polling import eventually
 
 
-class Sentinel(LabPeer):
+class Sentinel(LabPeerDriver):
     """Three hosts, each with Redis and Sentinel."""
 
     def __init__(self, settings: SentinelSettings) -> None:
@@ -30,15 +30,15 @@ class Sentinel(LabPeer):
         members = self.lab.members()
         for host in members:
             start_redis(host, *([] if host is master else ["--replicaof", master.address, str(PORT)]))
-        eventually(lambda: self.lab.engine.is_complete(master, members), START_WITHIN_S, "both replicas follow the master")
+        eventually(lambda: self.lab.engine.has_all_standbys(master, members), START_TIMEOUT_S, "both replicas follow the master")
         for host in members:
             configure_sentinel(host, master.address, self._settings.down_after_ms)
             start_sentinel(host)
         eventually(
-            lambda: all(knows_all(host, len(members) - 1) for host in members),
-            START_WITHIN_S,
+            lambda: all(is_sentinel_ready(host, len(members) - 1) for host in members),
+            START_TIMEOUT_S,
             "each Sentinel knows the others and both replicas",
         )
 
     def kill_agent(self, host: LabHost) -> None:
-        host.host.hold("sentinel")
+        host.host.stop_unit("sentinel")

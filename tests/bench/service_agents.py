@@ -23,20 +23,20 @@ def group_of(members: Sequence[str]) -> dict[str, object]:
 class ServiceAgents:
     """The running agents. The supervisor knows each one by its node name."""
 
-    folder: Path
+    directory: Path
     supervisor: Supervisor
 
     def start(self, node: str, configuration: Mapping[str, object]) -> None:
         """Start the agent, and its watchdog if there are groups."""
-        state = self.folder / "state" / node
-        file = self.folder / f"{node}.yaml"
+        state = self.directory / "state" / node
+        file = self.directory / f"{node}.yaml"
         quorate = [sys.executable, "-m", "agent"]
         state.mkdir(parents=True, mode=0o700)
         file.write_text(yaml.safe_dump({"state_dir": str(state.parent), **configuration}), encoding="utf-8")
         if "groups" in configuration:
             watchdog = [*quorate, "watchdog", "--state-dir", str(state)]
-            self.supervisor.start(Program(f"watchdog {node}", watchdog, self.folder / f"{node}.watchdog.log"))
-        self.supervisor.start(Program(node, [*quorate, "agent", "--config", str(file), "--node", node], self.folder / f"{node}.log"))
+            self.supervisor.start(Program(f"watchdog {node}", watchdog, self.directory / f"{node}.watchdog.log"))
+        self.supervisor.start(Program(node, [*quorate, "agent", "--config", str(file), "--node", node], self.directory / f"{node}.log"))
 
     def pid(self, name: str) -> int:
         """Return the pid of a program, and assert that it has never restarted."""

@@ -17,8 +17,8 @@ from agent.simulation import run
 from agent.simulation.report import RunTotals
 
 RUNS = 60
-FIRST = 1000
-TOP = 15
+FIRST_SEED = 1000
+TOP_FUNCTIONS = 15
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,37 +39,37 @@ class Speed:
         )
 
 
-def measure(runs: int, first: int = FIRST) -> Speed:
+def measure(runs: int, first_seed: int = FIRST_SEED) -> Speed:
     """Run consecutive seeds, and return their cost."""
-    tally = RunTotals()
+    totals = RunTotals()
     began_s = time.monotonic()
     with run.quiet():
-        for seed in range(first, first + runs):
-            tally.add(run.run_seed(seed))
-    return Speed(runs, tally.cpu_s, time.monotonic() - began_s, tally.events)
+        for seed in range(first_seed, first_seed + runs):
+            totals.add(run.run_seed(seed))
+    return Speed(runs, totals.cpu_s, time.monotonic() - began_s, totals.events)
 
 
 def profiled(runs: int) -> tuple[Speed, str]:
     """Measure under the profiler. Also return a list of the functions that took the most time."""
     profile = cProfile.Profile()
     speed = profile.runcall(measure, runs)
-    told = io.StringIO()
-    pstats.Stats(profile, stream=told).strip_dirs().sort_stats("tottime").print_stats(TOP)
-    return speed, told.getvalue()
+    profile_text = io.StringIO()
+    pstats.Stats(profile, stream=profile_text).strip_dirs().sort_stats("tottime").print_stats(TOP_FUNCTIONS)
+    return speed, profile_text.getvalue()
 
 
 def main() -> int:
     """Measure the speed, print it, and return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.simulator", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--runs", type=int, default=RUNS, help=f"the number of runs (default {RUNS})")
-    parser.add_argument("--profile", action="store_true", help=f"also list the {TOP} functions that take the most time")
+    parser.add_argument("--profile", action="store_true", help=f"also list the {TOP_FUNCTIONS} functions that take the most time")
     arguments = parser.parse_args()
     if arguments.profile:
-        speed, told = profiled(arguments.runs)
+        speed, profile_text = profiled(arguments.runs)
     else:
         speed = measure(arguments.runs)
-        told = ""
-    sys.stdout.write(f"simulator: {speed}\n{told}")
+        profile_text = ""
+    sys.stdout.write(f"simulator: {speed}\n{profile_text}")
     return 0
 
 

@@ -6,7 +6,7 @@ import math
 import statistics
 from collections.abc import Iterable, Sequence
 
-from tests.bench.contenders import Contender, Product, contenders_of, quorate_beside
+from tests.bench.contenders import Contender, Product, contenders_of, matching_quorate
 from tests.bench.faults import Fault
 from tests.bench.results import Cells, Run
 from tests.bench.services import Service
@@ -27,7 +27,7 @@ def median_s(runs: Iterable[Run]) -> float:
     return round(median, 2 if median < 10 else 1)
 
 
-def seconds(value: float) -> str:
+def format_seconds(value: float) -> str:
     return f"> {BOUND_S:.0f}" if value == math.inf else f"{value:.{2 if value < 10 else 1}f}"
 
 
@@ -35,9 +35,9 @@ def outage_cell(runs: Sequence[Run], unit: str = "") -> str:
     """Format the downtime as `median (min-max)`."""
     if not runs:
         return NOT_MEASURED
-    least = seconds(min(downtimes_s(runs)))
-    most = seconds(max(downtimes_s(runs)))
-    return f"{seconds(median_s(runs))}{unit}" + (f" ({least}-{most})" if least != most else "")
+    shortest = format_seconds(min(downtimes_s(runs)))
+    longest = format_seconds(max(downtimes_s(runs)))
+    return f"{format_seconds(median_s(runs))}{unit}" + (f" ({shortest}-{longest})" if shortest != longest else "")
 
 
 def overlap_cell(runs: Sequence[Run]) -> str:
@@ -49,10 +49,10 @@ def overlap_cell(runs: Sequence[Run]) -> str:
 
 def loss_cell(runs: Sequence[Run]) -> str:
     """Format the lost rows of the worst run."""
-    known = [run.lost for run in runs if run.lost is not None]
-    if len(known) == len(runs):
-        return str(max(known))
-    return f"at least {max(known)}" if any(known) else "unknown"
+    losses = [run.lost for run in runs if run.lost is not None]
+    if len(losses) == len(runs):
+        return str(max(losses))
+    return f"at least {max(losses)}" if any(losses) else "unknown"
 
 
 def safety_cell(runs: Sequence[Run], service: Service) -> str:
@@ -75,9 +75,11 @@ def advantage(fault: Fault, peer: Sequence[Run], quorate: Sequence[Run]) -> str:
         if median_s(peer) >= median_s(quorate):
             return ""
         return "faster" if downtimes_s(peer)[-1] < downtimes_s(quorate)[0] else "faster, but the ranges overlap"
-    for reason, their, our in zip(("less split brain", "recovers", "fewer rows lost"), _damage(peer), _damage(quorate), strict=True):
-        if their != our:
-            return reason if their < our else ""
+    for reason, peer_value, quorate_value in zip(
+        ("less split brain", "recovers", "fewer rows lost"), _damage(peer), _damage(quorate), strict=True
+    ):
+        if peer_value != quorate_value:
+            return reason if peer_value < quorate_value else ""
     is_undisturbed = all(run.recovered and not run.failed_over for run in peer)
     return "needs no failover" if is_undisturbed and any(run.failed_over for run in quorate) else ""
 
@@ -93,8 +95,8 @@ def _cell(contender: Contender, fault: Fault, cells: Cells) -> str:
     text = safety_cell(runs, contender.service) if fault.is_about_safety else outage_cell(runs)
     if runs and fault not in contender.faults:
         text = "as host dead"
-    if contender.product is not Product.QUORATE and (how := advantage(fault, runs, runs_of(quorate_beside(contender), fault, cells))):
-        return f"{text}; **wins: {how}**"
+    if contender.product is not Product.QUORATE and (reason := advantage(fault, runs, runs_of(matching_quorate(contender), fault, cells))):
+        return f"{text}; **wins: {reason}**"
     return text
 
 

@@ -13,7 +13,7 @@ from tests.bench.contenders import (
     CheckSettings,
     Product,
     QuorateSettings,
-    quorate_beside,
+    matching_quorate,
 )
 from tests.bench.parts import parts_of
 from tests.bench.scene import with_settings
@@ -24,7 +24,7 @@ from tests.lab.servers.consul.consul import ServerPlan
 @pytest.mark.parametrize("name", CONTENDERS)
 def test_a_contender_is_comparable_with_quorate(name: str) -> None:
     contender = CONTENDERS[name]
-    assert quorate_beside(contender).consul == contender.consul
+    assert matching_quorate(contender).consul == contender.consul
     assert set(parts_of(contender)) <= set(needs.PARTS)
 
 
@@ -42,14 +42,16 @@ def test_quorates_default_rows_have_the_products_defaults() -> None:
 
 
 def test_the_default_rows_change_no_timing_of_consul() -> None:
-    plan = with_settings(ServerPlan("h1", Path("/x"), Path("/consul"), cleans_up=False), CONTENDERS["patroni-defaults"].consul)
-    tree = cast("Any", plan.configuration())
-    assert tree["performance"]["raft_multiplier"] == 5
-    assert not {"autopilot", "gossip_lan"} & set(tree)
+    plan = with_settings(ServerPlan("h1", Path("/x"), Path("/consul"), removes_dead_servers=False), CONTENDERS["patroni-defaults"].consul)
+    config = cast("Any", plan.configuration())
+    assert config["performance"]["raft_multiplier"] == 5
+    assert not {"autopilot", "gossip_lan"} & set(config)
 
 
-@pytest.mark.parametrize("contender", [each for each in CONTENDERS.values() if each.product is Product.PATRONI], ids=lambda each: each.name)
-def test_patroni_keeps_its_own_rule_of_times(contender: Any) -> None:
+@pytest.mark.parametrize(
+    "contender", [entry for entry in CONTENDERS.values() if entry.product is Product.PATRONI], ids=lambda entry: entry.name
+)
+def test_patroni_settings_satisfy_its_timing_constraints(contender: Any) -> None:
     """Patroni silently changes settings that violate ttl >= 20 or loop_wait + 2 * retry_timeout <= ttl."""
     settings = contender.settings
     assert settings.ttl_s >= 20

@@ -45,13 +45,13 @@ def runs(*outages_s: float) -> list[Run]:
     return [replace(RUN, outage_s=outage_s) for outage_s in outages_s]
 
 
-def row(text: str, beginning: str) -> list[str]:
-    (line,) = (line for line in text.splitlines() if line.startswith(f"| {beginning} |"))
+def row(text: str, first_cells: str) -> list[str]:
+    (line,) = (line for line in text.splitlines() if line.startswith(f"| {first_cells} |"))
     return line.strip("| ").split(" | ")
 
 
 @pytest.mark.parametrize(
-    ("found", "text"),
+    ("cell_runs", "text"),
     [
         (runs(19.04, 0.414, 3.0), "3.00 (0.41-19.0)"),
         (runs(66.6), "66.6"),
@@ -61,12 +61,12 @@ def row(text: str, beginning: str) -> list[str]:
         ([*runs(3.0), ENDLESS], "> 60 (3.00-> 60)"),
     ],
 )
-def test_downtime_is_the_median_and_the_range(found: list[Run], text: str) -> None:
-    assert table.outage_cell(found) == text
+def test_downtime_is_the_median_and_the_range(cell_runs: list[Run], text: str) -> None:
+    assert table.outage_cell(cell_runs) == text
 
 
 @pytest.mark.parametrize(
-    ("found", "text"),
+    ("cell_runs", "text"),
     [
         ([RUN], "0 s, 0 lost"),
         ([RUN, SPLIT, replace(RUN, lost=7)], "> 5.2 s, 7 lost"),
@@ -77,8 +77,8 @@ def test_downtime_is_the_median_and_the_range(found: list[Run], text: str) -> No
         ([], "-"),
     ],
 )
-def test_safety_is_the_worst_run(found: list[Run], text: str) -> None:
-    assert table.safety_cell(found, POSTGRES) == text
+def test_safety_cell_shows_the_worst_run(cell_runs: list[Run], text: str) -> None:
+    assert table.safety_cell(cell_runs, POSTGRES) == text
 
 
 def test_a_proxy_has_no_rows_to_lose() -> None:
@@ -103,7 +103,7 @@ def test_a_proxy_has_no_rows_to_lose() -> None:
         (Fault.AGENT_KILLED, [RUN], [RUN], ""),
     ],
 )
-def test_where_a_peer_wins(fault: Fault, peer: list[Run], quorate: list[Run], advantage: str) -> None:
+def test_advantage_names_how_a_peer_beats_quorate(fault: Fault, peer: list[Run], quorate: list[Run], advantage: str) -> None:
     assert table.advantage(fault, peer, quorate) == advantage
 
 
@@ -120,12 +120,12 @@ def test_a_run_with_a_late_sampler_does_not_count() -> None:
     assert len(text.splitlines()) == 3, "a contender without runs has no row"
 
 
-def test_damage_in_a_timed_fault_is_shown() -> None:
+def test_split_brain_and_loss_are_shown_for_downtime_faults_too() -> None:
     text = table.comparison(POSTGRES, by_cell([RUN, replace(RUN, overlap_s=2.0, lost=4)]))
     assert row(text, "tuned | quorate")[-1] == "2.0 s, 4 lost"
 
 
-def test_the_headline_has_both_leases_and_hides_no_loss() -> None:
+def test_readme_table_shows_both_leases_and_any_lost_write() -> None:
     lossy = replace(RUN, contender="quorate-postgres-tuned-sync", fault=Fault.AGENT_KILLED, lost=2)
     text = report.headline(replace(COMPLETE, runs=(*COMPLETE.runs, lossy)))
     assert row(text, "the primary's host dies")[1:] == ["5.25 s", "2.25 s"]
@@ -141,7 +141,7 @@ def test_the_bars_are_proportional_to_the_medians() -> None:
     svg = ET.fromstring(chart.draw(by_cell(COMPLETE.runs)))  # noqa: S314 - generated above
     bars = [float(shape.attrib["width"]) for shape in svg if shape.get("class") in {"own", "peer"}]
     medians_s = (5.25, 30.2, 62.2, 2.25, 20.2, 2.25)
-    assert bars[::2] == pytest.approx([chart.BAR_PX * each / 62.2 for each in medians_s], abs=0.1)
+    assert bars[::2] == pytest.approx([chart.BAR_PX * median_s / 62.2 for median_s in medians_s], abs=0.1)
 
 
 def test_the_pages_are_generated_from_the_published_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,7 +23,7 @@ from agent.demo.cluster import MEMBERS, Cluster
 from agent.monitoring.history_file import FILE_NAME
 from agent.toolkit.processes import cpu_time_s, stat_fields
 from agent.web.api import METRICS_CACHE_S
-from tests.integration.test_weight import add_consul_and_checks, status_of
+from tests.integration.test_weight import add_consul_and_checks, proc_status
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.servers.postgres import find_bin_dir
@@ -42,28 +42,28 @@ def pss_mb(pid: int) -> float:
 
 
 def workers_of(agent_pid: int) -> list[int]:
-    found = []
+    pids = []
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if f"\0check-worker\0{agent_pid}\0".encode() in (process / "cmdline").read_bytes():
-                found.append(int(process.name))
-    return found
+                pids.append(int(process.name))
+    return pids
 
 
 def configure(cluster: Cluster, urls: tuple[str, ...], count: int) -> None:
     add_consul_and_checks(cluster, urls, 0)
-    tree = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
+    config = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
     checks = {}
     for name in MEMBERS[:2]:
         http = {"type": "http", "url": f"{urls[0]}/v1/status/leader"}
-        kinds = (tree["checks"][f"{name}-alive"], http, {"type": "tcp", "address": urls[0].removeprefix("http://")})
+        kinds = (config["checks"][f"{name}-alive"], http, {"type": "tcp", "address": urls[0].removeprefix("http://")})
         # Postgres starts a process for each run, so more of these checks at 5 s would measure only the server's load on this machine.
         intervals = (f"{5 * max(1, count // CHECKS)}s", "5s", "5s")
         checks |= {f"{name}-{number}": {**kinds[number % 3], "on": [name], "every": intervals[number % 3]} for number in range(count)}
-    tree["checks"] = checks
-    for group in tree["groups"].values():
+    config["checks"] = checks
+    for group in config["groups"].values():
         group.pop("lease", None)
-    cluster.config_file.write_text(yaml.safe_dump(tree), encoding="utf-8")
+    cluster.config_file.write_text(yaml.safe_dump(config), encoding="utf-8")
 
 
 async def measure(cluster: Cluster) -> float:
@@ -72,12 +72,12 @@ async def measure(cluster: Cluster) -> float:
     await asyncio.sleep(WARM_UP_S)
     agents = {name: cluster.supervisor.programs[f"agent {name}"].pid or 0 for name in MEMBERS}
     pids = {name: (pid, *workers_of(pid)) for name, pid in agents.items()}
-    before = {pid: cpu_time_s(stat_fields(pid)) for each in pids.values() for pid in each}
+    before = {pid: cpu_time_s(stat_fields(pid)) for processes_of_node in pids.values() for pid in processes_of_node}
     began_s = time.monotonic()
     await asyncio.sleep(MEASURE_S)
     figures = {
         "PSS MB": pss_mb,
-        "RSS MB": lambda pid: status_of(pid)["VmRSS"] / 1024,
+        "RSS MB": lambda pid: proc_status(pid)["VmRSS"] / 1024,
         "CPU %": lambda pid: 100 * (cpu_time_s(stat_fields(pid)) - before[pid]) / (time.monotonic() - began_s),
     }
     for name, processes in pids.items():

@@ -11,15 +11,15 @@ from types import ModuleType
 from actions.instance_action import InstanceAction
 
 
-def actions_in(folder: ModuleType) -> Iterator[type[InstanceAction]]:
+def actions_in(package: ModuleType) -> Iterator[type[InstanceAction]]:
     """Yield the concrete action classes that are defined in the modules of `package`."""
-    for found in pkgutil.iter_modules(folder.__path__):
-        module = importlib.import_module(f"{folder.__name__}.{found.name}")
-        for kind in vars(module).values():
+    for module_info in pkgutil.iter_modules(package.__path__):
+        module = importlib.import_module(f"{package.__name__}.{module_info.name}")
+        for action_type in vars(module).values():
             if (
-                inspect.isclass(kind)
-                and issubclass(kind, InstanceAction)
-                and kind.__module__ == module.__name__
-                and not inspect.isabstract(kind)
+                inspect.isclass(action_type)
+                and issubclass(action_type, InstanceAction)
+                and action_type.__module__ == module.__name__
+                and not inspect.isabstract(action_type)
             ):
-                yield kind
+                yield action_type

@@ -17,7 +17,7 @@ async def commit(coordinator: Coordinator, *operations: Operation) -> int:
     return outcome.index
 
 
-async def refuse(coordinator: Coordinator, *operations: Operation) -> Refused:
+async def assert_refused(coordinator: Coordinator, *operations: Operation) -> Refused:
     """Assert that the transaction is refused and changes nothing, and return the refusal."""
     before = await coordinator.read("", TIMEOUT_S)
     outcome = await coordinator.transact(operations, TIMEOUT_S)
@@ -31,20 +31,20 @@ async def put(coordinator: Coordinator, key: str, value: bytes = b"v") -> int:
     return await commit(coordinator, Operation(Verb.SET, key, value=value))
 
 
-async def entry_of(coordinator: Coordinator, key: str) -> Entry:
+async def read_entry(coordinator: Coordinator, key: str) -> Entry:
     return (await coordinator.read(key, TIMEOUT_S)).entries[key]
 
 
-async def begin_wait(coordinator: Coordinator, folder: str, index: int) -> asyncio.Task[Snapshot]:
+async def begin_wait(coordinator: Coordinator, prefix: str, index: int) -> asyncio.Task[Snapshot]:
     """Start a blocking wait and return its task. The extra reads give the wait time to finish its first read of the store."""
-    task = asyncio.create_task(coordinator.wait(folder, index, 60))
+    task = asyncio.create_task(coordinator.wait(prefix, index, 60))
     for _ in range(3):
-        await coordinator.read(folder, TIMEOUT_S)
+        await coordinator.read(prefix, TIMEOUT_S)
     assert not task.done()
     return task
 
 
-async def line_from(process: asyncio.subprocess.Process) -> str:
+async def read_line(process: asyncio.subprocess.Process) -> str:
     assert process.stdout is not None
     async with asyncio.timeout(60):
         return (await process.stdout.readline()).decode().strip()

@@ -22,25 +22,25 @@ GROUP = "pg"
 
 async def connect(address: str) -> Coordinator:
     """Return a client of the coordinator at `address`, which is the address of a CoordinatorFactory in conftest.py."""
-    kind, _, where = address.partition(":")
+    kind, _, location = address.partition(":")
     if kind == "local":
-        return await LocalCoordinator.open(Path(where), SystemClock())
+        return await LocalCoordinator.open(Path(location), SystemClock())
     assert kind == "consul", f"no coordinator of kind {kind}"
     from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
 
     # The import takes half a second, which the many processes of the local coordinator can skip.
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415
 
-    place = ConsulConfig(**json.loads(where))
-    return ConsulCoordinator(place, Access(place), SystemClock())
+    config = ConsulConfig(**json.loads(location))
+    return ConsulCoordinator(config, Access(config), SystemClock())
 
 
-def say(what: object) -> None:
-    sys.stdout.write(f"{what}\n")
+def print_line(value: object) -> None:
+    sys.stdout.write(f"{value}\n")
     sys.stdout.flush()
 
 
-def record_of(holder: str, epoch: int, sequence: int = 1, state: LeaseState = LeaseState.HELD, nonce: str = "n") -> LeaseRecord:
+def make_record(holder: str, epoch: int, sequence: int = 1, state: LeaseState = LeaseState.HELD, nonce: str = "n") -> LeaseRecord:
     """Return a lease record of the group `pg` with default terms."""
     return LeaseRecord(GROUP, holder, "boot-1", epoch, sequence, nonce, Terms(5.0, 0.5), state, ("a", "b", "c"), 2)
 
@@ -49,35 +49,35 @@ async def hold(coordinator: Coordinator, key: str) -> None:
     """Open a session, lock the key, print the session id, and wait until killed."""
     session = await coordinator.open_session("child")
     assert isinstance(await coordinator.transact((Operation(Verb.LOCK, key, session=session, value=b"child"),), TIMEOUT_S), Committed)
-    say(session)
+    print_line(session)
     await asyncio.Event().wait()
 
 
-async def set_when_told(coordinator: Coordinator, key: str) -> None:
+async def set_on_input(coordinator: Coordinator, key: str) -> None:
     """Print `ready`, then write the key once for each line of input and print the new index."""
-    say("ready")
+    print_line("ready")
     while line := await asyncio.to_thread(sys.stdin.readline):
         outcome = await coordinator.transact((Operation(Verb.SET, key, value=line.strip().encode()),), TIMEOUT_S)
         assert isinstance(outcome, Committed)
-        say(outcome.index)
+        print_line(outcome.index)
 
 
-async def write_for_ever(coordinator: Coordinator, folder: str) -> None:
+async def write_forever(coordinator: Coordinator, prefix: str) -> None:
     """Write the same number to two keys in one transaction, endlessly, and print each number that was committed."""
     session = await coordinator.open_session("writer")
     for number in count(1):
         value = str(number).encode()
         outcome = await coordinator.transact(
             (
-                Operation(Verb.LOCK, f"{folder}one", session=session, value=value),
-                Operation(Verb.SET, f"{folder}two", value=value),
-                Operation(Verb.UNLOCK, f"{folder}one", session=session),
-                Operation(Verb.SET, f"{folder}one", value=value),
+                Operation(Verb.LOCK, f"{prefix}one", session=session, value=value),
+                Operation(Verb.SET, f"{prefix}two", value=value),
+                Operation(Verb.UNLOCK, f"{prefix}one", session=session),
+                Operation(Verb.SET, f"{prefix}one", value=value),
             ),
             TIMEOUT_S,
         )
         assert isinstance(outcome, Committed)
-        say(number)
+        print_line(number)
 
 
 async def race(coordinator: Coordinator, rounds: str) -> None:
@@ -85,26 +85,26 @@ async def race(coordinator: Coordinator, rounds: str) -> None:
     session = await coordinator.open_session("racer")
     refused = 0
     epoch = 1
-    say("ready")
+    print_line("ready")
     while epoch <= int(rounds):
         snapshot = await coordinator.read(f"{GROUP}/", TIMEOUT_S)
         if lease_key(GROUP) not in snapshot.entries:
             continue  # the test has not started the race yet
         entry = snapshot.entries[lease_key(GROUP)]
         vote = snapshot.entries[vote_key(GROUP, "c")]
-        seen = decode_record(entry.value).epoch
-        if seen >= epoch:
-            epoch = seen + 1
+        current_epoch = decode_record(entry.value).epoch
+        if current_epoch >= epoch:
+            epoch = current_epoch + 1
             continue
-        attempt = takeover_transaction(record_of(session, epoch), session, entry, (CountedVote("c", vote.index),))
+        attempt = takeover_transaction(make_record(session, epoch), session, entry, (CountedVote("c", vote.index),))
         if isinstance(await coordinator.transact(attempt, TIMEOUT_S), Committed):
-            say(f"won {epoch}")
+            print_line(f"won {epoch}")
         else:
             refused += 1
-    say(f"refused {refused}")
+    print_line(f"refused {refused}")
 
 
-TASKS = {"hold": hold, "set": set_when_told, "write": write_for_ever, "race": race}
+TASKS = {"hold": hold, "set": set_on_input, "write": write_forever, "race": race}
 
 
 async def main(address: str, task: str, argument: str) -> None:

@@ -37,7 +37,7 @@ class CoordinatorFactory:
 Connect = Callable[[], Awaitable[Coordinator]]
 StartClient = Callable[[str, str], Awaitable[asyncio.subprocess.Process]]
 FACTORIES = ("local", "consul", "consul-with-acl")
-CALM = 3
+RAFT_MULTIPLIER = 3
 """These tests are not about Consul's elections, so a machine that is busy with other tests must not cause one."""
 POLICY = ROOT / "config" / "consul" / "policy.hcl"
 
@@ -50,26 +50,28 @@ def coordinator_factory(request: pytest.FixtureRequest, tmp_path: Path) -> Coord
     return make()
 
 
-def _on(cluster: ConsulCluster, prefix: str, token: str | None) -> CoordinatorFactory:
-    place = {"urls": cluster.urls, "prefix": prefix, "token": token}
-    return CoordinatorFactory(f"consul:{json.dumps(place)}", kill_session=False, rounds=5)
+def _consul_factory(cluster: ConsulCluster, prefix: str, token: str | None) -> CoordinatorFactory:
+    config = {"urls": cluster.urls, "prefix": prefix, "token": token}
+    return CoordinatorFactory(f"consul:{json.dumps(config)}", kill_session=False, rounds=5)
 
 
 @pytest.fixture(scope="session")
 def consul() -> Iterator[Callable[[], CoordinatorFactory]]:
     """Three Consul servers, shared by all tests of this worker. Each test gets its own key prefix."""
-    with loopback_cluster(require_part("Consul"), raft_multiplier=CALM) as cluster:
-        yield lambda: _on(cluster, f"test-{secrets.token_hex(6)}", None)
+    with loopback_cluster(require_part("Consul"), raft_multiplier=RAFT_MULTIPLIER) as cluster:
+        yield lambda: _consul_factory(cluster, f"test-{secrets.token_hex(6)}", None)
 
 
 @pytest.fixture(scope="session")
 def consul_with_acl() -> Iterator[Callable[[], CoordinatorFactory]]:
     """Like `consul`, but with ACLs. Each test gets a token with exactly the privileges that config/consul grants to quorate."""
-    with loopback_cluster(require_part("Consul"), acl=Acl(), raft_multiplier=CALM) as cluster:
+    with loopback_cluster(require_part("Consul"), acl=Acl(), raft_multiplier=RAFT_MULTIPLIER) as cluster:
 
         def make() -> CoordinatorFactory:
             prefix = f"test-{secrets.token_hex(6)}"
-            return _on(cluster, prefix, cluster.token_for(POLICY.read_text(encoding="utf-8").replace("quorate/", f"{prefix}/")))
+            return _consul_factory(
+                cluster, prefix, cluster.create_token(POLICY.read_text(encoding="utf-8").replace("quorate/", f"{prefix}/"))
+            )
 
         yield make
 

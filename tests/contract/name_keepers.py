@@ -18,7 +18,7 @@ from actions.endpoint import LeaderEndpoint
 from tests.servers.name_servers import ZONE, answers
 
 NAME = f"db.{ZONE}"
-MARK = f"_quorate.{NAME}"
+EPOCH_RECORD = f"_quorate.{NAME}"
 ADDRESSES: Mapping[str, tuple[str, ...]] = {
     "pg1": ("192.0.2.11", "2001:db8::11"),
     "pg2": ("192.0.2.12",),
@@ -26,13 +26,13 @@ ADDRESSES: Mapping[str, tuple[str, ...]] = {
 }
 ALIASES: Mapping[str, tuple[str, ...]] = {"east": ("lb.east.invalid",), "west": (f"ns1.{ZONE}",)}
 """CNAME targets by site: one outside the zone, and one inside it, which name servers resolve in the same response."""
-COMMON: Mapping[str, Any] = {"name": "db", "addresses": {**ADDRESSES, **ALIASES}}
+COMMON_OPTIONS: Mapping[str, Any] = {"name": "db", "addresses": {**ADDRESSES, **ALIASES}}
 
 
-class Keeper(abc.ABC):
+class DnsHarness(abc.ABC):
     """A DNS provider with an empty zone. Its methods block, because they represent the actions of other programs."""
 
-    compares = True
+    has_cas = True
     """Whether the provider rejects an update if the records have changed since they were read."""
     has_aliases = True
 
@@ -41,11 +41,11 @@ class Keeper(abc.ABC):
         """Return a new endpoint. Pass `secret` to give it wrong credentials."""
 
     @abc.abstractmethod
-    def told(self) -> set[str]:
+    def resolve(self) -> set[str]:
         """Return the addresses that a client resolves, or the CNAME target with or without its final dot."""
 
     @abc.abstractmethod
-    def by_hand(self, address: str, mark: str | None = None) -> None:
+    def set_manually(self, address: str, epoch_text: str | None = None) -> None:
         """Set the IPv4 address as an operator would, and the epoch's TXT record if `epoch_text` is given. Leave other records unchanged."""
 
     @abc.abstractmethod
@@ -53,7 +53,7 @@ class Keeper(abc.ABC):
         """Stop the provider, so that it no longer responds."""
 
 
-def told_by(address: str, port: int) -> set[str]:
+def resolve_at(address: str, port: int) -> set[str]:
     return set(answers(address, port, NAME, "CNAME")) or {value for kind in ("A", "AAAA") for value in answers(address, port, NAME, kind)}
 
 
@@ -63,16 +63,16 @@ def send(method: str, url: str, body: object, headers: Mapping[str, str]) -> Non
         pass
 
 
-def blocking(make: Callable[[Path], Any]) -> Callable[[Path], AbstractAsyncContextManager[Keeper]]:
+def async_harness(make: Callable[[Path], Any]) -> Callable[[Path], AbstractAsyncContextManager[DnsHarness]]:
     """Wrap a harness factory that is a synchronous context manager in an asynchronous one."""
 
     @asynccontextmanager
-    async def running(folder: Path) -> AsyncIterator[Keeper]:
-        with make(folder) as keeper:
-            yield keeper
+    async def running(directory: Path) -> AsyncIterator[DnsHarness]:
+        with make(directory) as harness:
+            yield harness
 
     return running
 
 
-Keepers = Mapping[str, Callable[[Path], AbstractAsyncContextManager[Keeper]]]
+DnsHarnesses = Mapping[str, Callable[[Path], AbstractAsyncContextManager[DnsHarness]]]
 """Harness factories by name. The name is the provider, followed by the server if the provider is tested on more than one."""

@@ -24,11 +24,11 @@ TIMEOUT = "10s"
 DNS_PORT = 8600
 
 
-class Scene(abc.ABC):
+class ProxyHarness(abc.ABC):
     """A running proxy of one type, as its clients see it."""
 
-    turned_by: ClassVar[type[AnyEndpoint]]
-    compares = True
+    endpoint_type: ClassVar[type[AnyEndpoint]]
+    has_cas = True
     """Whether the proxy stores the epoch, so that a newer epoch wins."""
 
     def __init__(self, stack: ExitStack) -> None:
@@ -46,22 +46,22 @@ class Scene(abc.ABC):
 
     def endpoint(self, timeout: str = TIMEOUT) -> AnyEndpoint:
         """Return a new endpoint, like that of an agent that has just started."""
-        return self.turned_by(self.turned_by.options_model.model_validate({**self.options(), "timeout": timeout}))
+        return self.endpoint_type(self.endpoint_type.options_model.model_validate({**self.options(), "timeout": timeout}))
 
     @abc.abstractmethod
     def options(self) -> Mapping[str, object]:
         """Return the endpoint's options as they are written in quorate.yaml."""
 
     @abc.abstractmethod
-    def reached(self) -> str | None:
+    def reached_node(self) -> str | None:
         """Return the node that a new client reaches, or None if there is none or clients reach different nodes."""
 
-    def is_served(self) -> bool:
+    def is_serving(self) -> bool:
         """Return whether clients currently get any response."""
-        return self.reached() is not None
+        return self.reached_node() is not None
 
     @abc.abstractmethod
-    def spoil(self) -> None:
+    def tamper(self) -> None:
         """Manually undo a part of the last update."""
 
     @abc.abstractmethod
@@ -70,18 +70,18 @@ class Scene(abc.ABC):
 
     @abc.abstractmethod
     @contextmanager
-    def out_of_order(self) -> Iterator[None]:
+    def unresponsive(self) -> Iterator[None]:
         """Make the API that the endpoint uses unresponsive for the duration of the block."""
 
 
-class ConsulScene(Scene):
+class ConsulHarness(ProxyHarness):
     """A harness with a single Consul server."""
 
     def __init__(self, stack: ExitStack) -> None:
         super().__init__(stack)
-        folder = Path(stack.enter_context(TemporaryDirectory(prefix="q-consul-")))
+        directory = Path(stack.enter_context(TemporaryDirectory(prefix="q-consul-")))
         (address,) = free_loopback_addresses(1)
-        self.consul = ConsulServer(ServerPlan("consul1", folder, require_part("Consul"), address, dns_port=DNS_PORT))
+        self.consul = ConsulServer(ServerPlan("consul1", directory, require_part("Consul"), address, dns_port=DNS_PORT))
         stack.callback(self.consul.kill)
         self.start_consul()
 
@@ -93,10 +93,10 @@ class ConsulScene(Scene):
         return {"url": self.consul.plan.url}
 
     def put(self, key: str, value: str) -> None:
-        self.consul.ask(f"/v1/kv/{key}", "PUT", value)
+        self.consul.request(f"/v1/kv/{key}", "PUT", value)
 
     @contextmanager
-    def out_of_order(self) -> Iterator[None]:
+    def unresponsive(self) -> Iterator[None]:
         self.consul.freeze()
         try:
             yield

@@ -33,7 +33,7 @@ VERSION = min(all_bin_dirs(), default="")
 
 
 @dataclass
-class World:
+class Servers:
     """A writable primary and its streaming standby."""
 
     primary: Member
@@ -41,130 +41,135 @@ class World:
 
 
 @dataclass(frozen=True)
-class Situation:
+class Scenario:
     """A scenario that calls for an action: the member it runs on, a factory for the action, and the preparation it needs."""
 
-    who: str
-    make: Callable[[World], PostgresAction[object]]
-    before: Callable[[World], Awaitable[object]] | None = None
+    member_name: str
+    make: Callable[[Servers], PostgresAction[object]]
+    prepare: Callable[[Servers], Awaitable[object]] | None = None
     steps: tuple[str, ...] = ()
     """The steps at which the agent may crash. The integration tests of rejoining cover those of a rewind and of a copy."""
 
 
-async def stop_standby(world: World) -> None:
-    world.standby.server.stop()
+async def stop_standby(servers: Servers) -> None:
+    servers.standby.server.stop()
 
 
-async def let_go(world: World) -> None:
-    await world.standby.do(StopReceiving(world.standby.instance, world.standby.session))
+async def stop_receiving(servers: Servers) -> None:
+    await servers.standby.do(StopReceiving(servers.standby.instance, servers.standby.session))
 
 
-async def part_ways(world: World) -> None:
+async def diverge(servers: Servers) -> None:
     """Promote the standby, write rows on both servers, and kill the former primary."""
-    await let_go(world)
-    await world.standby.do(Promote(world.standby.instance, world.standby.session))
-    for each in (world.primary, world.standby):
-        each.server.psql("CREATE TABLE own AS SELECT generate_series(1, 500) AS i")
-    world.primary.server.kill()
+    await stop_receiving(servers)
+    await servers.standby.do(Promote(servers.standby.instance, servers.standby.session))
+    for node in (servers.primary, servers.standby):
+        node.server.psql("CREATE TABLE own AS SELECT generate_series(1, 500) AS i")
+    servers.primary.server.kill()
 
 
-def of(kind: Callable[..., PostgresAction[object]], who: str, *rest: object, **more: object) -> Callable[[World], PostgresAction[object]]:
-    def make(world: World) -> PostgresAction[object]:
-        each: Member = getattr(world, who)
-        arguments = [value(world) if callable(value) else value for value in rest]
-        return kind(each.instance, each.session, *arguments, **more)
+def action_factory(
+    kind: Callable[..., PostgresAction[object]], member_name: str, *args: object, **kwargs: object
+) -> Callable[[Servers], PostgresAction[object]]:
+    def make(servers: Servers) -> PostgresAction[object]:
+        node: Member = getattr(servers, member_name)
+        arguments = [value(servers) if callable(value) else value for value in args]
+        return kind(node.instance, node.session, *arguments, **kwargs)
 
     return make
 
 
-def the(who: str) -> Callable[[World], object]:
-    return lambda world: getattr(world, who).upstream
+def upstream_of(member_name: str) -> Callable[[Servers], object]:
+    return lambda servers: getattr(servers, member_name).upstream
 
 
-def clone_without_repository(world: World) -> Clone:
+def clone_without_repository(servers: Servers) -> Clone:
     """Return a clone that falls back to a base backup. The integration tests of restores cover a clone from a repository."""
-    return Clone(Stanza(world.primary.instance, "main", Path("/nowhere.conf")), world.primary.session, world.standby.upstream)
+    return Clone(Stanza(servers.primary.instance, "main", Path("/nowhere.conf")), servers.primary.session, servers.standby.upstream)
 
 
-SITUATIONS: Mapping[type[PostgresAction[object]], Situation] = {
-    Start: Situation("standby", of(Start, "standby"), stop_standby, ("start",)),
-    StartIsolated: Situation("standby", of(StartIsolated, "standby"), None, ("stop", "start")),
-    Stop: Situation("primary", of(Stop, "primary"), None, ("stop",)),
-    Fence: Situation("primary", of(Fence, "primary", 0.5)),
-    Seal: Situation("primary", of(Seal, "primary"), None, ("seal",)),
-    StopReceiving: Situation("standby", of(StopReceiving, "standby"), None, ("stop_receiving",)),
-    Follow: Situation("standby", of(Follow, "standby", the("primary")), let_go, ("follow",)),
-    Promote: Situation(
-        "standby", of(Promote, "standby", sync_names=("x",)), let_go, ("set_sync_names", "place_history", "promote", "seal")
+SCENARIOS: Mapping[type[PostgresAction[object]], Scenario] = {
+    Start: Scenario("standby", action_factory(Start, "standby"), stop_standby, ("start",)),
+    StartIsolated: Scenario("standby", action_factory(StartIsolated, "standby"), None, ("stop", "start")),
+    Stop: Scenario("primary", action_factory(Stop, "primary"), None, ("stop",)),
+    Fence: Scenario("primary", action_factory(Fence, "primary", 0.5)),
+    Seal: Scenario("primary", action_factory(Seal, "primary"), None, ("seal",)),
+    StopReceiving: Scenario("standby", action_factory(StopReceiving, "standby"), None, ("stop_receiving",)),
+    Follow: Scenario("standby", action_factory(Follow, "standby", upstream_of("primary")), stop_receiving, ("follow",)),
+    Promote: Scenario(
+        "standby",
+        action_factory(Promote, "standby", sync_names=("x",)),
+        stop_receiving,
+        ("set_sync_names", "place_history", "promote", "seal"),
     ),
-    SetSyncNames: Situation("primary", of(SetSyncNames, "primary", ("standby",)), None, ("set_sync_names",)),
-    Rewind: Situation("primary", of(Rewind, "primary", the("standby")), part_ways),
-    Copy: Situation("primary", of(Copy, "primary", the("standby")), part_ways),
-    Clone: Situation("primary", clone_without_repository, part_ways),
+    SetSyncNames: Scenario("primary", action_factory(SetSyncNames, "primary", ("standby",)), None, ("set_sync_names",)),
+    Rewind: Scenario("primary", action_factory(Rewind, "primary", upstream_of("standby")), diverge),
+    Copy: Scenario("primary", action_factory(Copy, "primary", upstream_of("standby")), diverge),
+    Clone: Scenario("primary", clone_without_repository, diverge),
 }  # type: ignore[dict-item]
-DYING = [pytest.param(kind, step, id=f"{kind.__name__}-{step}") for kind, situation in SITUATIONS.items() for step in situation.steps]
-KINDS = [pytest.param(kind, id=kind.__name__) for kind in SITUATIONS]
+CRASH_POINTS = [pytest.param(kind, step, id=f"{kind.__name__}-{step}") for kind, scenario in SCENARIOS.items() for step in scenario.steps]
+ACTION_TYPES = [pytest.param(kind, id=kind.__name__) for kind in SCENARIOS]
 
 
 @pytest.fixture
-async def world(postgres_bin: object) -> AsyncIterator[World]:
+async def servers(postgres_bin: object) -> AsyncIterator[Servers]:
     del postgres_bin
     async with AsyncExitStack() as stack:
         server = stack.enter_context(new_server(VERSION))
         server.start()
         standby = stack.enter_context(standby_of(server, "standby"))
         server.wait_streaming(1)
-        first = await stack.enter_async_context(member(server, "primary"))
-        yield World(first, await stack.enter_async_context(member(standby, "standby")))
+        primary = await stack.enter_async_context(member(server, "primary"))
+        yield Servers(primary, await stack.enter_async_context(member(standby, "standby")))
 
 
-async def prepared(world: World, kind: type[PostgresAction[object]]) -> Situation:
-    situation = SITUATIONS[kind]
-    if situation.before is not None:
-        await situation.before(world)
-    return situation
+async def prepare_scenario(servers: Servers, kind: type[PostgresAction[object]]) -> Scenario:
+    scenario = SCENARIOS[kind]
+    if scenario.prepare is not None:
+        await scenario.prepare(servers)
+    return scenario
 
 
 def test_every_action_is_in_this_suite() -> None:
     kinds = set(actions_in(postgres)) - {Unseal}  # Unseal is only used when a server leaves quorate, and is tested there
-    assert kinds == set(SITUATIONS)
+    assert kinds == set(SCENARIOS)
 
 
-@pytest.mark.parametrize("kind", KINDS)
-async def test_applied_it_is_done_and_twice_is_harmless(world: World, kind: type[PostgresAction[object]]) -> None:
+@pytest.mark.parametrize("kind", ACTION_TYPES)
+async def test_action_completes_and_is_idempotent(servers: Servers, kind: type[PostgresAction[object]]) -> None:
     """No action except Promote may leave the standby writable."""
-    situation = await prepared(world, kind)
-    who: Member = getattr(world, situation.who)
-    assert not await who.has(situation.make(world))
+    scenario = await prepare_scenario(servers, kind)
+    node: Member = getattr(servers, scenario.member_name)
+    assert not await node.is_done(scenario.make(servers))
     for _ in range(2):
-        await who.do(situation.make(world))
-    if kind is not Promote and world.standby.server.pid() is not None and situation.before is not part_ways:
-        assert world.standby.server.psql("SELECT pg_is_in_recovery()") == "t"
+        await node.do(scenario.make(servers))
+    if kind is not Promote and servers.standby.server.pid() is not None and scenario.prepare is not diverge:
+        assert servers.standby.server.psql("SELECT pg_is_in_recovery()") == "t"
 
 
-@pytest.mark.parametrize(("kind", "step"), DYING)
-async def test_an_agent_that_dies_after_noting_a_step_is_mended_by_the_next(
-    world: World, kind: type[PostgresAction[object]], step: str
+@pytest.mark.parametrize(("kind", "step"), CRASH_POINTS)
+async def test_action_completes_when_repeated_after_a_crash_at_any_step(
+    servers: Servers, kind: type[PostgresAction[object]], step: str
 ) -> None:
-    situation = await prepared(world, kind)
-    guard, noted = crash_at(step)
+    scenario = await prepare_scenario(servers, kind)
+    guard, recorded_steps = crash_at(step)
     with pytest.raises(Crash):
-        await situation.make(world).apply(guard)
-    assert noted[-1] == step
-    for each in (world.primary, world.standby):
-        await each.session.disconnect()
-    await getattr(world, situation.who).do(situation.make(world))
+        await scenario.make(servers).apply(guard)
+    assert recorded_steps[-1] == step
+    for node in (servers.primary, servers.standby):
+        await node.session.disconnect()
+    await getattr(servers, scenario.member_name).do(scenario.make(servers))
 
 
-@pytest.mark.parametrize("kind", KINDS)
-async def test_one_that_is_cancelled_ends_soon_and_is_mended_by_the_next(world: World, kind: type[PostgresAction[object]]) -> None:
-    situation = await prepared(world, kind)
-    running = asyncio.ensure_future(situation.make(world).apply(GUARD))
+@pytest.mark.parametrize("kind", ACTION_TYPES)
+async def test_cancelled_action_ends_promptly_and_completes_when_repeated(servers: Servers, kind: type[PostgresAction[object]]) -> None:
+    scenario = await prepare_scenario(servers, kind)
+    task = asyncio.ensure_future(scenario.make(servers).apply(GUARD))
     for _ in range(20):
         await asyncio.sleep(0)
-    running.cancel()
-    done, _ = await asyncio.wait({running}, timeout=240)
+    task.cancel()
+    done, _ = await asyncio.wait({task}, timeout=240)
     assert done
-    if not running.cancelled():
-        running.result()
-    await getattr(world, situation.who).do(situation.make(world))
+    if not task.cancelled():
+        task.result()
+    await getattr(servers, scenario.member_name).do(scenario.make(servers))

@@ -17,71 +17,71 @@ from actions.base import ActionTooLate, Guard
 from actions.hook import HookEvent, Role, run_hook
 from actions.vip.address import NetlinkVip, Vip
 from tests.guards import GUARD
-from tests.unit.actions.netns import ip, wired
+from tests.unit.actions.netns import ip, veth_pair
 
-OCCASION = HookEvent("pg-main", 7, Role.ELECTED, "pg1")
+EVENT = HookEvent("pg-main", 7, Role.ELECTED, "pg1")
 VIPS = (Vip(ip_interface("192.0.2.100/24")), Vip(ip_interface("2001:db8::64/64"), "near"))
 
 
 @dataclass(frozen=True)
-class Situation:
+class Scenario:
     """An action (`run`), its preparation, and the addresses that must be `present` and `absent` afterwards."""
 
-    do: Callable[[], Awaitable[object]]
-    before: Callable[[], None] = lambda: None
-    stands: tuple[Vip, ...] = ()
-    others: tuple[Vip, ...] = ()
+    run: Callable[[], Awaitable[object]]
+    prepare: Callable[[], None] = lambda: None
+    present: tuple[Vip, ...] = ()
+    absent: tuple[Vip, ...] = ()
 
-    async def is_so(self) -> bool:
-        found = {one: await NetlinkVip(one).is_present() for one in (*self.stands, *self.others)}
-        return found == {**dict.fromkeys(self.stands, True), **dict.fromkeys(self.others, False)}
-
-
-def by_hand(one: Vip) -> Callable[[], None]:
-    return lambda: (ip("addr", "add", str(one.address), "dev", "far", *(["nodad"] if ":" in one.text else [])), None)[1]
+    async def is_done(self) -> bool:
+        presence = {vip: await NetlinkVip(vip).is_present() for vip in (*self.present, *self.absent)}
+        return presence == {**dict.fromkeys(self.present, True), **dict.fromkeys(self.absent, False)}
 
 
-SITUATIONS: Mapping[str, Situation] = {
-    **{f"assign {one.text}": Situation(lambda one=one: NetlinkVip(one).assign(GUARD, lambda: 5.0), stands=(one,)) for one in VIPS},  # type: ignore[misc]
-    **{f"remove {one.text}": Situation(lambda one=one: NetlinkVip(one).remove(), by_hand(one), others=(one,)) for one in VIPS},  # type: ignore[misc]
-    "run a hook": Situation(lambda: run_hook((sys.executable, "-c", "print(1)"), 20.0, OCCASION, GUARD)),
+def add_manually(vip: Vip) -> Callable[[], None]:
+    return lambda: (ip("addr", "add", str(vip.address), "dev", "far", *(["nodad"] if ":" in vip.text else [])), None)[1]
+
+
+SCENARIOS: Mapping[str, Scenario] = {
+    **{f"assign {vip.text}": Scenario(lambda vip=vip: NetlinkVip(vip).assign(GUARD, lambda: 5.0), present=(vip,)) for vip in VIPS},  # type: ignore[misc]
+    **{f"remove {vip.text}": Scenario(lambda vip=vip: NetlinkVip(vip).remove(), add_manually(vip), absent=(vip,)) for vip in VIPS},  # type: ignore[misc]
+    "run a hook": Scenario(lambda: run_hook((sys.executable, "-c", "print(1)"), 20.0, EVENT, GUARD)),
 }
-ALL = pytest.mark.parametrize("scenario", SITUATIONS.values(), ids=SITUATIONS)
+ALL_SCENARIOS = pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=SCENARIOS)
 
 
 @pytest.fixture(autouse=True)
 def network() -> Iterator[None]:
-    with wired():
+    with veth_pair():
         yield
 
 
-@ALL
-async def test_applied_it_is_done_and_twice_is_harmless(scenario: Situation) -> None:
-    scenario.before()
-    assert await scenario.is_so() is not bool(scenario.stands or scenario.others)
+@ALL_SCENARIOS
+async def test_action_completes_and_is_idempotent(scenario: Scenario) -> None:
+    scenario.prepare()
+    assert await scenario.is_done() is not bool(scenario.present or scenario.absent)
     for _ in range(2):
-        await scenario.do()
-        assert await scenario.is_so()
+        await scenario.run()
+        assert await scenario.is_done()
 
 
-@ALL
-async def test_one_that_is_cancelled_is_mended_by_the_next(scenario: Situation) -> None:
-    scenario.before()
-    running = asyncio.ensure_future(scenario.do())
+@ALL_SCENARIOS
+async def test_cancelled_action_completes_when_repeated(scenario: Scenario) -> None:
+    scenario.prepare()
+    task = asyncio.ensure_future(scenario.run())
     for _ in range(20):
         await asyncio.sleep(0)
-    running.cancel()
-    done, _ = await asyncio.wait({running}, timeout=240)
+    task.cancel()
+    done, _ = await asyncio.wait({task}, timeout=240)
     assert done
-    await scenario.do()
-    assert await scenario.is_so()
+    await scenario.run()
+    assert await scenario.is_done()
 
 
-@pytest.mark.parametrize("one", VIPS, ids=lambda one: one.text)
-async def test_nothing_is_raised_without_permission(one: Vip) -> None:
+@pytest.mark.parametrize("vip", VIPS, ids=lambda vip: vip.text)
+async def test_address_is_not_assigned_when_the_guard_refuses(vip: Vip) -> None:
     def refuse() -> None:
         raise ActionTooLate("over")
 
     with pytest.raises(ActionTooLate):
-        await NetlinkVip(one).assign(Guard(refuse), lambda: 5.0)
-    assert not await NetlinkVip(one).is_present()
+        await NetlinkVip(vip).assign(Guard(refuse), lambda: 5.0)
+    assert not await NetlinkVip(vip).is_present()

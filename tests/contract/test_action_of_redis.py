@@ -26,43 +26,43 @@ pytestmark = pytest.mark.slow
 
 
 @dataclass
-class World:
+class Servers:
     """A master and its replica."""
 
     leader: RedisMember
     standby: RedisMember
 
 
-async def stop_standby(world: World) -> None:
-    world.standby.kill()
+async def stop_standby(servers: Servers) -> None:
+    servers.standby.kill()
 
 
-async def let_go(world: World) -> None:
-    await world.standby.do(StopReceiving(world.standby.instance))
+async def stop_receiving(servers: Servers) -> None:
+    await servers.standby.do(StopReceiving(servers.standby.instance))
 
 
 @dataclass(frozen=True)
-class Situation:
+class Scenario:
     """A scenario that calls for an action: its member, a factory, the steps at which the agent may crash, and the preparation."""
 
-    who: str
-    make: Callable[[World], RedisAction[Any]]
+    member_name: str
+    make: Callable[[Servers], RedisAction[Any]]
     steps: tuple[str, ...] = ()
-    before: Callable[[World], Awaitable[object]] | None = None
+    prepare: Callable[[Servers], Awaitable[object]] | None = None
 
 
-SITUATIONS: dict[type[RedisAction[Any]], Situation] = {
-    Start: Situation("standby", lambda w: Start(w.standby.instance), ("start",), stop_standby),
-    StartAnew: Situation("standby", lambda w: StartAnew(w.standby.instance), ("start",), stop_standby),
-    Stop: Situation("leader", lambda w: Stop(w.leader.instance, (w.standby.instance.local,)), ("stop",)),
-    Fence: Situation("leader", lambda w: Fence(w.leader.instance, 0.5)),
-    Seal: Situation("leader", lambda w: Seal(w.leader.instance), ("seal",)),
-    StopReceiving: Situation("standby", lambda w: StopReceiving(w.standby.instance), ("stop_receiving",)),
-    Follow: Situation("standby", lambda w: Follow(w.standby.instance, w.leader.upstream), ("follow",), let_go),
-    Copy: Situation("standby", lambda w: Copy(w.standby.instance, w.leader.upstream), ("follow",), let_go),
-    Promote: Situation("standby", lambda w: Promote(w.standby.instance, 2), ("seal", "promote"), let_go),
+SCENARIOS: dict[type[RedisAction[Any]], Scenario] = {
+    Start: Scenario("standby", lambda servers: Start(servers.standby.instance), ("start",), stop_standby),
+    StartAnew: Scenario("standby", lambda servers: StartAnew(servers.standby.instance), ("start",), stop_standby),
+    Stop: Scenario("leader", lambda servers: Stop(servers.leader.instance, (servers.standby.instance.local,)), ("stop",)),
+    Fence: Scenario("leader", lambda servers: Fence(servers.leader.instance, 0.5)),
+    Seal: Scenario("leader", lambda servers: Seal(servers.leader.instance), ("seal",)),
+    StopReceiving: Scenario("standby", lambda servers: StopReceiving(servers.standby.instance), ("stop_receiving",)),
+    Follow: Scenario("standby", lambda servers: Follow(servers.standby.instance, servers.leader.upstream), ("follow",), stop_receiving),
+    Copy: Scenario("standby", lambda servers: Copy(servers.standby.instance, servers.leader.upstream), ("follow",), stop_receiving),
+    Promote: Scenario("standby", lambda servers: Promote(servers.standby.instance, 2), ("seal", "promote"), stop_receiving),
 }
-DYING = [pytest.param(kind, step, id=f"{kind.__name__}-{step}") for kind, situation in SITUATIONS.items() for step in situation.steps]
+CRASH_POINTS = [pytest.param(kind, step, id=f"{kind.__name__}-{step}") for kind, scenario in SCENARIOS.items() for step in scenario.steps]
 
 
 class Crash(BaseException):
@@ -70,43 +70,43 @@ class Crash(BaseException):
 
 
 @pytest.fixture
-async def world() -> Any:
+async def servers() -> Any:
     binary: Path = require_part("Redis")
     with RedisMember(binary, "leader") as leader, RedisMember(binary, "standby") as standby:
-        for each in (leader, standby):
-            await each.do(Start(each.instance))
+        for member in (leader, standby):
+            await member.do(Start(member.instance))
         await leader.do(Promote(leader.instance, 1))
         await standby.do(Copy(standby.instance, leader.upstream))
-        yield World(leader, standby)
+        yield Servers(leader, standby)
 
 
 def test_every_action_is_in_this_suite() -> None:
-    assert set(actions_in(redis)) == set(SITUATIONS)
+    assert set(actions_in(redis)) == set(SCENARIOS)
 
 
-@pytest.mark.parametrize("kind", SITUATIONS, ids=lambda kind: kind.__name__)
-async def test_doing_it_twice_is_harmless(world: World, kind: type[RedisAction[Any]]) -> None:
-    situation = SITUATIONS[kind]
-    if situation.before is not None:
-        await situation.before(world)
-    member: RedisMember = getattr(world, situation.who)
+@pytest.mark.parametrize("kind", SCENARIOS, ids=lambda kind: kind.__name__)
+async def test_action_is_idempotent(servers: Servers, kind: type[RedisAction[Any]]) -> None:
+    scenario = SCENARIOS[kind]
+    if scenario.prepare is not None:
+        await scenario.prepare(servers)
+    member: RedisMember = getattr(servers, scenario.member_name)
     for _ in range(2):
-        await member.do(situation.make(world))
-    if kind is not Promote and processes_of(world.standby.instance.data_dir):
-        assert (await world.standby.info())["role"] == "slave"
+        await member.do(scenario.make(servers))
+    if kind is not Promote and processes_of(servers.standby.instance.data_dir):
+        assert (await servers.standby.info())["role"] == "slave"
 
 
-@pytest.mark.parametrize(("kind", "step"), DYING)
-async def test_dying_at_a_step_is_mended_by_doing_it_again(world: World, kind: type[RedisAction[Any]], step: str) -> None:
-    situation = SITUATIONS[kind]
-    if situation.before is not None:
-        await situation.before(world)
-    member: RedisMember = getattr(world, situation.who)
+@pytest.mark.parametrize(("kind", "step"), CRASH_POINTS)
+async def test_action_completes_when_repeated_after_a_crash_at_any_step(servers: Servers, kind: type[RedisAction[Any]], step: str) -> None:
+    scenario = SCENARIOS[kind]
+    if scenario.prepare is not None:
+        await scenario.prepare(servers)
+    member: RedisMember = getattr(servers, scenario.member_name)
 
-    async def die(reached: str) -> None:
-        if reached == step:
+    async def crash_at_step(current_step: str) -> None:
+        if current_step == step:
             raise Crash
 
     with pytest.raises(Crash):
-        await situation.make(world).apply(Guard(lambda: None, die))
-    await member.do(situation.make(world))
+        await scenario.make(servers).apply(Guard(lambda: None, crash_at_step))
+    await member.do(scenario.make(servers))

@@ -18,10 +18,10 @@ from pydantic import ValidationError
 from checks.base import AnyCheck, Level, Result, RunLog, Status
 from checks.loading import known_kinds, load_kind
 from checks.measuring import describe
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.misbehaving import GARBAGE, answering, blackhole, hung, refused
 
-OWN = tuple(kind for kind in known_kinds() if load_kind(kind).__module__.startswith("checks."))
+BUILTIN_KINDS = tuple(kind for kind in known_kinds() if load_kind(kind).__module__.startswith("checks."))
 
 
 def _options_at(kind: str) -> Callable[[str, int], dict[str, object]] | None:
@@ -30,20 +30,20 @@ def _options_at(kind: str) -> Callable[[str, int], dict[str, object]] | None:
     return getattr(importlib.import_module(f"tests.unit.{module[0]}.test_{module[2]}"), "options_at", None)
 
 
-OPTIONS = {kind: options for kind in OWN if (options := _options_at(kind)) is not None}
-ONLY_CONNECTS = {"tcp"}
+OPTIONS = {kind: options for kind in BUILTIN_KINDS if (options := _options_at(kind)) is not None}
+CONNECT_ONLY_KINDS = {"tcp"}
 """Types that neither send nor expect data. For them, a hung target is one that accepts no connection."""
 CASES = [(kind, level) for kind in OPTIONS for level in sorted(load_kind(kind).levels)]
 
 
-def make(kind: str, level: Level, port: int, host: str = "127.0.0.1") -> AnyCheck:
+def make_check(kind: str, level: Level, port: int, host: str = "127.0.0.1") -> AnyCheck:
     check_type = load_kind(kind)
     return check_type(level, check_type.options_model.model_validate(OPTIONS[kind](host, port)))
 
 
 @asynccontextmanager
 async def hung_target(kind: str) -> AsyncIterator[int]:
-    if kind in ONLY_CONNECTS:
+    if kind in CONNECT_ONLY_KINDS:
         with blackhole() as port:
             yield port
     else:
@@ -68,39 +68,39 @@ def assert_well_formed(result: Result) -> None:
     assert "hunter2" not in repr(result)
 
 
-def descriptors() -> set[str]:
+def open_sockets() -> set[str]:
     """Return the open sockets of this process, identified by inode."""
-    found = set()
+    sockets = set()
     for entry in Path("/proc/self/fd").iterdir():
         try:
             name = str(entry.readlink())
         except FileNotFoundError:
             continue
         if name.startswith("socket:"):
-            found.add(name)
-    return found
+            sockets.add(name)
+    return sockets
 
 
 @pytest.mark.parametrize("kind", OPTIONS)
-def test_a_kind_says_its_name_its_levels_and_its_options(kind: str) -> None:
+def test_check_type_declares_its_name_levels_and_options(kind: str) -> None:
     check_type = load_kind(kind)
     assert check_type.kind == kind
     assert check_type.levels
     assert check_type.options_model.__doc__
 
 
-@pytest.mark.parametrize("kind", OWN)
+@pytest.mark.parametrize("kind", BUILTIN_KINDS)
 def test_a_type_declares_its_default_level_and_its_key_measurements(kind: str) -> None:
     check_type = load_kind(kind)
-    metrics = [describe(kind, each).metric for each in check_type.measurements]
+    metrics = [describe(kind, measurement).metric for measurement in check_type.measurements]
     assert check_type.default_level in check_type.levels
     assert len(set(metrics)) == len(metrics)
-    assert kind in ONLY_CONNECTS or 1 <= sum(each.is_key for each in check_type.measurements) <= 3
+    assert kind in CONNECT_ONLY_KINDS or 1 <= sum(measurement.is_key for measurement in check_type.measurements) <= 3
 
 
 def test_a_result_that_is_not_healthy_cannot_be_built_without_a_cause() -> None:
     """Only checks.findings constructs one, and its functions require a Cause."""
-    built = [
+    violations = [
         f"{path.name}:{node.lineno}"
         for path in (Path(__file__).parents[2] / "checks").rglob("*.py")
         if path.name != "findings.py"
@@ -108,7 +108,7 @@ def test_a_result_that_is_not_healthy_cannot_be_built_without_a_cause() -> None:
         if isinstance(node, ast.Call) and ast.unparse(node.func) in {"Result", "Finding"}
         if [ast.unparse(argument) for argument in node.args[:1]] != ["Status.HEALTHY"]
     ]
-    assert built == []
+    assert violations == []
 
 
 @pytest.mark.parametrize("kind", OPTIONS)
@@ -119,32 +119,32 @@ def test_an_unknown_option_is_refused(kind: str) -> None:
 
 @pytest.mark.parametrize("kind", OPTIONS)
 def test_options_do_not_change_and_show_no_secret(kind: str) -> None:
-    options = make(kind, Level.LIVENESS, 1).options
+    options = make_check(kind, Level.LIVENESS, 1).options
     with pytest.raises(ValidationError):
         setattr(options, next(iter(type(options).model_fields)), "other")
     assert "hunter2" not in repr(options) + options.model_dump_json()
 
 
 @pytest.mark.parametrize(("kind", "level"), CASES)
-async def test_a_hung_target_is_unhealthy_at_the_deadline(kind: str, level: Level) -> None:
+async def test_hung_target_is_unhealthy_at_the_deadline(kind: str, level: Level) -> None:
     """The timeout is raised step by step, because on a busy machine a short one may expire before the probe is sent."""
     async with hung_target(kind) as port:
         for timeout_s in (0.3, 3.0, 30.0):
-            began = time.monotonic()
-            result = await probe(make(kind, level, port), timeout_s)
-            took_s = time.monotonic() - began
+            started = time.monotonic()
+            result = await probe(make_check(kind, level, port), timeout_s)
+            elapsed_s = time.monotonic() - started
             if "could not be probed" not in result.sentence:
                 break
     assert_well_formed(result)
     assert result.status is Status.UNHEALTHY
     assert f"did not respond within {timeout_s:g} s" in result.sentence
-    assert timeout_s - 0.01 <= result.latency_s <= took_s
+    assert timeout_s - 0.01 <= result.latency_s <= elapsed_s
 
 
 @pytest.mark.parametrize(("kind", "level"), CASES)
-async def test_a_target_that_refuses_is_unhealthy(kind: str, level: Level) -> None:
+async def test_target_that_refuses_connections_is_unhealthy(kind: str, level: Level) -> None:
     with refused() as port:
-        result = await probe(make(kind, level, port))
+        result = await probe(make_check(kind, level, port))
     assert_well_formed(result)
     assert result.status is Status.UNHEALTHY
     assert "refuses connections" in result.sentence
@@ -153,29 +153,29 @@ async def test_a_target_that_refuses_is_unhealthy(kind: str, level: Level) -> No
 
 @pytest.mark.parametrize(("kind", "level"), CASES)
 async def test_a_name_that_cannot_be_resolved_only_alerts(kind: str, level: Level) -> None:
-    result = await probe(make(kind, level, 1, "no-such-host.invalid"), 5.0)
+    result = await probe(make_check(kind, level, 1, "no-such-host.invalid"), 5.0)
     assert_well_formed(result)
     assert (result.status, result.is_alert_only) == (Status.UNHEALTHY, True)
     assert "resolved" in result.sentence
 
 
-@pytest.mark.parametrize(("kind", "level"), [case for case in CASES if case[0] not in ONLY_CONNECTS])
+@pytest.mark.parametrize(("kind", "level"), [case for case in CASES if case[0] not in CONNECT_ONLY_KINDS])
 @pytest.mark.parametrize(
-    ("said", "words"), [(GARBAGE, "did not send a valid"), (b"", "closed the connection")], ids=["garbage", "closed in the middle"]
+    ("reply", "message"), [(GARBAGE, "did not send a valid"), (b"", "closed the connection")], ids=["garbage", "closed in the middle"]
 )
-async def test_nonsense_and_silence_are_the_targets_fault(kind: str, level: Level, said: bytes, words: str) -> None:
-    async with answering(said) as port:
-        result = await probe(make(kind, level, port))
+async def test_invalid_reply_or_closed_connection_is_unhealthy(kind: str, level: Level, reply: bytes, message: str) -> None:
+    async with answering(reply) as port:
+        result = await probe(make_check(kind, level, port))
     assert_well_formed(result)
     assert result.status is Status.UNHEALTHY
-    assert words in result.sentence
+    assert message in result.sentence
 
 
-@pytest.mark.parametrize("every_byte", b"\x00\n\x15$*+-:EHNRS{\x80\xff")  # bytes that have a meaning in one of the protocols
-@pytest.mark.parametrize("kind", sorted(set(OPTIONS) - ONLY_CONNECTS))
-async def test_whatever_the_first_byte_there_is_a_result_in_time(kind: str, every_byte: int) -> None:
-    async with answering(bytes([every_byte]) * 64) as port:
-        result = await probe(make(kind, Level.LIVENESS, port), 1.0)
+@pytest.mark.parametrize("first_byte", b"\x00\n\x15$*+-:EHNRS{\x80\xff")  # bytes that have a meaning in one of the protocols
+@pytest.mark.parametrize("kind", sorted(set(OPTIONS) - CONNECT_ONLY_KINDS))
+async def test_reply_with_any_first_byte_yields_a_result_in_time(kind: str, first_byte: int) -> None:
+    async with answering(bytes([first_byte]) * 64) as port:
+        result = await probe(make_check(kind, Level.LIVENESS, port), 1.0)
     assert_well_formed(result)
     assert result.status in {Status.UNHEALTHY, Status.UNKNOWN}
 
@@ -183,31 +183,31 @@ async def test_whatever_the_first_byte_there_is_a_result_in_time(kind: str, ever
 @pytest.mark.parametrize(("kind", "level"), CASES)
 async def test_a_cancelled_probe_ends_at_once_and_leaves_nothing_behind(kind: str, level: Level) -> None:
     async with hung_target(kind) as port:
-        before = descriptors()
+        before = open_sockets()
         tasks = asyncio.all_tasks()
-        check = make(kind, level, port)
+        check = make_check(kind, level, port)
         log = RunLog()
-        running = asyncio.create_task(check.probe(200.0, log))
+        task = asyncio.create_task(check.probe(200.0, log))
         await eventually_async(lambda: any("connecting" in line for line in log.lines))
-        running.cancel()
-        began = time.monotonic()
+        task.cancel()
+        started = time.monotonic()
         with pytest.raises(asyncio.CancelledError):
-            await running
-        assert time.monotonic() - began < PATIENCE_S, "without the cancellation the probe would run for 200 s"
+            await task
+        assert time.monotonic() - started < WAIT_LIMIT_S, "without the cancellation the probe would run for 200 s"
         await check.close()
-        del running
-        await eventually_async(lambda: len(descriptors() - before) <= served(kind), what="sockets closed")
-        await eventually_async(lambda: len(asyncio.all_tasks() - tasks) <= served(kind), what="tasks ended")
+        del task
+        await eventually_async(lambda: len(open_sockets() - before) <= server_socket_count(kind), what="sockets closed")
+        await eventually_async(lambda: len(asyncio.all_tasks() - tasks) <= server_socket_count(kind), what="tasks ended")
 
 
-def served(kind: str) -> int:
+def server_socket_count(kind: str) -> int:
     """Return how many sockets (and tasks) the hung server holds for one client."""
-    return 0 if kind in ONLY_CONNECTS else 1
+    return 0 if kind in CONNECT_ONLY_KINDS else 1
 
 
 @pytest.mark.parametrize(("kind", "level"), CASES)
 async def test_a_check_may_be_used_again_after_a_failure_and_closed_twice(kind: str, level: Level) -> None:
-    check = make(kind, level, 1)
+    check = make_check(kind, level, 1)
     await check.close()
     first = await check.probe(1.0, RunLog())
     second = await check.probe(1.0, RunLog())
@@ -217,14 +217,14 @@ async def test_a_check_may_be_used_again_after_a_failure_and_closed_twice(kind: 
 
 
 @pytest.mark.parametrize(
-    ("loaded", "ours"),
+    ("modules", "forbidden"),
     [
         ("checks, checks.base, checks.loading", "'agent', 'actions'"),
         ("checks.network, checks.secret_file, checks.tls_trust", ""),
     ],
     ids=["plugin API", "shared helpers"],
 )
-def test_nobody_pays_for_what_is_not_used(loaded: str, ours: str) -> None:
-    script = f"import sys, {loaded}; print(sorted({{'psycopg', 'aiohttp', 'redis', 'docker', {ours}}} & set(sys.modules)))"
-    said = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=240).stdout
-    assert said.strip() == "[]"
+def test_base_modules_import_no_heavy_dependencies(modules: str, forbidden: str) -> None:
+    script = f"import sys, {modules}; print(sorted({{'psycopg', 'aiohttp', 'redis', 'docker', {forbidden}}} & set(sys.modules)))"
+    output = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=240).stdout
+    assert output.strip() == "[]"

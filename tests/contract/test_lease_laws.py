@@ -23,7 +23,7 @@ from agent.decision.lease import (
 )
 from agent.toolkit.instant import Instant, has_passed
 
-PLAIN = LeaseRecord("pg", "a", "boot-1", 3, 7, "n7", Terms(5.0, 0.5), LeaseState.HELD, ("a", "b", "c"), 2)
+BASE_RECORD = LeaseRecord("pg", "a", "boot-1", 3, 7, "n7", Terms(5.0, 0.5), LeaseState.HELD, ("a", "b", "c"), 2)
 
 
 @dataclass(frozen=True)
@@ -54,22 +54,22 @@ terms = st.builds(Terms, st.sampled_from([0.5, 1.0, 5.0, 10.0]), st.sampled_from
 
 
 @given(clocks, clocks, terms, st.floats(0, 5), st.floats(0, 5))
-def test_at_the_moment_a_lease_expires_its_holder_is_over_and_fenced(
-    holder: DriftingClocks, observer: DriftingClocks, of_record: Terms, commit_s: float, see_s: float
+def test_holder_is_past_its_deadline_and_fenced_when_the_lease_expires(
+    holder: DriftingClocks, observer: DriftingClocks, record_terms: Terms, commit_s: float, observe_delay_s: float
 ) -> None:
-    record = replace(PLAIN, terms=of_record)
-    seen_s = commit_s + see_s
+    record = replace(BASE_RECORD, terms=record_terms)
+    seen_s = commit_s + observe_delay_s
     held_lease = HeldLease(record, 1, "session", holder.at(0))
     observed_lease = observe(None, record, 1, observer.at(seen_s))
     expires_s = observer.moment_after_s(seen_s, observed_lease.wait_s)
     assert is_expired(observed_lease, Terms(0.1, 0.0), observer.at(expires_s))
     assert not is_expired(observed_lease, Terms(0.1, 0.0), observer.at(expires_s - 10 * TOLERANCE_S))
     assert held_lease.deadline is not None
-    assert has_passed(held_lease.deadline.after(of_record.fence_budget_s - 10 * TOLERANCE_S), holder.at(expires_s))
+    assert has_passed(held_lease.deadline.after(record_terms.fence_budget_s - 10 * TOLERANCE_S), holder.at(expires_s))
 
 
 @dataclass
-class World:
+class LeaseModel:
     """A holder, a store and an observer. Renewals commit, get lost or lose their response, and the terms change between them."""
 
     holder: DriftingClocks
@@ -84,26 +84,26 @@ class World:
     observed_lease: ObservedLease | None = None
 
     def __post_init__(self) -> None:
-        record = replace(PLAIN, terms=self.terms)
-        dated = HeldLease(record, 1, "session", self.holder.at(0))
-        self.held_lease = replace(dated, confirmed_sent_at=None, adopted_deadline=dated.deadline) if self.adopted else dated
+        record = replace(BASE_RECORD, terms=self.terms)
+        confirmed = HeldLease(record, 1, "session", self.holder.at(0))
+        self.held_lease = replace(confirmed, confirmed_sent_at=None, adopted_deadline=confirmed.deadline) if self.adopted else confirmed
         self.stored = (record, 1)
 
-    def send(self, new: Terms, fate: str) -> None:
+    def send(self, new_terms: Terms, outcome: str) -> None:
         sequence = self.held_lease.last_sequence + 1
-        record = replace(PLAIN, sequence=sequence, nonce=f"n{sequence}", terms=new)
-        over = self.held_lease.index
+        record = replace(BASE_RECORD, sequence=sequence, nonce=f"n{sequence}", terms=new_terms)
+        base_index = self.held_lease.index
         self.held_lease = with_attempt(self.held_lease, Attempt(record, self.holder.at(self.now_s)))
-        if fate == "delayed":
-            self.in_flight.append((record, over))
-        elif fate != "lost":
-            self.commit(record, over)
-        if fate == "answered" and over + 1 == self.stored[1]:
+        if outcome == "delayed":
+            self.in_flight.append((record, base_index))
+        elif outcome != "lost":
+            self.commit(record, base_index)
+        if outcome == "answered" and base_index + 1 == self.stored[1]:
             self.read_back()
 
-    def commit(self, record: LeaseRecord, over: int) -> None:
-        if over == self.stored[1]:
-            self.stored = (record, over + 1)
+    def commit(self, record: LeaseRecord, base_index: int) -> None:
+        if base_index == self.stored[1]:
+            self.stored = (record, base_index + 1)
 
     def land(self) -> None:
         """Deliver the oldest delayed write."""
@@ -111,9 +111,9 @@ class World:
             self.commit(*self.in_flight.pop(0))
 
     def read_back(self) -> None:
-        settled = reconcile(self.held_lease, *self.stored)
-        assert settled is not None, "the model has no other writer"
-        self.held_lease = settled
+        reconciled = reconcile(self.held_lease, *self.stored)
+        assert reconciled is not None, "the model has no other writer"
+        self.held_lease = reconciled
 
     def observe(self) -> None:
         seen = self.observer.at(self.now_s)
@@ -143,13 +143,13 @@ steps = st.one_of(
 
 @settings(max_examples=500)
 @given(clocks, clocks, st.booleans(), terms, st.lists(steps, max_size=12))
-def test_no_order_of_lost_writes_and_changed_terms_lets_an_observer_be_first(
-    holder: DriftingClocks, observer: DriftingClocks, adopted: bool, first: Terms, script: list[tuple[Any, ...]]
+def test_holder_expires_first_for_any_order_of_lost_writes_and_changed_terms(
+    holder: DriftingClocks, observer: DriftingClocks, adopted: bool, initial_terms: Terms, script: list[tuple[Any, ...]]
 ) -> None:
-    world = World(holder, observer, adopted, first)
+    model = LeaseModel(holder, observer, adopted, initial_terms)
     for name, *arguments in script:
         if name == "pass":
-            world.now_s += arguments[0]
+            model.now_s += arguments[0]
         else:
-            getattr(world, name)(*arguments)
-        world.check()
+            getattr(model, name)(*arguments)
+        model.check()

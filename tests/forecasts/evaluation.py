@@ -20,20 +20,20 @@ LATENCY = "quorate:check_duration:mean5m"
 _RECORDED = re.compile(r"(quorate:runs_out_within:seconds|quorate:check_duration:floor30m)(?:\{within(!?=)\"(\w+)\"\})?(?:\[(\w+)\])?")
 
 
-def groups() -> dict[str, dict[str, Any]]:
+def rule_groups() -> dict[str, dict[str, Any]]:
     return {group["name"]: group for group in yaml.safe_load(RULES.read_text(encoding="utf-8"))["groups"]}
 
 
-def shipped(alert: str) -> str:
+def alert_expression(alert: str) -> str:
     """Return the shipped alert as one expression. Recording rules do not run on imported samples, so they become subqueries."""
-    rules = groups()["quorate-forecasts"]["rules"]
+    rules = rule_groups()["quorate-forecasts"]["rules"]
 
     def inline(match: re.Match[str]) -> str:
-        name, operator, wanted, window = match.groups()
+        name, operator, label_value, window = match.groups()
         parts = []
         for rule in (rule for rule in rules if rule.get("record") == name):
             within = rule.get("labels", {}).get("within", "")
-            if operator is None or (within == wanted) == (operator == "="):
+            if operator is None or (within == label_value) == (operator == "="):
                 parts.append(f'label_replace({rule["expr"]}, "within", "{within}", "", "")')
         # A subquery has a sample at each end of its range in Prometheus 2. The same range of recorded samples has one fewer.
         return f"({' or '.join(parts)})" + (f"[{_seconds(window) - 1}s:{STEP_S}s]" if window else "")
@@ -53,7 +53,7 @@ def _samples(metric: str, rows: Values) -> Iterator[str]:
 
 
 @contextmanager
-def serving(binary: Path, promtool: Path, free: Values, latency: Values) -> Iterator[Prometheus]:
+def prometheus_with_series(binary: Path, promtool: Path, free: Values, latency: Values) -> Iterator[Prometheus]:
     """Run a Prometheus that contains these series, all of which belong to one critical check."""
 
     def lines() -> Iterator[str]:
@@ -70,10 +70,10 @@ def serving(binary: Path, promtool: Path, free: Values, latency: Values) -> Iter
 
 def firing(prometheus: Prometheus, expression: str, rows: int) -> dict[str, Mask]:
     """Return where the expression has a result in the scored days, by the label `within`. The key "" covers all results."""
-    found = {"": np.zeros((rows, END), bool)}
+    masks = {"": np.zeros((rows, END), bool)}
     period = {"start": START_S + STEP_S * BEGIN, "end": START_S + STEP_S * (END - 1), "step": STEP_S}
     for series in prometheus.get("query_range", query=expression, **period)["result"]:
         at = [(time_s - START_S) // STEP_S for time_s, _ in series["values"]]
         for key in ("", series["metric"].get("within", "")):
-            found.setdefault(key, np.zeros((rows, END), bool))[int(series["metric"]["row"]), at] = True
-    return found
+            masks.setdefault(key, np.zeros((rows, END), bool))[int(series["metric"]["row"]), at] = True
+    return masks

@@ -8,7 +8,7 @@ import numpy as np
 
 from tests.forecasts.series import BEGIN, DAY, END, HOUR, Mask, Values
 
-SAME_WARNING = 6 * HOUR
+MERGE_GAP = 6 * HOUR
 """Stretches of firing that are at most this far apart count as one warning."""
 TRUE_WITHIN = 72 * HOUR
 USEFUL_LEAD = HOUR
@@ -18,8 +18,8 @@ USEFUL_LEAD = HOUR
 class Score:
     """Totals over any number of series. `leads_h` has the lead time of each detected event."""
 
-    true: int = 0
-    false: int = 0
+    true_warnings: int = 0
+    false_warnings: int = 0
     events: int = 0
     healthy: int = 0
     false_on_healthy: int = 0
@@ -27,7 +27,7 @@ class Score:
 
     @property
     def precision(self) -> float:
-        return self.true / max(1, self.true + self.false)
+        return self.true_warnings / max(1, self.true_warnings + self.false_warnings)
 
     @property
     def recall(self) -> float:
@@ -43,13 +43,13 @@ class Score:
         A warning is true if the resource runs out within 72 h. An exhaustion is detected if a true warning came at least 1 h before.
         """
         for row, fires in zip(free, firing, strict=True):
-            out = next(iter(np.flatnonzero(row <= 0).tolist()), None)
-            if out is not None and out <= BEGIN:
+            exhausted_at = next(iter(np.flatnonzero(row <= 0).tolist()), None)
+            if exhausted_at is not None and exhausted_at <= BEGIN:
                 continue
-            warnings = _warnings(fires[:out])
-            leads = [out - start for start in warnings if out is not None and out - start <= TRUE_WITHIN]
-            self._count(len(warnings), len(leads), is_healthy=out is None)
-            if out is not None and out <= END:
+            warnings = _warnings(fires[:exhausted_at])
+            leads = [exhausted_at - start for start in warnings if exhausted_at is not None and exhausted_at - start <= TRUE_WITHIN]
+            self._count(len(warnings), len(leads), is_healthy=exhausted_at is None)
+            if exhausted_at is not None and exhausted_at <= END:
                 self.events += 1
                 self.leads_h += [lead / HOUR for lead in leads[:1] if lead >= USEFUL_LEAD]
 
@@ -62,9 +62,9 @@ class Score:
             self.events += bool(row.any())
             self.leads_h += [lead / HOUR for lead in leads[:1]]
 
-    def _count(self, warnings: int, true: int, *, is_healthy: bool) -> None:
-        self.true += true
-        self.false += warnings - true
+    def _count(self, warnings: int, true_count: int, *, is_healthy: bool) -> None:
+        self.true_warnings += true_count
+        self.false_warnings += warnings - true_count
         self.healthy += is_healthy
         self.false_on_healthy += warnings if is_healthy else 0
 
@@ -72,4 +72,4 @@ class Score:
 def _warnings(fires: Mask) -> list[int]:
     """Return the sample at which each warning in the scored days begins."""
     at = BEGIN + np.flatnonzero(fires[BEGIN:END])
-    return at[np.diff(at, prepend=0) > SAME_WARNING].tolist()
+    return at[np.diff(at, prepend=0) > MERGE_GAP].tolist()

@@ -145,9 +145,9 @@ class Generator:
     def full_within_an_hour(self) -> Values:
         return self._with_leak(0.85 * self.flat(), 2, HOUR)
 
-    def headroom(self, kinds: Sequence[Callable[[Generator], Values]], each: int) -> Values:
+    def headroom(self, kinds: Sequence[Callable[[Generator], Values]], rows_per_kind: int) -> Values:
         """Return the free share over time, with `rows_per_kind` rows for each kind."""
-        return np.array([1 - np.clip(kind(self) + 0.001 * self._noise(), 0, 1) for kind in kinds for _ in range(each)])
+        return np.array([1 - np.clip(kind(self) + 0.001 * self._noise(), 0, 1) for kind in kinds for _ in range(rows_per_kind)])
 
     def latency(self, rows: int) -> tuple[Values, Mask]:
         """Return latencies in seconds, and a mask of the slowdowns, which occur in every other row.

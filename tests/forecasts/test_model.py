@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from tests.forecasts import model
-from tests.forecasts.evaluation import firing, serving, shipped
+from tests.forecasts.evaluation import alert_expression, firing, prometheus_with_series
 from tests.forecasts.scoring import Score
 from tests.forecasts.series import BEGIN, DAY, END, HOUR, KINDS, LENGTH, Generator
 from tests.plugins.left_out import require_part
@@ -15,24 +15,24 @@ from tests.plugins.left_out import require_part
 @pytest.mark.slow
 def test_prometheus_fires_at_exactly_the_samples_at_which_the_model_does() -> None:
     generator = Generator(seed=1)
-    free = generator.headroom(KINDS, each=3)
+    free = generator.headroom(KINDS, rows_per_kind=3)
     (latency, _) = generator.latency(12)
-    with serving(require_part("Prometheus"), require_part("promtool"), free, latency) as prometheus:
-        found = firing(prometheus, shipped("QuorateRunsOut"), len(free))
-        found["slower"] = firing(prometheus, shipped("QuorateCheckSlower"), len(latency))[""]
+    with prometheus_with_series(require_part("Prometheus"), require_part("promtool"), free, latency) as prometheus:
+        actual = firing(prometheus, alert_expression("QuorateRunsOut"), len(free))
+        actual["slower"] = firing(prometheus, alert_expression("QuorateCheckSlower"), len(latency))[""]
     for name, expected in (model.runs_out(free) | {"slower": model.is_slower(latency)}).items():
         assert expected[:, BEGIN:END].any(), name
-        np.testing.assert_array_equal(found[name][:, BEGIN:], expected[:, BEGIN:END], name)
+        np.testing.assert_array_equal(actual[name][:, BEGIN:], expected[:, BEGIN:END], name)
 
 
 @pytest.mark.parametrize(
     ("runs_out", "hours_before", "expected"),
     [
-        (True, [10, 5], Score(true=1, events=1, leads_h=[10])),
-        (True, [73, 2], Score(true=1, false=1, events=1, leads_h=[2])),
-        (True, [0.5], Score(true=1, events=1)),
+        (True, [10, 5], Score(true_warnings=1, events=1, leads_h=[10])),
+        (True, [73, 2], Score(true_warnings=1, false_warnings=1, events=1, leads_h=[2])),
+        (True, [0.5], Score(true_warnings=1, events=1)),
         (True, [-1], Score(events=1)),
-        (False, [10, 2], Score(false=2, healthy=1, false_on_healthy=2)),
+        (False, [10, 2], Score(false_warnings=2, healthy=1, false_on_healthy=2)),
     ],
 )
 def test_a_warning_counts_only_if_it_is_true_and_in_time(runs_out: bool, hours_before: list[float], expected: Score) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.forecasts.evaluation import groups
+from tests.forecasts.evaluation import rule_groups
 from tests.plugins.left_out import require_part
 
 pytestmark = pytest.mark.slow
@@ -18,10 +18,10 @@ HOUR = 60
 DAY = 24 * 60
 
 
-def assert_firing(folder: Path, series: Mapping[str, list[float]], step_min: int, expected: Mapping[tuple[int, int], list[str]]) -> None:
+def assert_firing(directory: Path, series: Mapping[str, list[float]], step_min: int, expected: Mapping[tuple[int, int], list[str]]) -> None:
     """Assert which checks have an alert in each period. The keys of `expected` are the start and end of a period, in minutes."""
-    severity = groups()["quorate-checks"]["rules"][0]
-    rules = {"groups": [{"name": "forecasts", "rules": [severity, *groups()["quorate-forecasts"]["rules"]]}]}
+    severity = rule_groups()["quorate-checks"]["rules"][0]
+    rules = {"groups": [{"name": "forecasts", "rules": [severity, *rule_groups()["quorate-forecasts"]["rules"]]}]}
     queries = [
         {
             "expr": f"group by (check) (last_over_time(ALERTS[{end - start}m]))",
@@ -32,14 +32,14 @@ def assert_firing(folder: Path, series: Mapping[str, list[float]], step_min: int
     ]
     inputs = [{"series": name, "values": " ".join(f"{value:.6f}" for value in values)} for name, values in series.items()]
     test = {"interval": f"{step_min}m", "input_series": inputs, "promql_expr_test": queries}
-    (folder / "rules.yml").write_text(json.dumps(rules))
-    (folder / "test.yml").write_text(json.dumps({"rule_files": ["rules.yml"], "evaluation_interval": f"{step_min}m", "tests": [test]}))
-    command = [require_part("promtool"), "test", "rules", folder / "test.yml"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    (directory / "rules.yml").write_text(json.dumps(rules))
+    (directory / "test.yml").write_text(json.dumps({"rule_files": ["rules.yml"], "evaluation_interval": f"{step_min}m", "tests": [test]}))
+    command = [require_part("promtool"), "test", "rules", directory / "test.yml"]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
-def test_cycles_and_steps_are_quiet_and_a_stopped_cleanup_is_not(tmp_path: Path) -> None:
+def test_stopped_cleanup_fires_an_alert_but_cycles_and_steps_do_not(tmp_path: Path) -> None:
     def sawtooth(minute: int, last_cleanup: int = 14 * DAY) -> float:
         return max(0.5 - 0.4 * (minute - min(minute // DAY * DAY, last_cleanup)) / DAY, 0)
 
@@ -51,8 +51,8 @@ def test_cycles_and_steps_are_quiet_and_a_stopped_cleanup_is_not(tmp_path: Path)
     }
     minutes = range(0, 14 * DAY + 1, 15)
     series = {}
-    for check, at in free.items():
-        series[f'quorate_headroom_ratio{{check="{check}", resource="disk"}}'] = [at(minute) for minute in minutes]
+    for check, value_at in free.items():
+        series[f'quorate_headroom_ratio{{check="{check}", resource="disk"}}'] = [value_at(minute) for minute in minutes]
         series |= {f'quorate_check_status{{check="{check}", state="{state}"}}': [0] * len(minutes) for state in ("unhealthy", "degraded")}
     expected = {
         (7 * DAY, 9 * DAY): ["enlarged"],
@@ -72,8 +72,8 @@ def test_a_threefold_latency_fires_after_half_an_hour_and_a_nightly_slow_hour_do
     }
     minutes = range(0, slow_from + 2 * HOUR + 1, 2)
     series = {}
-    for check, at in seconds.items():
-        series[f'quorate_check_duration_seconds_sum{{check="{check}"}}'] = list(accumulate(at(minute) for minute in minutes))
+    for check, value_at in seconds.items():
+        series[f'quorate_check_duration_seconds_sum{{check="{check}"}}'] = list(accumulate(value_at(minute) for minute in minutes))
         series[f'quorate_check_duration_seconds_count{{check="{check}"}}'] = list(range(1, len(minutes) + 1))
     expected = {(0, slow_from + 30): [], (slow_from + 30, slow_from + 40): ["threefold"], (0, slow_from + 2 * HOUR): ["threefold"]}
     assert_firing(tmp_path, series, 2, expected)

@@ -15,17 +15,17 @@ def install_program(name: str, *packages: str) -> None:
     """
     if shutil.which("micromamba") is None:
         raise CannotObtain("there is no micromamba")
-    folder = cache_bin().parent / name
-    half = folder.with_name(f".{name}.{os.getpid()}")
+    directory = cache_bin().parent / name
+    partial = directory.with_name(f".{name}.{os.getpid()}")
     try:
         channel = ("--override-channels", "--channel", "conda-forge")
-        own = cache_bin().parent / "micromamba"
-        settings = {"MAMBA_ROOT_PREFIX": str(own), "CONDA_PKGS_DIRS": str(own / "pkgs"), "XDG_CACHE_HOME": str(own)}
+        mamba_root = cache_bin().parent / "micromamba"
+        settings = {"MAMBA_ROOT_PREFIX": str(mamba_root), "CONDA_PKGS_DIRS": str(mamba_root / "pkgs"), "XDG_CACHE_HOME": str(mamba_root)}
         settings["MAMBA_REGISTER_ENVS"] = "false"  # it would list the directory in ~/.conda
-        command = ("micromamba", "create", "--yes", "--prefix", str(half), *channel, *(packages or (name,)))
-        run(*command, environment=settings, error_mark="error")
-        shutil.rmtree(folder, ignore_errors=True)
-        half.rename(folder)
+        command = ("micromamba", "create", "--yes", "--prefix", str(partial), *channel, *(packages or (name,)))
+        run(*command, environment=settings, error_prefix="error")
+        shutil.rmtree(directory, ignore_errors=True)
+        partial.rename(directory)
     finally:
-        shutil.rmtree(half, ignore_errors=True)
-    link_into_cache(folder / "bin" / name)
+        shutil.rmtree(partial, ignore_errors=True)
+    link_into_cache(directory / "bin" / name)

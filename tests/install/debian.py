@@ -45,13 +45,13 @@ def unpack(packages: Sequence[str], programs: Sequence[str] = (), *, on_path: bo
     with _apt() as apt, scratch_directory() as scratch:
         new = scratch / "tree"
         _extract(apt, packages, new)
-        found = [path for pattern in programs for path in sorted(new.glob(pattern))]
-        _set_library_path(apt, new, {path.resolve() for path in found})
+        program_paths = [path for pattern in programs for path in sorted(new.glob(pattern))]
+        _set_library_path(apt, new, {path.resolve() for path in program_paths})
         tree.parent.mkdir(exist_ok=True)
         if tree.exists():
             tree.rename(scratch / "old")
         new.rename(tree)
-        for program in found if on_path else ():
+        for program in program_paths if on_path else ():
             link_into_cache(tree / program.relative_to(new))
 
 
@@ -71,18 +71,18 @@ def for_all_users(path: Path) -> Path:
     """Return a path that all users can read: `path` itself or, if root's cache is private, the same file in a temporary copy."""
     trees = tree_of("").resolve()
     real = path.resolve()
-    if os.geteuid() != 0 or not real.is_relative_to(trees) or all(each.stat().st_mode & stat.S_IXOTH for each in real.parents):
+    if os.geteuid() != 0 or not real.is_relative_to(trees) or all(directory.stat().st_mode & stat.S_IXOTH for directory in real.parents):
         return path
     copy = Path(tempfile.mkdtemp(prefix="q-debian-", dir="/tmp"))
     atexit.register(shutil.rmtree, copy, ignore_errors=True)
     copy.chmod(0o755)
-    inside = real.relative_to(trees)
+    relative_path = real.relative_to(trees)
     hard_links = ("--link",) if copy.stat().st_dev == real.stat().st_dev else ()
     try:
-        run("cp", "--archive", *hard_links, str(trees / inside.parts[0]), str(copy))
+        run("cp", "--archive", *hard_links, str(trees / relative_path.parts[0]), str(copy))
     except CannotObtain:  # hard links do not cross mount points, even on one device
-        run("cp", "--archive", "--remove-destination", str(trees / inside.parts[0]), str(copy))
-    return copy / inside
+        run("cp", "--archive", "--remove-destination", str(trees / relative_path.parts[0]), str(copy))
+    return copy / relative_path
 
 
 @contextmanager
@@ -116,8 +116,18 @@ def _update(apt: tuple[str, ...]) -> None:
 def _download(apt: Sequence[str], packages: Sequence[str], target: Path, *options: str) -> list[Path]:
     """Download the packages and their missing dependencies."""
     (target / "partial").mkdir(parents=True)
-    where = f"-oDir::Cache::archives={target}"
-    run(*apt, where, *options, "--download-only", "--reinstall", "--no-install-recommends", "install", *packages, environment=QUIET)
+    archives_option = f"-oDir::Cache::archives={target}"
+    run(
+        *apt,
+        archives_option,
+        *options,
+        "--download-only",
+        "--reinstall",
+        "--no-install-recommends",
+        "install",
+        *packages,
+        environment=QUIET,
+    )
     return sorted(target.glob("*.deb"))
 
 
@@ -138,41 +148,41 @@ def _set_library_path(apt: Sequence[str], tree: Path, programs: set[Path]) -> No
         patchelf.parents[3].mkdir(exist_ok=True)
         _extract(apt, ("patchelf",), tree_of("patchelf"))
     for program in programs:
-        search_path = ":".join(f"$ORIGIN/{os.path.relpath(each, program.parent)}" for each in libraries)
+        search_path = ":".join(f"$ORIGIN/{os.path.relpath(directory, program.parent)}" for directory in libraries)
         run(str(patchelf), "--force-rpath", "--set-rpath", search_path, str(program))
 
 
-def make_tree(place: Path, release: str, *packages: str) -> None:
+def make_tree(target: Path, release: str, *packages: str) -> None:
     """Install a Debian release in a directory, from this machine's mirror, with these packages and without package lists."""
-    own_release = run("sh", "-c", '. /etc/os-release; echo "$VERSION_CODENAME"').strip()
+    host_release = run("sh", "-c", '. /etc/os-release; echo "$VERSION_CODENAME"').strip()
     with _apt() as apt:
         targets = run(*apt, "indextargets", "--format", "$(CODENAME) $(REPO_URI)", "Created-By: Packages").splitlines()
-    mirrors = [uri for codename, uri in (line.split(" ", 1) for line in targets) if codename == own_release]
-    half = place.with_name(f".{place.name}.{os.getpid()}")
+    mirrors = [uri for codename, uri in (line.split(" ", 1) for line in targets) if codename == host_release]
+    partial = target.with_name(f".{target.name}.{os.getpid()}")
     try:
-        with_them = ("--variant=minbase", f"--include={','.join(packages)}")
-        run("debootstrap", "--foreign", *with_them, release, str(half), *mirrors[:1], timeout_s=900)
-        (half / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n", encoding="ascii")  # no service starts in the chroot
-        (half / "usr/sbin/policy-rc.d").chmod(0o755)
-        run("chroot", str(half), "/debootstrap/debootstrap", "--second-stage", timeout_s=900)
-        for left in ("var/cache/apt", "var/lib/apt/lists", "debootstrap"):
-            shutil.rmtree(half / left, ignore_errors=True)
-        (half / "etc/apt/sources.list").write_text("", encoding="ascii")
-        half.rename(place)
+        package_options = ("--variant=minbase", f"--include={','.join(packages)}")
+        run("debootstrap", "--foreign", *package_options, release, str(partial), *mirrors[:1], timeout_s=900)
+        (partial / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n", encoding="ascii")  # no service starts in the chroot
+        (partial / "usr/sbin/policy-rc.d").chmod(0o755)
+        run("chroot", str(partial), "/debootstrap/debootstrap", "--second-stage", timeout_s=900)
+        for leftover in ("var/cache/apt", "var/lib/apt/lists", "debootstrap"):
+            shutil.rmtree(partial / leftover, ignore_errors=True)
+        (partial / "etc/apt/sources.list").write_text("", encoding="ascii")
+        partial.rename(target)
     finally:
-        shutil.rmtree(half, ignore_errors=True)
+        shutil.rmtree(partial, ignore_errors=True)
 
 
-def extend_tree(tree: Path, place: Path, *packages: str) -> None:
+def extend_tree(tree: Path, target: Path, *packages: str) -> None:
     """Copy a tree from `make_tree`, and install more packages in it. This machine's apt downloads them, as the tree has no index."""
-    half = place.with_name(f".{place.name}.{os.getpid()}")
+    partial = target.with_name(f".{target.name}.{os.getpid()}")
     try:
-        run("cp", "-a", str(tree), str(half))
+        run("cp", "-a", str(tree), str(partial))
         with _apt() as apt:
-            _download(apt, packages, half / "fetched", f"-oDir::State::status={half}/var/lib/dpkg/status")
+            _download(apt, packages, partial / "fetched", f"-oDir::State::status={partial}/var/lib/dpkg/status")
         install = "mkdir -p /var/lib/apt/lists/partial /var/cache/apt/archives/partial && apt-get -y install /fetched/*.deb"
-        run("chroot", str(half), "sh", "-c", install, environment=QUIET)
-        shutil.rmtree(half / "fetched")
-        half.rename(place)
+        run("chroot", str(partial), "sh", "-c", install, environment=QUIET)
+        shutil.rmtree(partial / "fetched")
+        partial.rename(target)
     finally:
-        shutil.rmtree(half, ignore_errors=True)
+        shutil.rmtree(partial, ignore_errors=True)

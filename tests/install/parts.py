@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-Say = Callable[[str], None]
+LogFunction = Callable[[str], None]
 SBIN = "/usr/sbin:/sbin"
 
 
@@ -31,12 +31,12 @@ class Part:
 
     name: str
     purpose: str
-    how: str
+    hint: str
     find: Callable[[], Path | None]
-    obtain: Callable[[Say], None]
+    obtain: Callable[[LogFunction], None]
     """Fetches the part, and reports progress if that takes long."""
     cost: str
-    stand_in: str | None = None
+    fallback: str | None = None
     is_built: bool = False
     """Whether it takes minutes to obtain. If so, tests/run.py builds it in the background and postpones the tests that need it."""
     system_packages: tuple[str, ...] = ()
@@ -70,28 +70,28 @@ def scratch_directory() -> Iterator[Path]:
         yield Path(name)
 
 
-def find_program(name: str, version: str | None = None, ask: tuple[str, ...] = ("version",)) -> Path | None:
+def find_program(name: str, version: str | None = None, version_args: tuple[str, ...] = ("version",)) -> Path | None:
     """Find a program on PATH, in the sbin directories or in the cache. With `version`, its version output must contain that text."""
     on_path = shutil.which(name) or shutil.which(name, path=SBIN)
-    candidates = [Path(each) for each in (on_path, shutil.which(name, path=str(cache_bin()))) if each is not None]
-    return next((each for each in candidates if version is None or version in _said_by(each, ask)), None)
+    candidates = [Path(candidate) for candidate in (on_path, shutil.which(name, path=str(cache_bin()))) if candidate is not None]
+    return next((candidate for candidate in candidates if version is None or version in _output_of(candidate, version_args)), None)
 
 
-def _said_by(program: Path, ask: tuple[str, ...]) -> str:
+def _output_of(program: Path, version_args: tuple[str, ...]) -> str:
     try:
-        done = subprocess.run((program, *ask), check=False, capture_output=True, text=True, timeout=240)
+        result = subprocess.run((program, *version_args), check=False, capture_output=True, text=True, timeout=240)
     except (OSError, subprocess.TimeoutExpired):
         return ""
-    return done.stdout + done.stderr
+    return result.stdout + result.stderr
 
 
 def put_into_cache(program: Path) -> None:
     """Copy a program into the cache atomically."""
     cache_bin().mkdir(parents=True, exist_ok=True)
-    half = cache_bin() / f".{program.name}.{os.getpid()}"
-    shutil.copy2(program, half)
-    half.chmod(0o755)
-    half.replace(cache_bin() / program.name)
+    partial = cache_bin() / f".{program.name}.{os.getpid()}"
+    shutil.copy2(program, partial)
+    partial.chmod(0o755)
+    partial.replace(cache_bin() / program.name)
 
 
 def link_into_cache(program: Path) -> None:
@@ -104,10 +104,10 @@ def link_into_cache(program: Path) -> None:
 
 def run(
     *command: str,
-    folder: Path = Path("/"),
+    directory: Path = Path("/"),
     timeout_s: float = 600,
     environment: Mapping[str, str] | None = None,
-    error_mark: str = "E:",
+    error_prefix: str = "E:",
     nice: bool = False,
 ) -> str:
     """Run a program and return its output. With `nice`, it runs at a low priority.
@@ -115,7 +115,7 @@ def run(
     If it fails, raise CannotObtain with the lines that start with `error_prefix`, or else with its last line.
     """
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             ("nice", *command) if nice else command,
             check=False,
             stdin=subprocess.DEVNULL,
@@ -123,15 +123,15 @@ def run(
             stderr=subprocess.STDOUT,
             text=True,
             timeout=timeout_s,
-            cwd=folder,
+            cwd=directory,
             env=os.environ | {"LC_ALL": "C", "PIP_CACHE_DIR": str(cache_bin().parent / "pip")} | dict(environment or {}),
         )
     except subprocess.TimeoutExpired as error:
         raise CannotObtain(f"{command[0]} did not end within {timeout_s:.0f} s") from error
     except OSError as error:
         raise CannotObtain(f"{command[0]}: {error.strerror}") from error
-    if done.returncode != 0:
-        lines = done.stdout.splitlines()
-        said = [line for line in lines if line.startswith(error_mark)] or lines[-1:]
-        raise CannotObtain(f"{command[0]} said: {' '.join(said)[:300]}")
-    return done.stdout
+    if result.returncode != 0:
+        lines = result.stdout.splitlines()
+        error_lines = [line for line in lines if line.startswith(error_prefix)] or lines[-1:]
+        raise CannotObtain(f"{command[0]} said: {' '.join(error_lines)[:300]}")
+    return result.stdout

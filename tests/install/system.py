@@ -15,12 +15,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.install.debian import QUIET
-from tests.install.parts import CannotObtain, Say, run
+from tests.install.parts import CannotObtain, LogFunction, run
 
 ETC = Path("/etc")
 POLICY = Path("/usr/sbin/policy-rc.d")
 """Debian runs this program before it starts a package's service."""
-FORBIDDEN = 101
+POLICY_FORBIDDEN = 101
 INSTALL = ("apt-get", "-q", "-y", "-oDPkg::Lock::Timeout=120", "--no-install-recommends", "--no-remove", "install")
 BOOT_LINKS = ("systemd/*/*.wants/*", "systemd/*/*.requires/*", "rc[2-5S].d/S*")
 """The links below /etc that enable a service."""
@@ -30,15 +30,15 @@ class NotConfirmed(CannotObtain):
     """The installation was declined, or there was no terminal to ask on."""
 
 
-def install(packages: Sequence[str], say: Say) -> None:
+def install(packages: Sequence[str], log: LogFunction) -> None:
     """Install the packages after confirmation."""
-    listed = " ".join(packages)
+    package_list = " ".join(packages)
     if shutil.which("apt-get") is None:
         raise CannotObtain("this machine has no apt-get")
     if os.geteuid() != 0:
-        raise CannotObtain(f"apt-get install {listed} needs root")
-    say(f"These system packages have to be installed, with their dependencies: {listed}")
-    say("Their services will be neither started nor enabled.")
+        raise CannotObtain(f"apt-get install {package_list} needs root")
+    log(f"These system packages have to be installed, with their dependencies: {package_list}")
+    log("Their services will be neither started nor enabled.")
     _confirm()
     with _services_stay_stopped(), _services_stay_disabled():
         run("apt-get", "-q", "update", environment=QUIET)
@@ -59,11 +59,11 @@ def _confirm() -> None:
 @contextmanager
 def _services_stay_stopped() -> Iterator[None]:
     if POLICY.exists():
-        if subprocess.run([POLICY, "docker", "start"], check=False, capture_output=True, timeout=60).returncode != FORBIDDEN:
+        if subprocess.run([POLICY, "docker", "start"], check=False, capture_output=True, timeout=60).returncode != POLICY_FORBIDDEN:
             raise CannotObtain(f"{POLICY} would let the new services start; install the packages manually")
         yield
         return
-    POLICY.write_text(f"#!/bin/sh\nexit {FORBIDDEN}\n", encoding="ascii")
+    POLICY.write_text(f"#!/bin/sh\nexit {POLICY_FORBIDDEN}\n", encoding="ascii")
     POLICY.chmod(0o755)
     try:
         yield

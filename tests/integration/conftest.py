@@ -21,13 +21,13 @@ def redis_binary(request: pytest.FixtureRequest) -> Path:
 
 
 @pytest.fixture
-def one(redis_binary: Path) -> Iterator[RedisMember]:
+def redis1(redis_binary: Path) -> Iterator[RedisMember]:
     with RedisMember(redis_binary, "n1") as member:
         yield member
 
 
 @pytest.fixture
-def two(redis_binary: Path) -> Iterator[RedisMember]:
+def redis2(redis_binary: Path) -> Iterator[RedisMember]:
     with RedisMember(redis_binary, "n2") as member:
         yield member
 
@@ -53,5 +53,5 @@ def kubernetes(kubernetes_cluster: KubernetesServer) -> KubernetesServer:
 def browser() -> Iterator[Browser]:
     from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
 
-    with Browser(require_part("Chromium")) as one:
-        yield one
+    with Browser(require_part("Chromium")) as chromium:
+        yield chromium

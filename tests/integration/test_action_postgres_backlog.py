@@ -30,13 +30,13 @@ BACKLOG = {"shared_buffers": "128MB", "max_wal_size": "4GB", "checkpoint_timeout
 
 
 @pytest.fixture
-async def one_group() -> AsyncIterator[Group]:
+async def oldest_group() -> AsyncIterator[Group]:
     """Provide a group on the oldest Postgres version only."""
     async with AsyncExitStack() as stack:
         yield await make_group(stack, VERSIONS[0])
 
 
-async def test_a_standby_that_has_not_replayed_its_own_wal_yet_is_not_taken_for_one_behind() -> None:
+async def test_standby_with_unreplayed_wal_is_not_mistaken_for_a_lagging_one() -> None:
     """Right after a start, a standby reports its replay position, not the end of its WAL.
 
     Regression: it followed a leader that it was ahead of and reported a commit as flushed. The leader then acknowledged a row that existed
@@ -55,10 +55,10 @@ async def test_a_standby_that_has_not_replayed_its_own_wal_yet_is_not_taken_for_
         await asyncio.to_thread(a.psql, "INSERT INTO t SELECT i, md5(i::text), random() FROM generate_series(1, 100000) i")
         a.psql("SELECT pg_switch_wal()")
         a.psql("INSERT INTO t VALUES (0, 'x', 0)")
-        await until_received(b, a)
+        await wait_until_received(b, a)
         await b.do(stop_receiving(b))
         a.psql("INSERT INTO t SELECT i, 'late', 0 FROM generate_series(1, 3000) i")
-        await until_received(c, a)
+        await wait_until_received(c, a)
         c.server.kill()
         a.kill()
         await b.do(Promote(b.instance, b.session, sync_names=("c",)))
@@ -68,19 +68,19 @@ async def test_a_standby_that_has_not_replayed_its_own_wal_yet_is_not_taken_for_
         assert b.server.psql("SELECT count(*) FROM pg_stat_replication") == "0"
 
 
-async def until_received(each: Member, primary: PostgresServer) -> None:
+async def wait_until_received(standby: Member, primary: PostgresServer) -> None:
     written = parse_lsn(primary.psql("SELECT pg_current_wal_lsn()"))
-    await eventually_async(lambda: parse_lsn(each.server.psql("SELECT pg_last_wal_receive_lsn()") or "0/0") >= written)
+    await eventually_async(lambda: parse_lsn(standby.server.psql("SELECT pg_last_wal_receive_lsn()") or "0/0") >= written)
 
 
-async def test_a_standby_does_not_follow_one_that_it_is_ahead_of(one_group: Group) -> None:
+async def test_standby_refuses_to_follow_a_member_that_is_behind_it(oldest_group: Group) -> None:
     """The upstream is elected but not yet promoted, so both are on the same timeline and their histories are identical."""
-    a = one_group.a
-    b = one_group.b
-    c = one_group.c
+    a = oldest_group.a
+    b = oldest_group.b
+    c = oldest_group.c
     await b.do(stop_receiving(b))
     a.server.psql("INSERT INTO t SELECT generate_series(1, 1000)")
-    await until_received(c, a.server)
+    await wait_until_received(c, a.server)
     a.server.kill()
     with pytest.raises(ActionError, match=r"b is at 0/\w+, behind this standby at 0/\w+"):
         await follow(c, b).apply(c.guard)
@@ -88,7 +88,7 @@ async def test_a_standby_does_not_follow_one_that_it_is_ahead_of(one_group: Grou
 
 @pytest.mark.parametrize("change", ["DROP TABLE t", "DELETE FROM t; VACUUM t"])
 @pytest.mark.parametrize("version", VERSIONS[-1:])
-async def test_a_report_on_a_standby_does_not_hold_its_final_position_up(version: str, change: str) -> None:
+async def test_long_query_on_a_standby_does_not_delay_its_final_position(version: str, change: str) -> None:
     """Replay drops or vacuums what the query reads, so Postgres would wait for max_standby_streaming_delay."""
     async with AsyncExitStack() as stack:
         a = stack.enter_context(new_server(version))
@@ -104,7 +104,7 @@ async def test_a_report_on_a_standby_does_not_hold_its_final_position_up(version
         idle = await psycopg.AsyncConnection.connect(server.socket_dsn(), autocommit=True)
         for statement in change.split("; "):
             a.psql(statement)
-        await until_received(b, a)
+        await wait_until_received(b, a)
         a.kill()
         await b.do(stop_receiving(b))
         await idle.execute("SELECT 1")  # a session that does not block replay stays connected
@@ -115,7 +115,7 @@ async def test_a_report_on_a_standby_does_not_hold_its_final_position_up(version
 
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
-async def test_a_standby_whose_next_wal_is_gone_says_so(version: str) -> None:
+async def test_standby_requires_reinit_when_its_next_wal_is_gone(version: str) -> None:
     """The standby's host was down during a failover, so the new leader retained no WAL for it."""
     async with AsyncExitStack() as stack:
         small = {"wal_keep_size": "0", "min_wal_size": "32MB", "max_wal_size": "32MB"}
@@ -137,9 +137,9 @@ async def test_a_standby_whose_next_wal_is_gone_says_so(version: str) -> None:
             await follow(c, a).apply(c.guard)
 
 
-async def test_wal_that_is_there_is_sent(one_group: Group) -> None:
-    b = one_group.b
-    written = parse_lsn(one_group.a.server.psql("SELECT pg_current_wal_lsn()"))
+async def test_upstream_sends_wal_that_it_still_has(oldest_group: Group) -> None:
+    b = oldest_group.b
+    written = parse_lsn(oldest_group.a.server.psql("SELECT pg_current_wal_lsn()"))
     for lsn in (written - written % (16 << 20), written):
-        async with upstream_connection(b.instance, one_group.a.upstream, b.instance.replication, 2.0, replication=True) as connection:
+        async with upstream_connection(b.instance, oldest_group.a.upstream, b.instance.replication, 2.0, replication=True) as connection:
             assert await has_wal_from(connection, 1, lsn)

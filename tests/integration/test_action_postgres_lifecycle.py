@@ -25,7 +25,7 @@ from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.process import current_postmaster, processes_of
 from actions.postgres.promotion import Promote
 from actions.postgres.replication import Follow, StopReceiving
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.postgres import OS_USER, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
@@ -35,29 +35,29 @@ VERSIONS = oldest_and_newest()
 @pytest.fixture(params=VERSIONS[-1:])
 def server(request: pytest.FixtureRequest) -> Iterator[PostgresServer]:
     """Provide an initialised cluster that is not started."""
-    with new_server(request.param) as made:
-        yield made
+    with new_server(request.param) as cluster:
+        yield cluster
 
 
 @pytest.fixture
 async def node(server: PostgresServer) -> AsyncIterator[Member]:
-    async with member(server, "n1") as one:
-        yield one
+    async with member(server, "n1") as new_member:
+        yield new_member
 
 
 @pytest.fixture
-async def one() -> AsyncIterator[Member]:
+async def oldest() -> AsyncIterator[Member]:
     """Provide a member on the oldest Postgres version that is not started."""
-    with new_server(VERSIONS[0]) as made:
-        async with member(made, "n1") as each:
-            yield each
+    with new_server(VERSIONS[0]) as cluster:
+        async with member(cluster, "n1") as node:
+            yield node
 
 
 def in_recovery(server: PostgresServer) -> bool:
     return server.psql("SELECT pg_is_in_recovery()") == "t"
 
 
-async def promoted(node: Member) -> None:
+async def start_and_promote(node: Member) -> None:
     await node.do(Start(node.instance, node.session))
     await node.do(Promote(node.instance, node.session))
 
@@ -65,9 +65,9 @@ async def promoted(node: Member) -> None:
 # ------------------------------------------------------------------ start
 
 
-async def test_a_start_is_read_only_and_keeps_foreign_settings(node: Member) -> None:
-    auto = node.server.data_dir / "postgresql.auto.conf"
-    auto.write_text(
+async def test_start_is_read_only_and_keeps_unrelated_settings(node: Member) -> None:
+    auto_conf = node.server.data_dir / "postgresql.auto.conf"
+    auto_conf.write_text(
         "# a comment\nwork_mem = '5MB'\nprimary_conninfo = 'host=old'\nsynchronous_standby_names = 'n2'\nPrimary_ConnInfo = 'host=older'\n"
     )
     postmaster = await node.do(Start(node.instance, node.session))
@@ -76,68 +76,68 @@ async def test_a_start_is_read_only_and_keeps_foreign_settings(node: Member) -> 
     assert node.server.psql("SHOW work_mem") == "5MB"
     assert node.server.psql("SHOW primary_conninfo") == ""
     assert node.server.psql("SHOW synchronous_standby_names") == "n2"
-    assert "# a comment" in auto.read_text()
+    assert "# a comment" in auto_conf.read_text()
     assert postmaster == current_postmaster(node.server.data_dir)
     assert (node.server.data_dir / "standby.signal").stat().st_uid == node.server.data_dir.stat().st_uid
 
 
 @asynccontextmanager
-async def aimed(version: str) -> AsyncIterator[tuple[Member, Upstream]]:
+async def standby_with_recovery_target(version: str) -> AsyncIterator[tuple[Member, Upstream]]:
     """Yield a stopped standby with a leftover point-in-time recovery target, and its upstream, which has a later row."""
     with new_server(version) as primary:
         primary.start()
         primary.psql("CREATE TABLE t AS SELECT 1 AS i")
         with standby_of(primary, "n2") as standby:
             standby.stop()
-            with (standby.data_dir / "postgresql.auto.conf").open("a") as auto:
-                auto.write("recovery_target_name = 'then'\nrecovery_target_timeline = 'current'\n")
+            with (standby.data_dir / "postgresql.auto.conf").open("a") as auto_conf:
+                auto_conf.write("recovery_target_name = 'then'\nrecovery_target_timeline = 'current'\n")
             primary.psql("SELECT pg_create_restore_point('then')")
             primary.psql("INSERT INTO t VALUES (2)")
-            async with member(standby, "n2") as two:
-                yield two, Upstream("n1", primary.host, primary.port)
+            async with member(standby, "n2") as restored:
+                yield restored, Upstream("n1", primary.host, primary.port)
 
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
-async def test_a_start_takes_no_recovery_target_that_was_left_behind(version: str) -> None:
-    async with aimed(version) as (two, upstream):
-        await two.do(Start(two.instance, two.session, upstream=upstream))
-        await eventually_async(lambda: two.server.psql("SELECT count(*) FROM t") == "2")
+async def test_start_ignores_a_leftover_recovery_target(version: str) -> None:
+    async with standby_with_recovery_target(version) as (restored, upstream):
+        await restored.do(Start(restored.instance, restored.session, upstream=upstream))
+        await eventually_async(lambda: restored.server.psql("SELECT count(*) FROM t") == "2")
 
 
-async def test_a_standby_that_somebody_started_with_a_recovery_target_is_stopped() -> None:
-    async with aimed(VERSIONS[0]) as (two, upstream):
+async def test_standby_started_manually_with_a_recovery_target_is_stopped() -> None:
+    async with standby_with_recovery_target(VERSIONS[0]) as (restored, upstream):
         changes: list[PostgresAction[Any]] = [
-            StopReceiving(two.instance, two.session),
-            Follow(two.instance, two.session, upstream),
-            Promote(two.instance, two.session),
+            StopReceiving(restored.instance, restored.session),
+            Follow(restored.instance, restored.session, upstream),
+            Promote(restored.instance, restored.session),
         ]
         for change in changes:
-            two.server.start()
+            restored.server.start()
             with pytest.raises(ActionError, match="started with recovery_target_name"):
-                await change.apply(two.guard)
-            await eventually_async(lambda: not processes_of(two.server.data_dir))
+                await change.apply(restored.guard)
+            await eventually_async(lambda: not processes_of(restored.server.data_dir))
 
 
-async def test_a_start_outlives_its_starter(one: Member) -> None:
-    postmaster = await one.do(Start(one.instance, one.session))
+async def test_server_starts_in_its_own_session_and_process_group(oldest: Member) -> None:
+    postmaster = await oldest.do(Start(oldest.instance, oldest.session))
     assert os.getsid(postmaster.pid) != os.getsid(0)
     assert os.getpgid(postmaster.pid) != os.getpgid(0)
 
 
-async def test_a_second_start_changes_nothing(one: Member) -> None:
-    first = await one.do(Start(one.instance, one.session))
-    assert await one.do(Start(one.instance, one.session)) == first
-    assert one.steps == ["start"]
+async def test_second_start_changes_nothing(oldest: Member) -> None:
+    first = await oldest.do(Start(oldest.instance, oldest.session))
+    assert await oldest.do(Start(oldest.instance, oldest.session)) == first
+    assert oldest.steps == ["start"]
 
 
-async def test_a_running_primary_is_not_called_started(one: Member) -> None:
-    await promoted(one)
+async def test_start_fails_on_a_running_primary(oldest: Member) -> None:
+    await start_and_promote(oldest)
     with pytest.raises(ActionError, match="accepts writes"):
-        await Start(one.instance, one.session).apply(one.guard)
+        await Start(oldest.instance, oldest.session).apply(oldest.guard)
 
 
-async def test_a_start_after_sigkill(node: Member) -> None:
-    await promoted(node)
+async def test_start_after_sigkill_is_read_only_and_keeps_the_data(node: Member) -> None:
+    await start_and_promote(node)
     node.server.psql("CREATE TABLE t AS SELECT 1 AS i")
     node.server.kill()
     assert (node.server.data_dir / "postmaster.pid").exists()
@@ -146,56 +146,56 @@ async def test_a_start_after_sigkill(node: Member) -> None:
     assert node.server.psql("SELECT i FROM t") == "1"
 
 
-async def test_a_lock_file_that_names_a_stranger_does_not_block(one: Member) -> None:
-    await promoted(one)
-    one.server.kill()
-    lock = one.server.data_dir / "postmaster.pid"
+async def test_stale_pid_file_naming_another_process_does_not_block_start(oldest: Member) -> None:
+    await start_and_promote(oldest)
+    oldest.server.kill()
+    lock = oldest.server.data_dir / "postmaster.pid"
     account = {} if OS_USER is None else {"user": OS_USER}
-    stranger = subprocess.Popen(["/bin/sleep", "60"], cwd="/", **account)  # noqa: ASYNC220
+    other_process = subprocess.Popen(["/bin/sleep", "60"], cwd="/", **account)  # noqa: ASYNC220
     try:
-        lock.write_text(f"{stranger.pid}\n" + lock.read_text().split("\n", 1)[1])
-        await one.do(Start(one.instance, one.session))
-        assert stranger.poll() is None
+        lock.write_text(f"{other_process.pid}\n" + lock.read_text().split("\n", 1)[1])
+        await oldest.do(Start(oldest.instance, oldest.session))
+        assert other_process.poll() is None
     finally:
-        stranger.kill()
-        stranger.wait()
+        other_process.kill()
+        other_process.wait()
 
 
-async def test_a_failed_start_says_the_servers_own_words(one: Member) -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", one.server.port))
-        taken.listen()
+async def test_failed_start_reports_the_server_error(oldest: Member) -> None:
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", oldest.server.port))
+        listener.listen()
         with pytest.raises(ActionError, match=r"failed to start: .*could not create any TCP/IP sockets"):
-            await Start(one.instance, one.session).apply(one.guard)
+            await Start(oldest.instance, oldest.session).apply(oldest.guard)
 
 
-async def test_half_a_cluster_is_not_started(one: Member) -> None:
-    save_own_files(one.server.data_dir)
+async def test_incomplete_data_directory_is_not_started(oldest: Member) -> None:
+    save_own_files(oldest.server.data_dir)
     with pytest.raises(ActionError, match="needs a new base backup"):
-        await Start(one.instance, one.session).apply(one.guard)
-    assert (await read_offline(one.instance)).state is ControlState.ABSENT
-    discard_saved_files(one.server.data_dir)
-    (one.server.data_dir / "global" / "pg_control").unlink()
+        await Start(oldest.instance, oldest.session).apply(oldest.guard)
+    assert (await read_offline(oldest.instance)).state is ControlState.ABSENT
+    discard_saved_files(oldest.server.data_dir)
+    (oldest.server.data_dir / "global" / "pg_control").unlink()
     with pytest.raises(ActionError, match="not contain a complete database cluster"):
-        await Start(one.instance, one.session).apply(one.guard)
+        await Start(oldest.instance, oldest.session).apply(oldest.guard)
 
 
-async def test_a_link_in_place_of_a_file_is_not_followed(one: Member, tmp_path: Path) -> None:
+async def test_start_does_not_follow_a_symlinked_configuration_file(oldest: Member, tmp_path: Path) -> None:
     victim = tmp_path / "victim"
     victim.write_text("untouched")
-    auto = one.server.data_dir / "postgresql.auto.conf"
-    auto.unlink()
-    auto.symlink_to(victim)
+    auto_conf = oldest.server.data_dir / "postgresql.auto.conf"
+    auto_conf.unlink()
+    auto_conf.symlink_to(victim)
     with pytest.raises(ActionError):
-        await Start(one.instance, one.session).apply(one.guard)
+        await Start(oldest.instance, oldest.session).apply(oldest.guard)
     assert victim.read_text() == "untouched"
 
 
 # ------------------------------------------------------------------ seal
 
 
-async def test_a_sealed_primary_started_by_hand_takes_no_writes(node: Member) -> None:
-    await promoted(node)
+async def test_sealed_primary_started_manually_is_read_only(node: Member) -> None:
+    await start_and_promote(node)
     node.server.kill()
     node.server.start()
     with pytest.raises(RuntimeError, match="read-only transaction"):
@@ -203,33 +203,33 @@ async def test_a_sealed_primary_started_by_hand_takes_no_writes(node: Member) ->
     assert in_recovery(node.server)
 
 
-async def test_a_sealed_primary_whose_backend_is_killed_comes_back_read_only(node: Member) -> None:
-    await promoted(node)
+async def test_sealed_primary_restarts_read_only_after_a_backend_crash(node: Member) -> None:
+    await start_and_promote(node)
     backend = (await node.session.connection(2)).info.backend_pid
     os.kill(backend, signal.SIGKILL)
 
-    def answers_again() -> bool:
+    def is_back_in_recovery() -> bool:
         try:
             return in_recovery(node.server)
         except RuntimeError:
             return False
 
-    await eventually_async(answers_again)
+    await eventually_async(is_back_in_recovery)
 
 
-async def test_seal(one: Member) -> None:
-    one.server.start()
-    assert not is_sealed(one.server.data_dir)
-    await one.do(Seal(one.instance, one.session))
-    one.server.stop()
-    one.server.start()
-    assert in_recovery(one.server)
+async def test_sealed_server_is_a_standby_after_restart(oldest: Member) -> None:
+    oldest.server.start()
+    assert not is_sealed(oldest.server.data_dir)
+    await oldest.do(Seal(oldest.instance, oldest.session))
+    oldest.server.stop()
+    oldest.server.start()
+    assert in_recovery(oldest.server)
 
 
 # ------------------------------------------------------------------ stop and fence
 
 
-async def test_a_clean_stop_names_the_position_that_a_standby_has_replayed(node: Member) -> None:
+async def test_clean_stop_returns_the_position_that_the_standby_replayed(node: Member) -> None:
     node.server.start()
     with standby_of(node.server, "n2") as standby:
         node.server.wait_streaming(1)
@@ -241,58 +241,58 @@ async def test_a_clean_stop_names_the_position_that_a_standby_has_replayed(node:
     assert stopped.at_least_lsn == replayed > stopped.checkpoint_lsn
 
 
-async def test_a_stop_that_hangs_is_ended_by_force(one: Member) -> None:
-    await promoted(one)
-    hasty = one.with_settings(stop_timeout_s=0.3)
-    one.server.signal_postmaster(signal.SIGSTOP)
-    stopped = await hasty.do(Stop(hasty.instance, hasty.session))
+async def test_hanging_stop_kills_the_server(oldest: Member) -> None:
+    await start_and_promote(oldest)
+    short_timeout = oldest.with_settings(stop_timeout_s=0.3)
+    oldest.server.signal_postmaster(signal.SIGSTOP)
+    stopped = await short_timeout.do(Stop(short_timeout.instance, short_timeout.session))
     assert not stopped.clean
-    assert processes_of(one.server.data_dir) == ()
+    assert processes_of(oldest.server.data_dir) == ()
 
 
-async def test_a_stop_of_what_is_down_reads_where_it_ended(one: Member) -> None:
-    stopped = await one.do(Stop(one.instance, one.session))
+async def test_stop_of_a_stopped_server_reports_a_clean_shutdown(oldest: Member) -> None:
+    stopped = await oldest.do(Stop(oldest.instance, oldest.session))
     assert stopped.clean
 
 
-async def test_a_fence_leaves_nothing_even_of_a_frozen_server(node: Member) -> None:
-    await promoted(node)
+async def test_fence_kills_all_processes_of_a_frozen_server(node: Member) -> None:
+    await start_and_promote(node)
     node.server.signal_all(signal.SIGSTOP)
     await node.do(Fence(node.instance, node.session, budget_s=0.5))
 
 
-async def test_a_fence_that_leaves_something_says_so(one: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    await promoted(one)
+async def test_fence_fails_if_a_process_survives(oldest: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    await start_and_promote(oldest)
     monkeypatch.setattr(instance_action, "kill_tree", lambda *_: None)
     with pytest.raises(ActionError, match="after SIGKILL"):
-        await Fence(one.instance, one.session, budget_s=0.1).apply(one.guard)
+        await Fence(oldest.instance, oldest.session, budget_s=0.1).apply(oldest.guard)
 
 
 # ------------------------------------------------------------------ session
 
 
-async def test_a_frozen_server_does_not_hold_a_question_beyond_its_deadline(one: Member) -> None:
-    await promoted(one)
-    await one.session.rows("SELECT 1")
-    one.server.signal_all(signal.SIGSTOP)
-    began = time.perf_counter()
+async def test_query_to_a_frozen_server_times_out(oldest: Member) -> None:
+    await start_and_promote(oldest)
+    await oldest.session.rows("SELECT 1")
+    oldest.server.signal_all(signal.SIGSTOP)
+    started_s = time.perf_counter()
     with pytest.raises(ActionTimeout):
-        await one.session.rows("SELECT 1", timeout_s=0.2)
+        await oldest.session.rows("SELECT 1", timeout_s=0.2)
     with pytest.raises(ActionTimeout):
-        await one.session.rows("SELECT 1", timeout_s=0.2)
-    assert time.perf_counter() - began < PATIENCE_S
-    one.server.signal_all(signal.SIGCONT)
-    assert (await one.session.rows("SELECT 1"))[0][0] == 1
+        await oldest.session.rows("SELECT 1", timeout_s=0.2)
+    assert time.perf_counter() - started_s < WAIT_LIMIT_S
+    oldest.server.signal_all(signal.SIGCONT)
+    assert (await oldest.session.rows("SELECT 1"))[0][0] == 1
 
 
-async def test_a_session_survives_a_restart_of_its_server(one: Member) -> None:
-    await one.do(Start(one.instance, one.session))
-    await one.session.rows("SELECT 1")
-    one.server.stop("immediate")
-    one.server.start()
-    assert (await one.session.rows("SELECT 1"))[0][0] == 1
+async def test_session_survives_a_server_restart(oldest: Member) -> None:
+    await oldest.do(Start(oldest.instance, oldest.session))
+    await oldest.session.rows("SELECT 1")
+    oldest.server.stop("immediate")
+    oldest.server.start()
+    assert (await oldest.session.rows("SELECT 1"))[0][0] == 1
 
 
-async def test_nobody_there_is_one_clear_sentence(one: Member) -> None:
+async def test_query_to_a_stopped_server_raises_a_clear_error(oldest: Member) -> None:
     with pytest.raises(ActionError, match=r"cannot connect to .*No such file"):
-        await one.session.rows("SELECT 1")
+        await oldest.session.rows("SELECT 1")

@@ -23,7 +23,7 @@ ROWS = 60000
 
 
 @dataclass
-class Begun:
+class InterruptedTimeline:
     """`b` leads on timeline 2. `c` has all of timeline 1 and was disconnected within the first MB of the new segment."""
 
     b: Member
@@ -31,7 +31,7 @@ class Begun:
 
 
 @pytest.fixture(params=oldest_and_newest()[-1:])
-async def begun(request: pytest.FixtureRequest) -> AsyncIterator[Begun]:
+async def interrupted(request: pytest.FixtureRequest) -> AsyncIterator[InterruptedTimeline]:
     async with AsyncExitStack() as stack:
         a = stack.enter_context(new_server(request.param))
         a.start()
@@ -41,12 +41,12 @@ async def begun(request: pytest.FixtureRequest) -> AsyncIterator[Begun]:
         a.psql("SELECT pg_switch_wal()")
         a.psql(f"CREATE TABLE t AS SELECT generate_series(1, {ROWS}) AS i")
         a.psql("CHECKPOINT")
-        for each in (b, c):
-            await eventually_async(lambda each=each: has_replayed(each, a))  # type: ignore[misc]
-            each.server.psql("CHECKPOINT")  # recovery will start here, near the end of the segment
+        for standby in (b, c):
+            await eventually_async(lambda standby=standby: has_replayed(standby, a))  # type: ignore[misc]
+            standby.server.psql("CHECKPOINT")  # recovery will start here, near the end of the segment
         a.kill()
-        for each in (b, c):
-            await each.do(StopReceiving(each.instance, each.session))
+        for standby in (b, c):
+            await standby.do(StopReceiving(standby.instance, standby.session))
         await b.do(Promote(b.instance, b.session))
         relay = Relay("127.0.0.2", b.server.port)
         await relay.start()
@@ -56,38 +56,38 @@ async def begun(request: pytest.FixtureRequest) -> AsyncIterator[Begun]:
             await eventually_async(lambda: newest_timeline(c.server.data_dir) == 2)
         finally:
             await relay.close()
-        yield Begun(b, c)
+        yield InterruptedTimeline(b, c)
 
 
-def has_replayed(each: Member, primary: PostgresServer) -> bool:
+def has_replayed(standby: Member, primary: PostgresServer) -> bool:
     written = parse_lsn(primary.psql("SELECT pg_current_wal_lsn()"))
-    return parse_lsn(each.server.psql("SELECT pg_last_wal_replay_lsn()")) >= written
+    return parse_lsn(standby.server.psql("SELECT pg_last_wal_replay_lsn()")) >= written
 
 
-def rows(each: Member) -> int:
-    return int(each.server.psql("SELECT count(*) FROM t"))
+def row_count(standby: Member) -> int:
+    return int(standby.server.psql("SELECT count(*) FROM t"))
 
 
-async def test_it_can_be_promoted(begun: Begun) -> None:
+async def test_standby_with_a_partial_first_segment_can_be_promoted(interrupted: InterruptedTimeline) -> None:
     """Regression: Postgres reread its last record from the new segment, found zeros and panicked."""
-    c = begun.c
-    begun.b.server.kill()
+    c = interrupted.c
+    interrupted.b.server.kill()
     position = await c.do(StopReceiving(c.instance, c.session))
     promoted = await c.do(Promote(c.instance, c.session))
     assert (promoted.timeline, promoted.switch_lsn) == (3, position.lsn)
-    assert rows(c) == ROWS
+    assert row_count(c) == ROWS
 
 
-async def test_it_can_be_killed_started_and_follow_again(begun: Begun) -> None:
+async def test_standby_with_a_partial_first_segment_restarts_and_follows(interrupted: InterruptedTimeline) -> None:
     """Regression: the standby never started, because its last checkpoint was in the part of the segment not yet received.
 
     With an older checkpoint it lost data that it already had, and could not follow from there.
     """
-    b = begun.b
-    c = begun.c
+    b = interrupted.b
+    c = interrupted.c
     c.server.kill()
     await c.do(Start(c.instance, c.session))
-    await eventually_async(lambda: rows(c) == ROWS)
+    await eventually_async(lambda: row_count(c) == ROWS)
     await c.do(Follow(c.instance, c.session, b.upstream))
     b.server.psql("INSERT INTO t VALUES (0)")
-    await eventually_async(lambda: rows(c) == ROWS + 1)
+    await eventually_async(lambda: row_count(c) == ROWS + 1)

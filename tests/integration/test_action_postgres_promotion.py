@@ -27,7 +27,7 @@ from actions.postgres.replication import Follow, StopReceiving
 from tests.polling import eventually_async, holds_async
 from tests.servers.freezing import freeze
 from tests.servers.postgres import oldest_and_newest
-from tests.servers.postgres_member import Crash, Member, crash_at, hurry, member, new_server, standby_of
+from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, shorten_deadline, standby_of
 
 VERSIONS = oldest_and_newest()
 STEPS = ["set_sync_names", "place_history", "promote", "seal"]
@@ -48,19 +48,19 @@ async def pair(request: pytest.FixtureRequest) -> AsyncIterator[Pair]:
 
 
 @pytest.fixture
-async def one_pair() -> AsyncIterator[Pair]:
+async def oldest_pair() -> AsyncIterator[Pair]:
     async with AsyncExitStack() as stack:
         yield await make_pair(stack, VERSIONS[0])
 
 
 @pytest.fixture
-async def lone() -> AsyncIterator[Member]:
+async def lone_standby() -> AsyncIterator[Member]:
     """Provide a running, sealed standby without an upstream."""
     with new_server(VERSIONS[0]) as server:
-        async with member(server, "n1") as one:
-            await one.do(Start(one.instance, one.session))
-            one.steps.clear()
-            yield one
+        async with member(server, "n1") as node:
+            await node.do(Start(node.instance, node.session))
+            node.steps.clear()
+            yield node
 
 
 async def make_pair(stack: AsyncExitStack, version: str) -> Pair:
@@ -71,52 +71,52 @@ async def make_pair(stack: AsyncExitStack, version: str) -> Pair:
     return Pair(await stack.enter_async_context(member(primary, "a")), await stack.enter_async_context(member(standby, "b")))
 
 
-def promote(each: Member, *, names: tuple[str, ...] = (), **more: object) -> Promote:
-    return Promote(each.instance, each.session, sync_names=names, **more)  # type: ignore[arg-type]
+def promote(node: Member, *, names: tuple[str, ...] = (), **options: object) -> Promote:
+    return Promote(node.instance, node.session, sync_names=names, **options)  # type: ignore[arg-type]
 
 
-async def stopped_receiving(each: Member) -> int:
-    return (await each.do(StopReceiving(each.instance, each.session))).lsn
+async def stop_receiving(node: Member) -> int:
+    return (await node.do(StopReceiving(node.instance, node.session))).lsn
 
 
-def is_writable(each: Member) -> bool:
-    return each.server.psql("SELECT pg_is_in_recovery()") == "f"
+def is_writable(node: Member) -> bool:
+    return node.server.psql("SELECT pg_is_in_recovery()") == "f"
 
 
 # ------------------------------------------------------------------ promote
 
 
-async def test_a_promotion(pair: Pair) -> None:
+async def test_promotion_runs_all_steps_and_starts_a_sealed_timeline(pair: Pair) -> None:
     pair.a.server.kill()
-    position = await stopped_receiving(pair.b)
+    position = await stop_receiving(pair.b)
     pair.b.steps.clear()
-    marks: list[tuple[str, float]] = []
+    timestamps: list[tuple[str, float]] = []
 
-    async def note(step: str) -> None:
-        marks.append((step, time.perf_counter()))
+    async def record_step(step: str) -> None:
+        timestamps.append((step, time.perf_counter()))
 
     action = promote(pair.b, names=("c",))
-    promoted = await action.apply(Guard(permit=lambda: None, step=note))
-    marks.append(("end", time.perf_counter()))
-    assert await pair.b.has(action)
+    promoted = await action.apply(Guard(permit=lambda: None, step=record_step))
+    timestamps.append(("end", time.perf_counter()))
+    assert await pair.b.is_done(action)
     assert promoted == PromotionResult(2, 1, promoted.switch_lsn, waited_from_start=True)
     assert promoted.switch_lsn >= position
     assert read_history(pair.b.server.data_dir, 2) == ((1, promoted.switch_lsn),)
     assert is_sealed(pair.b.server.data_dir)
-    assert [step for step, _ in marks] == [*STEPS, "end"]
-    assert marks[-1][1] - marks[0][1] < 3
+    assert [step for step, _ in timestamps] == [*STEPS, "end"]
+    assert timestamps[-1][1] - timestamps[0][1] < 3
 
 
-async def test_the_very_first_commit_waits(pair: Pair) -> None:
+async def test_first_commit_after_promotion_waits_for_the_sync_standby(pair: Pair) -> None:
     """A connected client that writes as early as possible gets no acknowledgement without the synchronous standby."""
     pair.a.server.psql("CREATE TABLE t (i int)")
     written = parse_lsn(pair.a.server.psql("SELECT pg_current_wal_lsn()"))
     await eventually_async(lambda: parse_lsn(pair.b.server.psql("SELECT pg_last_wal_replay_lsn()")) >= written)
-    await stopped_receiving(pair.b)
+    await stop_receiving(pair.b)
     acknowledged = 0
     client = await psycopg.AsyncConnection.connect(pair.b.server.socket_dsn(), autocommit=True)
 
-    async def fire() -> None:
+    async def insert_forever() -> None:
         nonlocal acknowledged
         while True:
             try:
@@ -125,20 +125,20 @@ async def test_the_very_first_commit_waits(pair: Pair) -> None:
                 continue
             acknowledged += 1
 
-    firing = asyncio.ensure_future(fire())
+    inserting = asyncio.ensure_future(insert_forever())
     await pair.b.do(promote(pair.b, names=("nobody-here",)))
     waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-    await eventually_async(lambda: pair.b.server.psql(waiting) == "1" or firing.done())
+    await eventually_async(lambda: pair.b.server.psql(waiting) == "1" or inserting.done())
     assert acknowledged == 0
     pair.b.server.kill()
     with contextlib.suppress(psycopg.Error):
-        await firing
+        await inserting
     await client.close()
 
 
-async def test_the_seal_stands_when_the_first_write_is_taken(pair: Pair) -> None:
+async def test_server_is_sealed_as_soon_as_it_accepts_writes(pair: Pair) -> None:
     """Regression: the server was writable and unsealed for 5 to 10 ms when only the Promote action restored the seal."""
-    await stopped_receiving(pair.b)
+    await stop_receiving(pair.b)
     running = asyncio.ensure_future(promote(pair.b).apply(pair.b.guard))
     async with await psycopg.AsyncConnection.connect(pair.b.server.socket_dsn(), autocommit=True) as client:
         while True:
@@ -149,100 +149,100 @@ async def test_the_seal_stands_when_the_first_write_is_taken(pair: Pair) -> None
     await running
 
 
-async def test_a_promotion_that_cannot_be_sealed_is_undone(lone: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    def full(_: Path) -> None:
+async def test_a_promotion_that_cannot_be_sealed_is_undone(lone_standby: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    def raise_disk_full(_: Path) -> None:
         raise OSError(errno.ENOSPC, "No space left on device", "standby.signal")
 
-    monkeypatch.setattr(files, "seal", full)
+    monkeypatch.setattr(files, "seal", raise_disk_full)
     with pytest.raises(ActionError, match="No space left"):
-        await promote(lone).apply(lone.guard)
-    assert processes_of(lone.server.data_dir) == ()
+        await promote(lone_standby).apply(lone_standby.guard)
+    assert processes_of(lone_standby.server.data_dir) == ()
 
 
 @pytest.mark.parametrize("step", STEPS)
-async def test_an_agent_that_dies_at_a_step_is_finished_by_the_next(lone: Member, step: str) -> None:
-    guard, noted = crash_at(step)
+async def test_promotion_interrupted_at_any_step_is_finished_by_a_retry(lone_standby: Member, step: str) -> None:
+    guard, steps = crash_at(step)
     with pytest.raises(Crash):
-        await promote(lone, names=("c",)).apply(guard)
-    assert noted[-1] == step
-    await lone.session.disconnect()
-    promoted = await lone.do(promote(lone, names=("c",)))
+        await promote(lone_standby, names=("c",)).apply(guard)
+    assert steps[-1] == step
+    await lone_standby.session.disconnect()
+    promoted = await lone_standby.do(promote(lone_standby, names=("c",)))
     assert promoted.timeline == 2
-    assert is_writable(lone)
-    assert is_sealed(lone.server.data_dir)
-    assert lone.server.psql("SHOW synchronous_standby_names") == 'FIRST 1 ("c")'
+    assert is_writable(lone_standby)
+    assert is_sealed(lone_standby.server.data_dir)
+    assert lone_standby.server.psql("SHOW synchronous_standby_names") == 'FIRST 1 ("c")'
 
 
-async def test_promoting_a_primary_again_changes_nothing(lone: Member) -> None:
+async def test_promoting_a_primary_again_changes_nothing(lone_standby: Member) -> None:
     """The retry cannot know that all commits waited: some may have been acknowledged under different sync names."""
-    first = await lone.do(promote(lone))
-    assert await lone.do(promote(lone)) == replace(first, waited_from_start=False)
+    first = await lone_standby.do(promote(lone_standby))
+    assert await lone_standby.do(promote(lone_standby)) == replace(first, waited_from_start=False)
 
 
-async def test_an_unsealed_primary_is_sealed_by_a_repeat(lone: Member) -> None:
+async def test_repeated_promotion_seals_an_unsealed_primary(lone_standby: Member) -> None:
     """This is the state that a kill -9 right after the promotion leaves behind."""
-    first = await lone.do(promote(lone))
-    (lone.server.data_dir / "standby.signal").unlink()
-    assert not await lone.has(promote(lone))
-    assert await lone.do(promote(lone)) == replace(first, waited_from_start=False)
+    first = await lone_standby.do(promote(lone_standby))
+    (lone_standby.server.data_dir / "standby.signal").unlink()
+    assert not await lone_standby.is_done(promote(lone_standby))
+    assert await lone_standby.do(promote(lone_standby)) == replace(first, waited_from_start=False)
 
 
-async def test_without_permission_nothing_is_promoted(lone: Member) -> None:
+async def test_promotion_is_refused_without_a_valid_lease(lone_standby: Member) -> None:
     def permit() -> None:
         raise ActionTooLate("the lease is over")
 
     with pytest.raises(ActionTooLate):
-        await promote(lone).apply(Guard(permit=permit, step=lone.guard.step))
-    await holds_async(lambda: not is_writable(lone), 0.5)
+        await promote(lone_standby).apply(Guard(permit=permit, step=lone_standby.guard.step))
+    await holds_async(lambda: not is_writable(lone_standby), 0.5)
 
 
-async def test_a_permission_that_ends_during_it_fences(lone: Member) -> None:
-    asked = 0
+async def test_lease_expiry_during_promotion_fences_the_server(lone_standby: Member) -> None:
+    calls = 0
 
     def permit() -> None:
-        nonlocal asked
-        asked += 1
-        if asked > 1:
+        nonlocal calls
+        calls += 1
+        if calls > 1:
             raise ActionTooLate("the lease is over")
 
     with pytest.raises(ActionTooLate):
-        await promote(lone).apply(Guard(permit=permit, step=lone.guard.step))
-    assert processes_of(lone.server.data_dir) == ()
+        await promote(lone_standby).apply(Guard(permit=permit, step=lone_standby.guard.step))
+    assert processes_of(lone_standby.server.data_dir) == ()
 
 
-async def test_only_the_life_that_was_armed_is_promoted(lone: Member) -> None:
+async def test_promotion_fails_if_the_server_restarted_after_fences_were_armed(lone_standby: Member) -> None:
     async def restart(step: str) -> None:
         if step == "promote":
-            lone.server.stop("immediate")
-            lone.server.start()
+            lone_standby.server.stop("immediate")
+            lone_standby.server.start()
 
     with pytest.raises(ActionError, match="has restarted"):
-        await promote(lone).apply(Guard(step=restart))
-    assert not is_writable(lone)
-    await lone.do(promote(lone))
+        await promote(lone_standby).apply(Guard(step=restart))
+    assert not is_writable(lone_standby)
+    await lone_standby.do(promote(lone_standby))
 
 
-async def test_what_is_down_is_not_promoted(lone: Member) -> None:
-    lone.server.kill()
+async def test_stopped_server_is_not_promoted(lone_standby: Member) -> None:
+    lone_standby.server.kill()
     with pytest.raises(ActionError, match="not running"):
-        await promote(lone).apply(lone.guard)
+        await promote(lone_standby).apply(lone_standby.guard)
 
 
-async def test_a_promotion_that_is_late_is_undone(one_pair: Pair) -> None:
+async def test_promotion_timeout_kills_the_server(oldest_pair: Pair) -> None:
     """Replay is stalled. If the promotion completed later, nothing would seal the server."""
-    b = one_pair.b
-    await stopped_receiving(b)
+    b = oldest_pair.b
+    await stop_receiving(b)
     freeze(int(b.server.psql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")))
     action = promote(b)
     promoting = asyncio.create_task(action.apply(b.guard))
     await eventually_async(lambda: action._is_requested or promoting.done())
-    hurry(action, 0.7)
+    shorten_deadline(action, 0.7)
     with pytest.raises(ActionTimeout, match="replay of the received WAL"):
         await promoting
     assert processes_of(b.server.data_dir) == ()
 
 
-async def test_a_promotion_with_much_to_replay_takes_its_time() -> None:
+async def test_promotion_does_not_time_out_while_replay_makes_progress() -> None:
     """If it were killed on timeout, the server would restart from its last checkpoint and time out again."""
     async with AsyncExitStack() as stack:
         settings = {"shared_buffers": "128MB", "max_wal_size": "4GB", "checkpoint_timeout": "30min"}
@@ -258,52 +258,52 @@ async def test_a_promotion_with_much_to_replay_takes_its_time() -> None:
         written = parse_lsn(a.psql("SELECT pg_current_wal_lsn()"))
         await eventually_async(lambda: parse_lsn(server.psql("SELECT pg_last_wal_receive_lsn()")) >= written)
         a.kill()
-        await stopped_receiving(b)
+        await stop_receiving(b)
         startup = int(server.psql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"))
-        hasty = b.with_settings(promote_timeout_s=3.0)
-        promoting = asyncio.create_task(hasty.timed(promote(hasty)))
+        short_timeout = b.with_settings(promote_timeout_s=3.0)
+        promoting = asyncio.create_task(short_timeout.timed(promote(short_timeout)))
         for _ in range(40):  # let replay advance in small steps
             os.kill(startup, signal.SIGSTOP)
             await asyncio.wait({promoting}, timeout=0.1)
             os.kill(startup, signal.SIGCONT)
             await asyncio.wait({promoting}, timeout=0.005)
-        _, took_ms = await promoting
-        assert took_ms > 3000, "there was too little to replay for this test"
+        _, elapsed_ms = await promoting
+        assert elapsed_ms > 3000, "there was too little to replay for this test"
         assert server.psql("SELECT count(*) FROM t") == "500000"
-        await hasty.session.disconnect()
+        await short_timeout.session.disconnect()
 
 
-async def test_a_number_that_others_used_is_not_taken_and_standbys_follow_over_it(pair: Pair) -> None:
+async def test_promotion_skips_used_timeline_numbers_and_standbys_follow(pair: Pair) -> None:
     with standby_of(pair.a.server, "c") as other:
         async with member(other, "c") as c:
             pair.a.server.wait_streaming(2)
             pair.a.server.kill()
-            await stopped_receiving(pair.b)
+            await stop_receiving(pair.b)
             promoted = await pair.b.do(promote(pair.b, highest_timeline=4))
             assert (promoted.timeline, promoted.parent_timeline) == (5, 1)
             await c.do(Follow(c.instance, c.session, pair.b.upstream))
             pair.b.server.psql("CREATE TABLE t AS SELECT 1 AS i")
             await eventually_async(lambda: other.psql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1")
             assert newest_timeline(other.data_dir) == 5
-            for each in (pair.b, c):  # both must restart despite the skipped timeline numbers
-                each.server.stop()
-                each.server.start()
-                assert each.server.psql("SELECT pg_is_in_recovery()") == "t"
+            for node in (pair.b, c):  # both must restart despite the skipped timeline numbers
+                node.server.stop()
+                node.server.start()
+                assert node.server.psql("SELECT pg_is_in_recovery()") == "t"
 
 
-async def test_a_start_after_a_promotion_that_broke_off_before_it_began(lone: Member) -> None:
+async def test_start_removes_placeholder_histories_of_an_aborted_promotion(lone_standby: Member) -> None:
     """With a placeholder history file, Postgres would wait forever for WAL of that timeline."""
-    await asyncio.to_thread(create_placeholders, lone.server.data_dir, 3)
-    await lone.do(Stop(lone.instance, lone.session))
-    assert known_histories(lone.server.data_dir) == (2, 3)
-    await lone.do(Start(lone.instance, lone.session))
-    assert known_histories(lone.server.data_dir) == ()
+    await asyncio.to_thread(create_placeholders, lone_standby.server.data_dir, 3)
+    await lone_standby.do(Stop(lone_standby.instance, lone_standby.session))
+    assert known_histories(lone_standby.server.data_dir) == (2, 3)
+    await lone_standby.do(Start(lone_standby.instance, lone_standby.session))
+    assert known_histories(lone_standby.server.data_dir) == ()
 
 
 # ------------------------------------------------------------------ sync names
 
 
-async def test_sync_names_are_in_force_when_it_returns(pair: Pair) -> None:
+async def test_sync_names_are_in_effect_when_the_action_returns(pair: Pair) -> None:
     a = pair.a
     effective_lsn, _ = await a.timed(SetSyncNames(a.instance, a.session, ("b",)))
     assert a.server.psql("SELECT sync_state FROM pg_stat_replication WHERE application_name = 'b'") == "sync"
@@ -320,7 +320,7 @@ async def test_sync_names_are_in_force_when_it_returns(pair: Pair) -> None:
     await client.close()
 
 
-async def test_no_commit_slips_through_while_names_change(pair: Pair) -> None:
+async def test_no_commit_above_the_effective_lsn_skips_the_new_sync_standby(pair: Pair) -> None:
     """Every commit acknowledged without the new standby is below effective_lsn, so the standby has all commits above it."""
     a = pair.a
     a.server.psql("CREATE TABLE t (i int)")
@@ -346,7 +346,7 @@ async def test_no_commit_slips_through_while_names_change(pair: Pair) -> None:
     await asyncio.wait_for(writing, 60)
 
 
-async def test_a_commit_that_was_held_while_names_change_goes_on_at_once(pair: Pair) -> None:
+async def test_commit_blocked_during_a_sync_names_change_resumes_at_once(pair: Pair) -> None:
     """WAL senders release commits when their standby replies. That is rare on an idle server, so the action must cause a reply."""
     a = pair.a
     for server, setting in ((a.server, "wal_sender_timeout = 0"), (pair.b.server, "wal_receiver_status_interval = 0")):
@@ -367,7 +367,7 @@ async def test_a_commit_that_was_held_while_names_change_goes_on_at_once(pair: P
     await asyncio.wait_for(writing, 60)
 
 
-async def test_a_checkpoint_that_goes_on_for_minutes_holds_no_commit_up(pair: Pair) -> None:
+async def test_spread_checkpoint_does_not_block_a_sync_names_change(pair: Pair) -> None:
     """After a promotion Postgres spreads a checkpoint over minutes. The checkpointer reloads settings between two pages."""
     b = pair.b
     pair.a.server.psql("CREATE TABLE t AS SELECT generate_series(1, 20000) AS i")
@@ -382,38 +382,38 @@ async def test_a_checkpoint_that_goes_on_for_minutes_holds_no_commit_up(pair: Pa
     assert b.server.psql(busy) == "1", "the checkpoint ended too early for this test"
 
 
-async def test_a_sender_that_has_not_read_the_names_yet_is_waited_for(pair: Pair) -> None:
+async def test_sync_names_change_waits_for_every_wal_sender_to_reload(pair: Pair) -> None:
     """A stale sender would release commits by the old, shorter list, although its standby has the same position in both."""
     a = pair.a
     await a.do(SetSyncNames(a.instance, a.session, ("b",)))
     sender = int(a.server.psql("SELECT pid FROM pg_stat_replication WHERE application_name = 'b'"))
     os.kill(sender, signal.SIGSTOP)
-    hasty = SetSyncNames(a.instance, a.session, ("b", "c"))
-    hasty.timeout_s = 0.7
+    short_timeout = SetSyncNames(a.instance, a.session, ("b", "c"))
+    short_timeout.timeout_s = 0.7
     try:
         with pytest.raises(ActionTimeout):
-            await hasty.apply(a.guard)
+            await short_timeout.apply(a.guard)
     finally:
         os.kill(sender, signal.SIGCONT)
     assert a.server.psql("SHOW synchronous_standby_names") == 'FIRST 2 ("b", "c")', "no temporary name may remain in the list"
     await a.do(SetSyncNames(a.instance, a.session, ("b", "c")))
 
 
-async def test_names_with_any_sign_and_the_empty_list(one_pair: Pair) -> None:
-    a = one_pair.a
+async def test_sync_names_are_quoted_and_may_be_empty(oldest_pair: Pair) -> None:
+    a = oldest_pair.a
     await a.do(SetSyncNames(a.instance, a.session, ('we"ird', "b")))
     assert a.server.psql("SHOW synchronous_standby_names") == 'FIRST 2 ("we""ird", "b")'
     await a.do(SetSyncNames(a.instance, a.session, ()))
     assert a.server.psql("SHOW synchronous_standby_names") == ""
 
 
-async def test_a_standby_has_no_commits_of_its_own(one_pair: Pair) -> None:
+async def test_setting_sync_names_fails_on_a_standby(oldest_pair: Pair) -> None:
     with pytest.raises(ActionError, match="on a standby"):
-        await SetSyncNames(one_pair.b.instance, one_pair.b.session, ("a",)).apply(one_pair.b.guard)
+        await SetSyncNames(oldest_pair.b.instance, oldest_pair.b.session, ("a",)).apply(oldest_pair.b.guard)
 
 
-async def test_a_setting_that_stands_elsewhere_with_precedence_is_named(one_pair: Pair) -> None:
-    a = one_pair.a
+async def test_overridden_synchronous_standby_names_is_reported(oldest_pair: Pair) -> None:
+    a = oldest_pair.a
     a.server.stop()
     config = a.server.config_file
     a.server.run(

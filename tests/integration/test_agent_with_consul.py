@@ -14,13 +14,13 @@ from pathlib import Path
 import pytest
 
 from agent.demo import client
-from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, free_loopback_addresses, plans_of
+from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, cluster_plans, free_loopback_addresses
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 
 ROOT = Path(__file__).parents[2]
 POLICY = (ROOT / "config" / "consul" / "policy.hcl").read_text(encoding="utf-8")
-FILE = """\
+CONFIG = """\
 coordination: {{consul: {{url: {url}, token_file: {folder}/token}}}}
 state_dir: {folder}/state
 nodes:
@@ -37,12 +37,12 @@ groups:
 
 
 @asynccontextmanager
-async def agent(folder: Path) -> AsyncIterator[tuple[asyncio.subprocess.Process, Path]]:
-    log = folder / "agent.log"
+async def agent(directory: Path) -> AsyncIterator[tuple[asyncio.subprocess.Process, Path]]:
+    log = directory / "agent.log"
     environment = {key: value for key, value in os.environ.items() if not key.startswith(("QUORATE_", "CONSUL_"))}
     with log.open("wb") as output:
         process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "agent", "agent", "--config", str(folder / "quorate.yaml"), "--node", "edge1",
+            sys.executable, "-m", "agent", "agent", "--config", str(directory / "quorate.yaml"), "--node", "edge1",
             stdout=output, stderr=output, cwd=ROOT, env=environment,
         )  # fmt: skip
     try:
@@ -57,7 +57,7 @@ async def agent(folder: Path) -> AsyncIterator[tuple[asyncio.subprocess.Process,
 def cluster(tmp_path: Path) -> ConsulCluster:
     """Provide three Consul servers that are not started yet."""
     addresses = free_loopback_addresses(3)
-    plans = plans_of(("c1", "c2", "c3"), addresses, tmp_path / "consul", require_part("Consul"), Acl())
+    plans = cluster_plans(("c1", "c2", "c3"), addresses, tmp_path / "consul", require_part("Consul"), Acl())
     return ConsulCluster([ConsulServer(plan) for plan in plans])
 
 
@@ -65,19 +65,19 @@ def sessions(cluster: ConsulCluster) -> list[str]:
     """Return the names of all sessions, from the first server that responds."""
     for server in cluster.servers:
         try:
-            return [str(each["Name"]) for each in json.loads(server.ask("/v1/session/list"))]
+            return [str(session["Name"]) for session in json.loads(server.request("/v1/session/list"))]
         except OSError:
             continue
     return []
 
 
 @pytest.mark.timeout(300)
-async def test_an_agent_starts_without_consul_and_outlives_it(cluster: ConsulCluster, tmp_path: Path) -> None:
+async def test_agent_starts_without_consul_and_survives_its_outage(cluster: ConsulCluster, tmp_path: Path) -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         port = unused.getsockname()[1]
     (tmp_path / "token").write_text("not-yet\n", encoding="utf-8")
-    (tmp_path / "quorate.yaml").write_text(FILE.format(url=json.dumps(cluster.urls), folder=tmp_path, port=port), encoding="utf-8")
+    (tmp_path / "quorate.yaml").write_text(CONFIG.format(url=json.dumps(cluster.urls), folder=tmp_path, port=port), encoding="utf-8")
     api = f"127.0.0.1:{port}"
 
     async def coordination_is(up: bool) -> bool:
@@ -90,7 +90,7 @@ async def test_an_agent_starts_without_consul_and_outlives_it(cluster: ConsulClu
             cluster.start()
             await asyncio.to_thread(cluster.wait_leader)
             await eventually_async(lambda: "ACL not found" in log.read_text(), 60, "Consul rejects the token")
-            token = await asyncio.to_thread(cluster.token_for, POLICY)
+            token = await asyncio.to_thread(cluster.create_token, POLICY)
             (tmp_path / "token").write_text(token, encoding="utf-8")
             await eventually_async(lambda: coordination_is(up=True), 60, "the agent loads the new token and joins")
             assert any("quorate-pg-main-edge1" in name for name in sessions(cluster))

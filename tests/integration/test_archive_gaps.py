@@ -15,11 +15,11 @@ from actions.postgres.lifecycle import Fence
 from actions.postgres.promotion import Promote
 from actions.postgres.replication import StopReceiving
 from tests.polling import eventually_async
-from tests.servers.postgres import PostgresServer, oldest_and_newest, server_folder
+from tests.servers.postgres import PostgresServer, make_server_dir, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
 VERSION = oldest_and_newest()[0]
-WAITING = "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'"
+READY_FILES_SQL = "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'"
 
 
 @dataclass
@@ -34,10 +34,10 @@ class Cluster:
         node.server.psql(f"INSERT INTO t VALUES ({row})")  # noqa: S608 (a number)
         return node.server.psql("SELECT pg_walfile_name(pg_switch_wal())")
 
-    async def archived(self, node: Member) -> None:
+    async def wait_until_archived(self, node: Member) -> None:
         async def is_idle() -> bool:
             await node.session.rows("SELECT pg_reload_conf()")
-            return (await node.session.rows(WAITING))[0][0] == 0
+            return (await node.session.rows(READY_FILES_SQL))[0][0] == 0
 
         await eventually_async(is_idle, 120, "the archiver has nothing left to send")
 
@@ -49,17 +49,17 @@ class Cluster:
         return (await self.new.do(Promote(self.new.instance, self.new.session, highest_timeline=highest_timeline))).timeline
 
     async def audit(self, timeline: int) -> Gaps:
-        found = [Gaps()]
+        latest = [Gaps()]
 
         async def is_settled() -> bool:
-            found[0] = await close_gaps(self.new.instance, self.new.session, timeline)
-            return not found[0].pending
+            latest[0] = await close_gaps(self.new.instance, self.new.session, timeline)
+            return not latest[0].pending
 
         await eventually_async(is_settled, 120, "no file is pending")
-        return found[0]
+        return latest[0]
 
     async def restored_rows(self) -> str:
-        await self.archived(self.new)
+        await self.wait_until_archived(self.new)
         (self.backup.data_dir / "standby.signal").rename(self.backup.data_dir / "recovery.signal")
         self.backup.start()
         await eventually_async(lambda: self.backup.psql("SELECT pg_is_in_recovery()") == "f", 120, "the restore ends")
@@ -69,11 +69,11 @@ class Cluster:
 @asynccontextmanager
 async def archiving(*, can_restore: bool = True) -> AsyncIterator[Cluster]:
     """Run a cluster whose archive_command refuses to overwrite files, like the example in the Postgres manual."""
-    archive = server_folder("q-archive-")
+    archive = make_server_dir("q-archive-")
     archive.chmod(0o777)
     restore = {"restore_command": f"cp {archive}/%f %p"}
-    send = f"test ! -f {archive}/%f && cp %p {archive}/%f.part && mv {archive}/%f.part {archive}/%f"
-    settings = {"archive_mode": "on", "archive_command": send, "wal_keep_size": "1GB"} | (restore if can_restore else {})
+    archive_command = f"test ! -f {archive}/%f && cp %p {archive}/%f.part && mv {archive}/%f.part {archive}/%f"
+    settings = {"archive_mode": "on", "archive_command": archive_command, "wal_keep_size": "1GB"} | (restore if can_restore else {})
     try:
         with new_server(VERSION, settings=settings) as old, PostgresServer(bin_dir=old.bin_dir, settings=restore) as backup:
             old.start()
@@ -87,7 +87,7 @@ async def archiving(*, can_restore: bool = True) -> AsyncIterator[Cluster]:
 
 
 async def stop_archiving(cluster: Cluster) -> None:
-    await cluster.archived(cluster.old)
+    await cluster.wait_until_archived(cluster.old)
     cluster.old.server.psql("ALTER SYSTEM SET archive_command = 'true'")
     cluster.old.server.stop()
     cluster.old.server.start()
@@ -95,14 +95,14 @@ async def stop_archiving(cluster: Cluster) -> None:
 
 async def test_unused_timelines_and_unarchived_wal_are_sent_by_the_new_primary():
     async with archiving() as cluster:
-        archived = await cluster.write(cluster.old, 1)
+        segment = await cluster.write(cluster.old, 1)
         await stop_archiving(cluster)
         for row in (2, 3):
             await cluster.write(cluster.old, row)
         cluster.old.server.psql("INSERT INTO t VALUES (4)")
         assert await cluster.fail_over(highest_timeline=3) == 4
         status = cluster.new.server.data_dir / "pg_wal" / "archive_status"
-        (status / f"{archived}.done").rename(status / f"{archived}.ready")  # as if left from an earlier term as the primary
+        (status / f"{segment}.done").rename(status / f"{segment}.ready")  # as if left from an earlier term as the primary
         assert await cluster.audit(4) == Gaps()
         await cluster.write(cluster.new, 5)
         assert await cluster.restored_rows() == "1,2,3,4,5"
@@ -130,7 +130,7 @@ async def test_without_restore_command_a_refused_placeholder_does_not_block_the_
         (cluster.archive / "00000003.history").write_text("1\t0/9000000\tno recovery target specified\n")
         await cluster.write(cluster.old, 1)
         cluster.old.server.psql("INSERT INTO t VALUES (2)")
-        await cluster.archived(cluster.old)
+        await cluster.wait_until_archived(cluster.old)
         assert await cluster.fail_over(highest_timeline=3) == 4
         assert await cluster.audit(4) == Gaps(lost="00000003.history")
         await cluster.write(cluster.new, 3)

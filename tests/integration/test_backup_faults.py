@@ -28,12 +28,12 @@ from tests.servers.seaweedfs import SeaweedFS
 pytestmark = pytest.mark.timeout(900)
 
 
-async def json_of(main: BackedUpGroup, *words: str, code: int = 0) -> Any:
-    output = await main.run(*words, "--output", "json", code=code)
+async def run_json(main: BackedUpGroup, *args: str, code: int = 0) -> Any:
+    output = await main.run(*args, "--output", "json", code=code)
     return json.JSONDecoder().raw_decode(output, output.index("{\n"))[0]
 
 
-async def reports(main: BackedUpGroup) -> list[dict[str, Any]]:
+async def job_reports(main: BackedUpGroup) -> list[dict[str, Any]]:
     """Return the job reports of the group, oldest first."""
     url = f"http://{main.group.cluster.api[main.group.leader]}/api/v1/jobs?subject=main"
     async with aiohttp.ClientSession() as session, session.get(url) as response:
@@ -44,7 +44,7 @@ def is_healthy(status: BackupStatus) -> bool:
     return status.status == "healthy"
 
 
-async def lose_wal(main: BackedUpGroup, leader: str, first_row: int, keeper: str | None) -> tuple[str, str]:
+async def lose_wal(main: BackedUpGroup, leader: str, first_row: int, member_with_wal: str | None) -> tuple[str, str]:
     """Fail over with an unarchived segment that only `member_with_wal` has. Return the new leader and the segment."""
     await main.stop_archiver(leader)
     lost = await main.write(leader, first_row)
@@ -54,42 +54,44 @@ async def lose_wal(main: BackedUpGroup, leader: str, first_row: int, keeper: str
     for name in set(MEMBERS) - {leader}:
         has_replayed = f"SELECT pg_last_wal_replay_lsn() >= '{lsn}'"
         await eventually_async(lambda name=name, query=has_replayed: main.server(name).psql(query) == "t", what=f"{name} has caught up")
-    for name in set(MEMBERS) - {keeper}:
+    for name in set(MEMBERS) - {member_with_wal}:
         (main.server(name).data_dir / "pg_wal" / lost).unlink()
     main.group.leader = leader
     main.group.cluster.kill_service(leader)
     return await main.group.new_leader(), lost
 
 
-async def test_wal_comes_from_any_member_and_a_remaining_hole_causes_a_backup(postgres_bin: Path) -> None:
+async def test_missing_wal_is_fetched_from_any_member_and_a_gap_triggers_a_backup(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as main:
             await main.run("backup", "run", "main")
             status = await main.group.status(main.group.leader)
             assert status is not None
-            (keeper,) = set(main.group.others) - set(status.sync_set or ())
-            second, lost = await lose_wal(main, main.group.leader, 1, keeper)
-            assert second != keeper
+            (member_with_wal,) = set(main.group.others) - set(status.sync_set or ())
+            second, lost = await lose_wal(main, main.group.leader, 1, member_with_wal)
+            assert second != member_with_wal
             last = await main.write(second, 3)
             await eventually_async(lambda: repositories.archived(lost) and repositories.archived(last), what="the hole is repaired")
-            await main.check(keeper, lambda status: is_healthy(status) and status.repositories[0].newest_timeline == int(last[:8], 16))
+            await main.check(
+                member_with_wal, lambda status: is_healthy(status) and status.repositories[0].newest_timeline == int(last[:8], 16)
+            )
             assert await asyncio.to_thread(main.restored_rows) == "1,2,3"
-            assert len(await reports(main)) == 1
+            assert len(await job_reports(main)) == 1
 
-            await main.group.whole()
+            await main.group.wait_healthy()
             third, _ = await lose_wal(main, second, 4, None)
             checked = await main.check(second, lambda status: is_healthy(status) and len(status.repositories[0].backups) == 2)
             (repository,) = checked.repositories
             (hole,) = repository.holes
             (before, after) = repository.restorable
             assert (hole.from_wall_s, hole.to_wall_s) == (before.to_wall_s, after.from_wall_s)
-            assert [(job["who"], job["outcome"]) for job in await reports(main)][1:] == [("the backup check", "succeeded")]
+            assert [(job["who"], job["outcome"]) for job in await job_reports(main)][1:] == [("the backup check", "succeeded")]
             assert await asyncio.to_thread(main.restored_rows) == "1,2,3,4,5"
 
             for name in MEMBERS:  # simulate the loss of all servers
                 await main.group.cluster.supervisor.stop(f"agent {name}", signal.SIGKILL)
                 main.server(name).kill()
-            (listed,) = (await json_of(main, "backup", "list", "main", "--node", third))["repositories"]
+            (listed,) = (await run_json(main, "backup", "list", "main", "--node", third))["repositories"]
             assert (len(listed["backups"]), listed["holes"]) == (2, [{"from_wall_s": hole.from_wall_s, "to_wall_s": hole.to_wall_s}])
 
 
@@ -99,33 +101,33 @@ async def test_each_scheduled_time_has_one_backup_per_repository_across_a_failov
         async with backed_up_group(postgres_bin, repositories, {"schedules": [{"schedule": "* * * * *"}]}) as main:
 
             async def succeeded() -> list[dict[str, Any]]:
-                return [job for job in await reports(main) if job["outcome"] == "succeeded"]
+                return [job for job in await job_reports(main) if job["outcome"] == "succeeded"]
 
-            async def has(count: int) -> bool:
+            async def has_succeeded_jobs(count: int) -> bool:
                 return len(await succeeded()) >= count
 
-            await eventually_async(lambda: has(1), 300, "the first backup has ended")
-            before = len(await reports(main))  # a scheduled time may have passed before the stanza existed
+            await eventually_async(lambda: has_succeeded_jobs(1), 300, "the first backup has ended")
+            before = len(await job_reports(main))  # a scheduled time may have passed before the stanza existed
             old = main.group.leader
             is_backing_up = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgBackRest [backup]'"
             await main.stop_archiver(old)  # the next backup cannot finish on this node
             await eventually_async(lambda: main.server(old).psql(is_backing_up) != "0", 300, "the second backup has begun")
             main.group.cluster.kill_service(old)
             new = await main.group.new_leader()
-            await eventually_async(lambda: has(3), 400, "the third backup has ended")
+            await eventually_async(lambda: has_succeeded_jobs(3), 400, "the third backup has ended")
 
             jobs = (await succeeded())[:3]
-            assert [job for job in (await reports(main))[before:] if job["outcome"] == "failed"] == []
+            assert [job for job in (await job_reports(main))[before:] if job["outcome"] == "failed"] == []
             assert len({job["started_wall_s"] // 60 for job in jobs}) == 3
-            assert [[each["repo"] for each in job["results"]["backups"]] for job in jobs] == [[1, 2]] * 3
-            assert [event["node"] for event in (await json_of(main, "job", "show", jobs[1]["identity"]))["events"]][-1] == new
-            for place, repository in enumerate((await json_of(main, "backup", "list", "main", "--node", new))["repositories"]):
-                labels = [each["label"] for each in repository["backups"]]
+            assert [[backup["repo"] for backup in job["results"]["backups"]] for job in jobs] == [[1, 2]] * 3
+            assert [event["node"] for event in (await run_json(main, "job", "show", jobs[1]["identity"]))["events"]][-1] == new
+            for index, repository in enumerate((await run_json(main, "backup", "list", "main", "--node", new))["repositories"]):
+                labels = [backup["label"] for backup in repository["backups"]]
                 assert (len(labels), repository["holes"]) == (2, [])
-                assert jobs[2]["results"]["backups"][place]["label"] in labels
+                assert jobs[2]["results"]["backups"][index]["label"] in labels
 
 
-async def test_a_frozen_repository_holds_up_neither_a_failover_nor_the_other_repository(postgres_bin: Path) -> None:
+async def test_frozen_repository_blocks_neither_failover_nor_the_other_repository(postgres_bin: Path) -> None:
     with SeaweedFS() as s3, Repositories(count=2) as repositories:
         repositories.options |= s3.repository_options(2) | {"io-timeout": "3600", "archive-timeout": "30"}
         async with backed_up_group(postgres_bin, repositories, objectives={"restore": {"rpo": "60s"}}) as main:
@@ -138,11 +140,11 @@ async def test_a_frozen_repository_holds_up_neither_a_failover_nor_the_other_rep
             main.group.cluster.kill_service(old)
             new = await main.group.new_leader()
             last = await main.write(new, 2)
-            await main.group.whole()
+            await main.group.wait_healthy()
             assert main.group.sampler.overlap_s() <= 0
             await eventually_async(lambda: repositories.archived(last), what="the other repository has the new primary's WAL")
             assert await asyncio.to_thread(main.restored_rows) == "1,2"
-            (first,) = (await json_of(main, "backup", "list", "main", "--repo", "1", "--node", new))["repositories"]
+            (first,) = (await run_json(main, "backup", "list", "main", "--repo", "1", "--node", new))["repositories"]
             assert len(first["backups"]) == 1
             await main.check(old, lambda status: status.status == "unhealthy" and (status.archive_lag_s or 0) > 60)
             await main.run("status", "main", "--check", code=2)
@@ -179,29 +181,31 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             leader = main.group.leader
             standby = main.group.others[0]
             await main.check(standby, lambda status: status.status == "unhealthy" and len(status.repositories) == 2)
-            assert (await json_of(main, "backup", "run", "main", "--repo", "3", code=1))["outcome"] == "refused"
+            assert (await run_json(main, "backup", "run", "main", "--repo", "3", code=1))["outcome"] == "refused"
             await main.run("backup", "run", "other", code=64)
             await main.run("backup", "list", "main", "--repo", "3", "--node", standby, code=64)
 
             # Only `backup` gets the wrong key, so that archiving continues.
-            right = main.config(leader).read_text()
-            main.config(leader).write_text(f"{right}[global:backup]\nrepo1-cipher-pass=wrong\n[global:info]\nrepo1-cipher-pass=wrong\n")
+            original_config = main.config(leader).read_text()
+            main.config(leader).write_text(
+                f"{original_config}[global:backup]\nrepo1-cipher-pass=wrong\n[global:info]\nrepo1-cipher-pass=wrong\n"
+            )
             name = "main-backup.lock" if repositories.version < (2, 53) else "main-backup-1.lock"
             with (repositories.directory / f"{leader}.lock" / name).open("w") as lock:
                 chown_to_os_user(Path(lock.name))
                 fcntl.flock(lock, fcntl.LOCK_EX)
-                started = await json_of(main, "backup", "run", "main", "--detach")
+                started = await run_json(main, "backup", "run", "main", "--detach")
 
                 async def is_waiting() -> bool:
-                    return "another pgBackRest command" in (await json_of(main, "job", "show", started["identity"]))["sentence"]
+                    return "another pgBackRest command" in (await run_json(main, "job", "show", started["identity"]))["sentence"]
 
                 await eventually_async(is_waiting, what="the job waits for the lock")
-            job = await json_of(main, "job", "show", started["identity"], "--follow", code=1)
-            assert ([each["repo"] for each in job["results"]["backups"]], job["outcome"]) == ([2], "failed")
+            job = await run_json(main, "job", "show", started["identity"], "--follow", code=1)
+            assert ([entry["repo"] for entry in job["results"]["backups"]], job["outcome"]) == ([2], "failed")
             assert job["sentence"].startswith("repository 1: the encryption key is wrong")
-            listed = (await json_of(main, "backup", "list", "main", "--node", leader, code=1))["repositories"]
-            assert [(bool(each["problem"]), len(each["backups"])) for each in listed] == [(True, 0), (False, 1)]
-            main.config(leader).write_text(right)
+            listed = (await run_json(main, "backup", "list", "main", "--node", leader, code=1))["repositories"]
+            assert [(bool(entry["problem"]), len(entry["backups"])) for entry in listed] == [(True, 0), (False, 1)]
+            main.config(leader).write_text(original_config)
 
             server = main.server(leader)
             server.psql("CREATE TABLE damaged AS SELECT generate_series(1, 100)")
@@ -209,8 +213,8 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             with (server.data_dir / server.psql("SELECT pg_relation_filepath('damaged')")).open("r+b") as table:
                 table.seek(8000)
                 table.write(b"damage")
-            job = await json_of(main, "backup", "run", "main")
-            assert [each["has_damaged_pages"] for each in job["results"]["backups"]] == [True, True]
+            job = await run_json(main, "backup", "run", "main")
+            assert [entry["has_damaged_pages"] for entry in job["results"]["backups"]] == [True, True]
             await main.check(standby, lambda status: status.status == "degraded" and "checksums" in status.sentence)
 
             other = main.group.others[1]
@@ -228,7 +232,7 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             )
 
 
-async def test_a_promotion_goes_above_a_foreign_timeline_and_fills_the_skipped_numbers(postgres_bin: Path) -> None:
+async def test_promotion_skips_a_foreign_timeline_and_archives_the_skipped_numbers(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as main:
             old = main.group.leader
@@ -240,7 +244,7 @@ async def test_a_promotion_goes_above_a_foreign_timeline_and_fills_the_skipped_n
                 await main.check(name, lambda status: status.status == "degraded" and status.repositories[0].newest_timeline == 4)
             await main.write(old, 1)
             await main.run("switchover", "main", "--yes")
-            new = await main.group.whole()
+            new = await main.group.wait_healthy()
             last = await main.write(new, 2)
             assert last.startswith("00000005")
             await eventually_async(
@@ -250,7 +254,7 @@ async def test_a_promotion_goes_above_a_foreign_timeline_and_fills_the_skipped_n
             assert await asyncio.to_thread(main.restored_rows) == "1,2"
 
 
-async def test_a_backup_reads_a_standby_and_falls_back_to_the_primary(postgres_bin: Path) -> None:
+async def test_backup_reads_from_a_standby_and_falls_back_to_the_primary(postgres_bin: Path) -> None:
     with Repositories() as repositories, ExitStack() as stack:
         async with backed_up_group(postgres_bin, repositories) as main:
             leader = main.group.leader
@@ -267,9 +271,9 @@ async def test_a_backup_reads_a_standby_and_falls_back_to_the_primary(postgres_b
             await eventually_async(lambda: "configuration.reloaded" in main.group.logs(), what="the leader has reloaded")
 
             async def back_up() -> tuple[bool, bool]:
-                job = await json_of(main, "backup", "run", "main")
+                job = await run_json(main, "backup", "run", "main")
                 manifest = repositories.path() / "backup/main" / job["results"]["backups"][0]["label"] / "backup.manifest"
-                return "option-backup-standby=true" in manifest.read_text(), any("instead" in each["sentence"] for each in job["events"])
+                return "option-backup-standby=true" in manifest.read_text(), any("instead" in event["sentence"] for event in job["events"])
 
             assert await back_up() == (True, False)
             process.kill()
@@ -291,30 +295,30 @@ def small_file_system(directory: Path, size_mib: int) -> Iterator[None]:
         subprocess.run(("/bin/umount", "--lazy", str(directory)), check=True)
 
 
-async def test_a_full_repository_is_named_and_keeps_its_backups(postgres_bin: Path) -> None:
+async def test_full_repository_is_reported_and_keeps_its_backups(postgres_bin: Path) -> None:
     with Repositories() as repositories, small_file_system(repositories.path(), 200):
         repositories.options |= {"archive-timeout": "5", "job-retry": "0"}
-        async with backed_up_group(postgres_bin, repositories) as ready:
-            leader = ready.group.leader
+        async with backed_up_group(postgres_bin, repositories) as main:
+            leader = main.group.leader
             filler = repositories.path() / "filler"
-            await ready.run("backup", "run", "main")
+            await main.run("backup", "run", "main")
             with suppress(OSError):
                 filler.write_bytes(bytes(200 << 20))
-            await ready.write(leader, 1)
+            await main.write(leader, 1)
 
-            assert "is full" in await ready.run("backup", "run", "main", code=1)
-            await ready.check(leader, lambda status: status.status != "healthy" and "is full" in status.repositories[0].warning)
+            assert "is full" in await main.run("backup", "run", "main", code=1)
+            await main.check(leader, lambda status: status.status != "healthy" and "is full" in status.repositories[0].warning)
 
             filler.unlink()
-            await ready.run("backup", "setup", "main", "--node", leader)
-            assert await asyncio.to_thread(ready.restored_rows) == "1"
+            await main.run("backup", "setup", "main", "--node", leader)
+            assert await asyncio.to_thread(main.restored_rows) == "1"
 
 
-async def test_a_dump_without_room_is_refused_and_leaves_nothing(postgres_bin: Path, tmp_path: Path) -> None:
+async def test_dump_without_disk_space_is_refused_and_leaves_no_files(postgres_bin: Path, tmp_path: Path) -> None:
     with Repositories() as repositories, small_file_system(scratch := repositories.directory / "scratch", 5):
-        async with backed_up_group(postgres_bin, repositories, drills={"restore": {"dir": str(scratch)}}) as ready:
-            (backup,) = (await json_of(ready, "backup", "run", "main"))["results"]["backups"]
+        async with backed_up_group(postgres_bin, repositories, drills={"restore": {"dir": str(scratch)}}) as main:
+            (backup,) = (await run_json(main, "backup", "run", "main"))["results"]["backups"]
             dump = ("--database", "postgres", "--dump", str(tmp_path / "dump"))
-            ended = await json_of(ready, "restore", "main", "--to", backup["label"], *dump, code=1)
-            assert (ended["outcome"], f"disk space in {scratch}" in ended["sentence"]) == ("refused", True), ended
+            job = await run_json(main, "restore", "main", "--to", backup["label"], *dump, code=1)
+            assert (job["outcome"], f"disk space in {scratch}" in job["sentence"]) == ("refused", True), job
             await eventually_async(lambda: not [*scratch.iterdir(), *tmp_path.iterdir()])

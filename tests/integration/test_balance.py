@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
 @pytest.mark.timed
-async def test_weights_follow_the_nodes_and_a_cluster_that_flaps_stays_at_0(kubernetes, tmp_path):
+async def test_weights_follow_node_counts_and_a_flapping_cluster_stays_at_0(kubernetes, tmp_path):
     with KubernetesServer(require_part("Kubernetes")) as other:
         await asyncio.to_thread(other.start)
         checks = {}

@@ -13,25 +13,25 @@ from tests.polling import eventually_async
 from tests.servers.postgres import oldest_and_newest
 from tests.servers.postgres_member import instance_of, member, new_server
 
-SPIN = "SELECT count(*) FROM (SELECT generate_series(1, 1e12::bigint)) AS endless"
+ENDLESS_QUERY = "SELECT count(*) FROM (SELECT generate_series(1, 1e12::bigint)) AS endless"
 
 
-async def seen_as(reader, state, timeout_s=60.0):
-    async def look():
-        seen = await reader.read(timeout_s)
-        return seen if seen.state is state else None
+async def wait_for_state(reader, state, timeout_s=60.0):
+    async def poll():
+        observation = await reader.read(timeout_s)
+        return observation if observation.state is state else None
 
-    return await eventually_async(look)
+    return await eventually_async(poll)
 
 
-async def test_a_postgres_that_does_not_respond_is_busy_only_while_it_works():
+async def test_unresponsive_postgres_counts_as_busy_only_while_it_is_working():
     with new_server(oldest_and_newest()[0]) as server:
         server.start()
         reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
-        await seen_as(reader, ServiceState.PRIMARY)
-        query = asyncio.ensure_future(asyncio.to_thread(server.psql, SPIN))
-        spinning = f"SELECT pid FROM pg_stat_activity WHERE query = '{SPIN}' AND state = 'active'"  # noqa: S608 (a constant)
-        worker = int(await eventually_async(lambda: server.psql(spinning)))
+        await wait_for_state(reader, ServiceState.PRIMARY)
+        query = asyncio.ensure_future(asyncio.to_thread(server.psql, ENDLESS_QUERY))
+        find_query_pid = f"SELECT pid FROM pg_stat_activity WHERE query = '{ENDLESS_QUERY}' AND state = 'active'"  # noqa: S608 (a constant)
+        worker = int(await eventually_async(lambda: server.psql(find_query_pid)))
         try:
             server.signal_all(signal.SIGSTOP)
             await eventually_async(lambda: is_busy(reader, expected=False))
@@ -44,20 +44,20 @@ async def test_a_postgres_that_does_not_respond_is_busy_only_while_it_works():
 
 
 async def is_busy(reader, *, expected):
-    return (await seen_as(reader, ServiceState.HUNG, 0.2)).is_busy is expected
+    return (await wait_for_state(reader, ServiceState.HUNG, 0.2)).is_busy is expected
 
 
-async def test_a_restore_is_pending_only_with_a_target_and_until_quorate_has_run_the_data():
+async def test_restore_is_pending_only_with_a_target_and_until_quorate_starts_it():
     with new_server(oldest_and_newest()[0], settings={"restore_command": "false"}) as server:
         reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
         (server.data_dir / "recovery.signal").touch()
-        assert (await seen_as(reader, ServiceState.DOWN)).pending_restore == ""
+        assert (await wait_for_state(reader, ServiceState.DOWN)).pending_restore == ""
         with (server.data_dir / "postgresql.auto.conf").open("a") as file:
             file.write("recovery_target_name = 'before_the_drop'\n")
-        assert "before_the_drop" in (await seen_as(reader, ServiceState.DOWN)).pending_restore
+        assert "before_the_drop" in (await wait_for_state(reader, ServiceState.DOWN)).pending_restore
         async with member(server, "n1") as node:
             await node.do(Start(node.instance, node.session))
-        assert (await seen_as(reader, ServiceState.STANDBY)).pending_restore == ""
+        assert (await wait_for_state(reader, ServiceState.STANDBY)).pending_restore == ""
         await reader.close()
         server.stop()
-        assert (await seen_as(reader, ServiceState.DOWN)).pending_restore == ""
+        assert (await wait_for_state(reader, ServiceState.DOWN)).pending_restore == ""

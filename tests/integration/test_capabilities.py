@@ -52,8 +52,8 @@ def test_the_postmaster_inherits_no_capability(postgres_bin: Path, tmp_path: Pat
     if shutil.which("unshare") is None or subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         left_out("no user namespaces: whether Postgres inherits capabilities", "allow unprivileged user namespaces, or run as root")
     program = [*NAMESPACE, sys.executable, "-c", PROGRAM, str(postgres_bin), str(tmp_path / "d")]
-    done = subprocess.run(program, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0, done.stderr
-    own, postmaster = json.loads(done.stdout)
-    assert own["CapEff"] & (1 << CAP_NET_ADMIN)
+    result = subprocess.run(program, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
+    assert result.returncode == 0, result.stderr
+    agent, postmaster = json.loads(result.stdout)
+    assert agent["CapEff"] & (1 << CAP_NET_ADMIN)
     assert (postmaster["CapAmb"], postmaster["CapEff"], postmaster["CapPrm"]) == (0, 0, 0)

@@ -17,7 +17,7 @@ from checks.cloudspace.facts import CloudspaceFacts
 from tests.polling import eventually_async
 from tests.servers.http_answers import answering_http
 from tests.servers.kubernetes import READER, KubernetesServer
-from tests.servers.spot import HALF, HANGS, ORGANISATION, REFRESH_TOKEN, Spot, ago, spot
+from tests.servers.spot import HANGS, ORGANISATION, REFRESH_TOKEN, TRUNCATED, Spot, ago, spot
 
 pytestmark = pytest.mark.slow
 POOL = "3f6d1c1e-0b52-4c39-9a57-6c1f0e5a7b01"
@@ -25,13 +25,13 @@ LABEL = "nodepool.ngpc.rxt.io/name"
 WON = {"bidStatus": "Fulfilled", "wonCount": 3}
 
 
-class Scene:
+class Environment:
     """A provider, a cluster and a service, with one check that a test can run repeatedly."""
 
-    def __init__(self, provider: Spot, kubernetes: KubernetesServer, service: str, folder: Path) -> None:
+    def __init__(self, provider: Spot, kubernetes: KubernetesServer, service: str, directory: Path) -> None:
         self.spot = provider
         self.kubernetes = kubernetes
-        self.folder = folder
+        self.directory = directory
         login = {"token": REFRESH_TOKEN, "ask_every": 0.000001, "api_url": provider.url, "login_url": provider.url}
         self.provider: dict[str, object] = {"type": "spot", "organisation": ORGANISATION, "pools": {"runners": POOL}, **login}
         self.options: dict[str, object] = {"url": kubernetes.url, "ca": str(kubernetes.ca_file), "token": READER, "service_url": service}
@@ -40,198 +40,198 @@ class Scene:
     @property
     def check(self) -> CloudspaceCheck:
         if self._check is None:
-            given = {"cloudspace": "alpha-east", "provider": self.provider, **self.options}
-            self._check = CloudspaceCheck(Level.READINESS, CloudspaceOptions.model_validate(given))
+            settings = {"cloudspace": "alpha-east", "provider": self.provider, **self.options}
+            self._check = CloudspaceCheck(Level.READINESS, CloudspaceOptions.model_validate(settings))
         return self._check
 
-    async def look(self, timeout_s: float = 10.0) -> Result:
+    async def probe(self, timeout_s: float = 10.0) -> Result:
         result = await self.check.probe(timeout_s, RunLog())
         assert "hunter2" not in repr(result)
         return result
 
-    def nodes(self, count: int) -> None:
+    def add_nodes(self, count: int) -> None:
         for number in range(count):
-            self.node(number)
+            self.add_node(number)
 
-    def node(self, number: int, **more: object) -> None:
-        self.kubernetes.add_node(f"node-{number}", POOL, label=LABEL, **more)  # type: ignore[arg-type]  # passed on to add_node
+    def add_node(self, number: int, **options: object) -> None:
+        self.kubernetes.add_node(f"node-{number}", POOL, label=LABEL, **options)  # type: ignore[arg-type]  # passed on to add_node
 
-    def lose(self, *, cluster: bool = False, service: bool = False) -> None:
+    def make_unreachable(self, *, cluster: bool = False, service: bool = False) -> None:
         """Point the cluster URL or the service URL at a closed port."""
         self.options |= {"url": "https://127.0.0.1:1"} if cluster else {}
         self.options |= {"service_url": "http://127.0.0.1:1/healthz"} if service else {}
 
 
 @pytest.fixture
-async def scene(kubernetes: KubernetesServer, tmp_path: Path) -> AsyncIterator[Scene]:
+async def env(kubernetes: KubernetesServer, tmp_path: Path) -> AsyncIterator[Environment]:
     async with AsyncExitStack() as stack:
         provider = await stack.enter_async_context(spot())
         service = await stack.enter_async_context(answering_http(200))
-        yield Scene(provider, kubernetes, service, tmp_path)
+        yield Environment(provider, kubernetes, service, tmp_path)
 
 
-async def all_good(scene: Scene) -> None:
-    scene.spot.put()
-    scene.spot.put_pool(POOL, **WON)
-    scene.spot.put_pool("of-another", cloudspace="alpha-central", **WON)
-    scene.nodes(3)
+async def all_healthy(env: Environment) -> None:
+    env.spot.put()
+    env.spot.put_pool(POOL, **WON)
+    env.spot.put_pool("of-another", cloudspace="alpha-central", **WON)
+    env.add_nodes(3)
 
 
-async def being_built(scene: Scene) -> None:
-    scene.spot.put("Provisioning", minutes=12, was_ready=False, reason="ServerConfiguring")
-    scene.spot.put_pool(POOL, minutes=12, **WON)
+async def being_built(env: Environment) -> None:
+    env.spot.put("Provisioning", minutes=12, was_ready=False, reason="ServerConfiguring")
+    env.spot.put_pool(POOL, minutes=12, **WON)
 
 
-async def build_stuck(scene: Scene) -> None:
-    scene.spot.put("Provisioning", minutes=95, was_ready=False, reason="ServerConfiguring")
-    scene.spot.put_pool(POOL, minutes=95, **WON)
+async def build_stuck(env: Environment) -> None:
+    env.spot.put("Provisioning", minutes=95, was_ready=False, reason="ServerConfiguring")
+    env.spot.put_pool(POOL, minutes=95, **WON)
 
 
-async def won_but_no_node(scene: Scene) -> None:
-    scene.spot.put()
-    scene.spot.put_pool(POOL, minutes=70, **WON)
+async def won_but_no_node(env: Environment) -> None:
+    env.spot.put()
+    env.spot.put_pool(POOL, minutes=70, **WON)
 
 
-async def partial_win(scene: Scene) -> None:
-    scene.spot.put()
-    scene.spot.put_pool(POOL, bidStatus="Partial", wonCount=1)
-    scene.nodes(1)
+async def partial_win(env: Environment) -> None:
+    env.spot.put()
+    env.spot.put_pool(POOL, bidStatus="Partial", wonCount=1)
+    env.add_nodes(1)
 
 
-async def bid_lost(scene: Scene) -> None:
-    scene.spot.put("No Winning Bids")
-    scene.spot.put_pool(POOL, bidStatus="Lost")
+async def bid_lost(env: Environment) -> None:
+    env.spot.put("No Winning Bids")
+    env.spot.put_pool(POOL, bidStatus="Lost")
 
 
-async def bid_undecided(scene: Scene) -> None:
-    scene.spot.put()
-    scene.spot.put_pool(POOL, minutes=8)
+async def bid_undecided(env: Environment) -> None:
+    env.spot.put()
+    env.spot.put_pool(POOL, minutes=8)
 
 
-async def preemption_notice(scene: Scene) -> None:
-    await all_good(scene)
+async def preemption_notice(env: Environment) -> None:
+    await all_healthy(env)
     server = {"serverName": "node-1", "IP": "192.0.2.12", "state": "Ready"}
-    scene.spot.put(assignedServers={"b2e1": server})
-    notices = scene.folder / "notices"
+    env.spot.put(assignedServers={"b2e1": server})
+    notices = env.directory / "notices"
     notice = {"cloudspace": "alpha-east", "Server": "b2e1", "IP": "192.0.2.12", "Time": ago(1)}
     old = {**notice, "Server": "c3d2", "Time": ago(600)}
     notices.write_text("\n".join([json.dumps(old), "nonsense", json.dumps(notice), ""]), encoding="utf-8")
-    scene.provider["notices_file"] = str(notices)
+    env.provider["notices_file"] = str(notices)
 
 
-async def after_preemption(scene: Scene) -> None:
-    await all_good(scene)
-    assert (await scene.look()).status is Status.HEALTHY
-    scene.kubernetes.remove_node("node-0")
-    scene.spot.pools["spotnodepools"][0]["status"] = {"bidStatus": "Pending", "wonCount": 2}
+async def after_preemption(env: Environment) -> None:
+    await all_healthy(env)
+    assert (await env.probe()).status is Status.HEALTHY
+    env.kubernetes.remove_node("node-0")
+    env.spot.pools["spotnodepools"][0]["status"] = {"bidStatus": "Pending", "wonCount": 2}
 
 
-async def scheduler_stuck(scene: Scene) -> None:
-    await all_good(scene)
-    scene.options["pods_wait"] = 0.5
-    scene.kubernetes.scheduler.freeze()
-    scene.kubernetes.add_pod("canary")
+async def scheduler_stuck(env: Environment) -> None:
+    await all_healthy(env)
+    env.options["pods_wait"] = 0.5
+    env.kubernetes.scheduler.freeze()
+    env.kubernetes.add_pod("canary")
 
-    async def is_seen() -> bool:
-        return "cannot start new pods" in (await scene.look()).sentence
+    async def is_detected() -> bool:
+        return "cannot start new pods" in (await env.probe()).sentence
 
-    await eventually_async(is_seen)
-
-
-async def cluster_api_down(scene: Scene) -> None:
-    await all_good(scene)
-    scene.lose(cluster=True)
+    await eventually_async(is_detected)
 
 
-async def region_down(scene: Scene) -> None:
-    await all_good(scene)
-    scene.lose(cluster=True, service=True)
+async def cluster_api_down(env: Environment) -> None:
+    await all_healthy(env)
+    env.make_unreachable(cluster=True)
 
 
-async def suspended(scene: Scene) -> None:
-    scene.spot.put("Error", reason="SubscriptionSuspended")
-    scene.spot.put_pool(POOL, bidStatus="SubscriptionSuspended")
-    scene.lose(cluster=True, service=True)
+async def region_down(env: Environment) -> None:
+    await all_healthy(env)
+    env.make_unreachable(cluster=True, service=True)
 
 
-async def upgrading(scene: Scene) -> None:
-    await all_good(scene)
-    scene.spot.put("Upgrading", upgradePhase="InProgress")
+async def suspended(env: Environment) -> None:
+    env.spot.put("Error", reason="SubscriptionSuspended")
+    env.spot.put_pool(POOL, bidStatus="SubscriptionSuspended")
+    env.make_unreachable(cluster=True, service=True)
 
 
-async def brief_error(scene: Scene) -> None:
-    scene.spot.put("Error", minutes=1, was_ready=False)
-    scene.spot.put_pool(POOL, minutes=1)
+async def upgrading(env: Environment) -> None:
+    await all_healthy(env)
+    env.spot.put("Upgrading", upgradePhase="InProgress")
 
 
-async def lasting_error(scene: Scene) -> None:
-    scene.spot.put("Error", minutes=49, was_ready=False, reason="ClusterConfigureError")
-    scene.spot.put_pool(POOL, minutes=49, **WON)
+async def brief_error(env: Environment) -> None:
+    env.spot.put("Error", minutes=1, was_ready=False)
+    env.spot.put_pool(POOL, minutes=1)
+
+
+async def persistent_error(env: Environment) -> None:
+    env.spot.put("Error", minutes=49, was_ready=False, reason="ClusterConfigureError")
+    env.spot.put_pool(POOL, minutes=49, **WON)
     for _ in range(2):
-        assert (await scene.look()).status is Status.UNKNOWN
+        assert (await env.probe()).status is Status.UNKNOWN
 
 
-async def access_expired(scene: Scene) -> None:
-    await all_good(scene)
-    ended = int((datetime.now(UTC) - timedelta(hours=1)).timestamp())
-    scene.options["token"] = f"e30.{base64.urlsafe_b64encode(json.dumps({'exp': ended}).encode()).decode().rstrip('=')}.hunter2"
+async def access_expired(env: Environment) -> None:
+    await all_healthy(env)
+    expired_s = int((datetime.now(UTC) - timedelta(hours=1)).timestamp())
+    env.options["token"] = f"e30.{base64.urlsafe_b64encode(json.dumps({'exp': expired_s}).encode()).decode().rstrip('=')}.hunter2"
 
 
-async def token_revoked(scene: Scene) -> None:
-    await all_good(scene)
-    scene.spot.refresh_token = "another"
+async def token_revoked(env: Environment) -> None:
+    await all_healthy(env)
+    env.spot.refresh_token = "another"
 
 
-async def provider_failing(scene: Scene) -> None:
-    await all_good(scene)
-    assert (await scene.look()).status is Status.HEALTHY
-    scene.spot.trouble = 503
-    assert (await scene.look()).status is Status.HEALTHY, "a single failure is tolerated"
-    pass_minutes(scene, 3)
+async def provider_failing(env: Environment) -> None:
+    await all_healthy(env)
+    assert (await env.probe()).status is Status.HEALTHY
+    env.spot.fault = 503
+    assert (await env.probe()).status is Status.HEALTHY, "a single failure is tolerated"
+    extend_provider_outage(env, 3)
 
 
-def pass_minutes(scene: Scene, minutes: float) -> None:
+def extend_provider_outage(env: Environment, minutes: float) -> None:
     """Pretend that the provider has been unreachable for that many more minutes."""
-    last_known = scene.check._provider
+    last_known = env.check._provider
     assert last_known._unreachable_since_s is not None
     last_known._unreachable_since_s -= minutes * 60
 
 
-async def not_found(scene: Scene) -> None:
-    await all_good(scene)
-    scene.spot.cloudspaces.clear()
+async def not_found(env: Environment) -> None:
+    await all_healthy(env)
+    env.spot.cloudspaces.clear()
 
 
-async def deleting(scene: Scene) -> None:
-    await all_good(scene)
-    scene.spot.cloudspaces["alpha-east"]["metadata"]["deletionTimestamp"] = ago(2)
+async def deleting(env: Environment) -> None:
+    await all_healthy(env)
+    env.spot.cloudspaces["alpha-east"]["metadata"]["deletionTimestamp"] = ago(2)
 
 
-async def unfamiliar_phase(scene: Scene) -> None:
-    await all_good(scene)
-    scene.spot.put("Rebalancing")
+async def unfamiliar_phase(env: Environment) -> None:
+    await all_healthy(env)
+    env.spot.put("Rebalancing")
 
 
-async def node_lost(scene: Scene) -> None:
-    scene.spot.put()
-    scene.spot.put_pool(POOL, **WON)
-    scene.nodes(2)
-    scene.node(2, ready="Unknown", since=datetime.now(UTC) - timedelta(minutes=11))
+async def node_lost(env: Environment) -> None:
+    env.spot.put()
+    env.spot.put_pool(POOL, **WON)
+    env.add_nodes(2)
+    env.add_node(2, ready="Unknown", since=datetime.now(UTC) - timedelta(minutes=11))
 
 
-async def provider_gone(scene: Scene) -> None:
-    scene.lose(cluster=True, service=True)
-    scene.provider |= {"api_url": "http://127.0.0.1:1", "login_url": "http://127.0.0.1:1"}
+async def provider_gone(env: Environment) -> None:
+    env.make_unreachable(cluster=True, service=True)
+    env.provider |= {"api_url": "http://127.0.0.1:1", "login_url": "http://127.0.0.1:1"}
 
 
-async def on_demand(scene: Scene) -> None:
-    scene.spot.put()
-    scene.spot.put_pool(POOL, desired=2, reservedStatus="Allotted", reservedCount=2)
-    scene.nodes(2)
+async def on_demand(env: Environment) -> None:
+    env.spot.put()
+    env.spot.put_pool(POOL, desired=2, reservedStatus="Allotted", reservedCount=2)
+    env.add_nodes(2)
 
 
-SITUATIONS: list[tuple[Callable[[Scene], Awaitable[None]], str, str]] = [
-    (all_good, "healthy", "alpha-east is ready: 3 of 3 nodes"),
+SITUATIONS: list[tuple[Callable[[Environment], Awaitable[None]], str, str]] = [
+    (all_healthy, "healthy", "alpha-east is ready: 3 of 3 nodes"),
     (being_built, "unhealthy", "alpha-east is still being provisioned after 12 min (building_takes: 30 min)"),
     (
         build_stuck,
@@ -258,7 +258,7 @@ SITUATIONS: list[tuple[Callable[[Scene], Awaitable[None]], str, str]] = [
     (suspended, "unhealthy", "alpha-east was stopped because the subscription is suspended; check billing"),
     (upgrading, "degraded", "alpha-east is upgrading Kubernetes; all 3 nodes are still ready"),
     (brief_error, "unknown", "alpha-east reports an error right after creation; this often clears by itself"),
-    (lasting_error, "unhealthy", "alpha-east has had no working cluster for 49 min (the provider reports ClusterConfigureError)"),
+    (persistent_error, "unhealthy", "alpha-east has had no working cluster for 49 min (the provider reports ClusterConfigureError)"),
     (access_expired, "unknown", "the credentials for cluster alpha-east have expired; renew `token`"),
     (token_revoked, "unknown", "the provider rejects the Spot token; create a new one in its console"),
     (provider_failing, "unknown", "the provider's API has been failing for 3 min; last known state: ready"),
@@ -274,69 +274,74 @@ SITUATIONS: list[tuple[Callable[[Scene], Awaitable[None]], str, str]] = [
 @pytest.mark.parametrize(
     ("arrange", "status", "sentence"), SITUATIONS, ids=[f"{n:02}-{row[0].__name__}" for n, row in enumerate(SITUATIONS, 1)]
 )
-async def test_situation(scene: Scene, arrange: Callable[[Scene], Awaitable[None]], status: str, sentence: str) -> None:
+async def test_each_provider_and_cluster_state_has_its_status_and_message(
+    env: Environment, arrange: Callable[[Environment], Awaitable[None]], status: str, sentence: str
+) -> None:
     try:
-        await arrange(scene)
-        result = await scene.look()
+        await arrange(env)
+        result = await env.probe()
     finally:
-        scene.kubernetes.scheduler.thaw()
-    around = [f"{datetime.now(UTC) + timedelta(minutes=5, seconds=shift):%H:%M}" for shift in (-2, 0)]
-    said = result.sentence
-    wanted = [sentence.format(in_5_min=each, a_moment=said.partition("waited ")[2].partition(" without")[0]) for each in around]
-    assert (result.status, any(said.startswith(each) for each in wanted)) == (Status(status), True), said
+        env.kubernetes.scheduler.thaw()
+    expected_times = [f"{datetime.now(UTC) + timedelta(minutes=5, seconds=shift):%H:%M}" for shift in (-2, 0)]
+    message = result.sentence
+    expected = [
+        sentence.format(in_5_min=candidate, a_moment=message.partition("waited ")[2].partition(" without")[0])
+        for candidate in expected_times
+    ]
+    assert (result.status, any(message.startswith(candidate) for candidate in expected)) == (Status(status), True), message
 
 
-async def test_its_pools_have_names_of_ones_own(scene: Scene) -> None:
-    await all_good(scene)
-    facts = (await scene.look()).facts
+async def test_pools_are_reported_under_their_configured_names(env: Environment) -> None:
+    await all_healthy(env)
+    facts = (await env.probe()).facts
     assert isinstance(facts, CloudspaceFacts)
     assert facts.parts == {"runners": Status.HEALTHY}
 
 
-@pytest.mark.parametrize("trouble", [429, 500, HALF, HANGS])
-async def test_a_provider_that_fails_is_no_dead_region_and_is_heard_again(scene: Scene, trouble: int) -> None:
+@pytest.mark.parametrize("failure", [429, 500, TRUNCATED, HANGS])
+async def test_failing_provider_is_not_a_region_outage_and_recovers(env: Environment, failure: int) -> None:
     """The state that the cluster itself reports stays available during an hour of provider failures."""
-    await all_good(scene)
-    assert (await scene.look()).status is Status.HEALTHY
-    scene.spot.trouble = trouble
-    assert (await scene.look(1.0)).status is Status.HEALTHY
-    pass_minutes(scene, 60)
-    result = await scene.look(1.0)
+    await all_healthy(env)
+    assert (await env.probe()).status is Status.HEALTHY
+    env.spot.fault = failure
+    assert (await env.probe(1.0)).status is Status.HEALTHY
+    extend_provider_outage(env, 60)
+    result = await env.probe(1.0)
     assert (result.status, result.sentence.partition(";")[0]) == (Status.UNKNOWN, "the provider's API has been failing for 60 min")
     assert result.facts is not None
     assert result.facts.parts == {"runners": Status.HEALTHY}
-    scene.spot.trouble = 0
-    assert (await scene.look()).status is Status.HEALTHY
+    env.spot.fault = 0
+    assert (await env.probe()).status is Status.HEALTHY
 
 
-async def test_an_ended_token_is_exchanged_anew_and_a_good_one_kept(scene: Scene) -> None:
-    await all_good(scene)
+async def test_access_token_is_reused_until_it_is_rejected(env: Environment) -> None:
+    await all_healthy(env)
     for _ in range(3):
-        await scene.look()
-    assert scene.spot.exchanges == 1
-    scene.spot.exchanges = 5  # invalidates the token that was issued
-    assert (await scene.look()).status is Status.HEALTHY
-    assert scene.spot.exchanges == 6
+        await env.probe()
+    assert env.spot.exchanges == 1
+    env.spot.exchanges = 5  # invalidates the token that was issued
+    assert (await env.probe()).status is Status.HEALTHY
+    assert env.spot.exchanges == 6
 
 
-async def test_a_foreign_organisation_and_another_region(scene: Scene) -> None:
-    await all_good(scene)
-    scene.provider["organisation"] = "other-org"
-    words = "the Spot token does not belong to an organisation other-org; it belongs to example-org"
-    assert (await scene.look()).sentence == words
-    elsewhere = Scene(scene.spot, scene.kubernetes, str(scene.options["service_url"]), scene.folder)
+async def test_wrong_organisation_or_region_is_reported(env: Environment) -> None:
+    await all_healthy(env)
+    env.provider["organisation"] = "other-org"
+    message = "the Spot token does not belong to an organisation other-org; it belongs to example-org"
+    assert (await env.probe()).sentence == message
+    elsewhere = Environment(env.spot, env.kubernetes, str(env.options["service_url"]), env.directory)
     elsewhere.options["region"] = "us-west-1"
-    result = await elsewhere.look()
+    result = await elsewhere.probe()
     assert (result.status, result.sentence) == (
         Status.UNKNOWN,
         "alpha-east is in region us-east-iad-1, not us-west-1; correct `region`",
     )
 
 
-async def test_a_provider_is_not_asked_at_every_run(scene: Scene) -> None:
-    await all_good(scene)
-    scene.provider["ask_every"] = 60.0
+async def test_provider_is_not_queried_on_every_run(env: Environment) -> None:
+    await all_healthy(env)
+    env.provider["ask_every"] = 60.0
     for _ in range(4):
-        assert (await scene.look()).status is Status.HEALTHY
-    assert scene.spot.asked.count("/oauth/token") == 1
-    assert len([path for path in scene.spot.asked if path.endswith("/cloudspaces/alpha-east")]) == 1
+        assert (await env.probe()).status is Status.HEALTHY
+    assert env.spot.requested_paths.count("/oauth/token") == 1
+    assert len([path for path in env.spot.requested_paths if path.endswith("/cloudspaces/alpha-east")]) == 1

@@ -19,20 +19,20 @@ PASSWORD = "hunter2"
 def group() -> Iterator[SentinelGroup]:
     from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
 
-    with SentinelGroup(require_part("Redis"), servers=2, sentinels=1, password=PASSWORD) as made:
-        made.start()
-        yield made
+    with SentinelGroup(require_part("Redis"), servers=2, sentinels=1, password=PASSWORD) as sentinel_group:
+        sentinel_group.start()
+        yield sentinel_group
 
 
 async def probe(server: SentinelServer, level: Level, **options: object) -> Result:
-    given = {"host": "127.0.0.1", "port": server.port, "password": PASSWORD, **options}
-    result = await SentinelCheck(level, SentinelOptions.model_validate(given)).probe(5.0, RunLog())
+    settings = {"host": "127.0.0.1", "port": server.port, "password": PASSWORD, **options}
+    result = await SentinelCheck(level, SentinelOptions.model_validate(settings)).probe(5.0, RunLog())
     assert PASSWORD not in repr(result)
     return result
 
 
 @pytest.mark.parametrize("level", list(Level))
-async def test_it_is_well(group: SentinelGroup, level: Level) -> None:
+async def test_working_sentinel_is_healthy_at_every_level(group: SentinelGroup, level: Level) -> None:
     result = await probe(group.sentinels[0], level)
     assert result.status is Status.HEALTHY, result
     if level is not Level.LIVENESS:
@@ -41,7 +41,7 @@ async def test_it_is_well(group: SentinelGroup, level: Level) -> None:
         assert len(result.facts.instances) == 2
 
 
-async def test_what_is_wrong_is_said(group: SentinelGroup) -> None:
+async def test_unknown_master_and_wrong_password_are_reported(group: SentinelGroup) -> None:
     (sentinel,) = group.sentinels
     unknown = await probe(sentinel, Level.READINESS, master="other")
     assert (unknown.status, "master named other" in unknown.sentence) == (Status.UNHEALTHY, True)
@@ -49,17 +49,17 @@ async def test_what_is_wrong_is_said(group: SentinelGroup) -> None:
     assert (refused.status, "rejected the login" in refused.sentence) == (Status.UNKNOWN, True)
 
 
-async def test_a_server_that_is_no_sentinel(group: SentinelGroup) -> None:
+async def test_plain_redis_server_is_reported_as_not_a_sentinel(group: SentinelGroup) -> None:
     options = SentinelOptions(host="127.0.0.1", port=group.servers[0].port)
     result = await SentinelCheck(Level.READINESS, options).probe(5.0, RunLog())
     assert "is not a Sentinel" in result.sentence
 
 
-async def test_a_replica_that_is_gone_is_degraded(group: SentinelGroup) -> None:
+async def test_missing_replica_is_reported(group: SentinelGroup) -> None:
     group.servers[1].kill()
 
-    async def complains() -> bool:
+    async def is_reported() -> bool:
         return "no replica is eligible for promotion" in (await probe(group.sentinels[0], Level.DEEP)).sentence
 
-    await eventually_async(complains, 15)
+    await eventually_async(is_reported, 15)
     group.servers[1].start()

@@ -37,7 +37,7 @@ from tests.lab import faulty_checks
 from tests.polling import eventually_async
 
 Checks = Mapping[str, Mapping[str, object]]
-BYSTANDER = {"type": "faulty", "wait_s": 0.05, "timeout": "20s"}
+HEALTHY_CHECK = {"type": "faulty", "wait_s": 0.05, "timeout": "20s"}
 
 
 @pytest.fixture(autouse=True)
@@ -76,9 +76,11 @@ class Node:
     log: list[Mapping[str, object]]
 
     async def next_result(self, name: str, status: Status) -> Result:
-        seen = len(self.results[name])
-        found = await eventually_async(lambda: [r for r in self.results[name][seen:] if r.status is status], what=f"{name} is {status}")
-        return found[0]
+        previous_count = len(self.results[name])
+        matching = await eventually_async(
+            lambda: [result for result in self.results[name][previous_count:] if result.status is status], what=f"{name} is {status}"
+        )
+        return matching[0]
 
     async def pid_of(self, name: str) -> int:
         return int((await self.next_result(name, Status.HEALTHY)).sentence)
@@ -91,7 +93,7 @@ class Node:
 
 
 @contextlib.asynccontextmanager
-async def running(directory: Path, checks: Checks, health: tuple[str, ...] = ()) -> AsyncIterator[Node]:
+async def running_node(directory: Path, checks: Checks, health: tuple[str, ...] = ()) -> AsyncIterator[Node]:
     configuration = load(write_configuration(directory, checks, health), {}, skip_plugins=True)
     results: dict[str, list[Result]] = defaultdict(list)
     pool = WorkerPool(SystemClock())
@@ -131,7 +133,7 @@ def is_alive(pid: int) -> bool:
     ids=lambda value: "-".join(map(str, value.values())) if isinstance(value, dict) else "",
 )
 async def test_only_the_faulty_check_is_blamed(options: dict[str, object], problem: str, tmp_path: Path) -> None:
-    async with running(tmp_path, {"bad": {"type": "faulty", **options}, "good": BYSTANDER}) as node:
+    async with running_node(tmp_path, {"bad": {"type": "faulty", **options}, "good": HEALTHY_CHECK}) as node:
         result = await node.next_result("bad", Status.UNKNOWN)
         await node.pid_of("good")
     assert result.sentence.startswith("check bad ")
@@ -140,10 +142,12 @@ async def test_only_the_faulty_check_is_blamed(options: dict[str, object], probl
     assert node.logged("check.isolated", check="bad")
 
 
-async def test_a_repeat_offender_interrupts_the_others_once_and_recovers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_repeatedly_crashing_check_is_isolated_and_returns_after_probation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     trigger = tmp_path / "trigger"
     trigger.touch()
-    async with running(tmp_path, {"bad": {"type": "faulty", "fault": "abort", "while_exists": str(trigger)}, "good": BYSTANDER}) as node:
+    async with running_node(
+        tmp_path, {"bad": {"type": "faulty", "fault": "abort", "while_exists": str(trigger)}, "good": HEALTHY_CHECK}
+    ) as node:
         await eventually_async(lambda: len(node.logged("check_worker.failed")) >= 3)
         assert len(node.logged("check_worker.failed", worker="shared")) == 1
         (stacks,) = (line["exception"] for line in node.logged("check.isolated") if "exception" in line)
@@ -163,7 +167,9 @@ async def test_a_repeat_offender_interrupts_the_others_once_and_recovers(tmp_pat
 async def test_a_timeout_that_another_check_caused_is_not_reported(tmp_path: Path) -> None:
     trigger = tmp_path / "trigger"
     slow = {"type": "faulty", "fault": "nap", "while_exists": str(trigger), "timeout": "20s"}
-    async with running(tmp_path, {"slow": slow, "good": {"type": "faulty", "wait_s": 0.2, "timeout": "500ms", "every": "10ms"}}) as node:
+    async with running_node(
+        tmp_path, {"slow": slow, "good": {"type": "faulty", "wait_s": 0.2, "timeout": "500ms", "every": "10ms"}}
+    ) as node:
         await node.pid_of("good")
         trigger.touch()
         await eventually_async(lambda: node.logged("check.isolated", check="slow"))
@@ -174,13 +180,13 @@ async def test_a_timeout_that_another_check_caused_is_not_reported(tmp_path: Pat
 
 async def test_hung_threads_are_a_timeout_and_do_not_starve_other_checks(tmp_path: Path) -> None:
     hung = {"type": "faulty", "fault": "sleep", "in_thread": True, "timeout": "10ms"}
-    async with running(tmp_path, {**{f"hung{n}": hung for n in range(5)}, "good": {**BYSTANDER, "in_thread": True}}) as node:
+    async with running_node(tmp_path, {**{f"hung{n}": hung for n in range(5)}, "good": {**HEALTHY_CHECK, "in_thread": True}}) as node:
         await eventually_async(lambda: all(len(node.results[f"hung{n}"]) > 8 for n in range(5)))
         await node.pid_of("good")
     assert (node.statuses("hung0"), node.statuses("good")) == ({Status.UNHEALTHY}, {Status.HEALTHY})
 
 
-async def test_isolated_checks_take_turns_and_a_faulty_plugin_leaves_the_shared_worker(
+async def test_isolated_checks_share_limited_workers_and_a_faulty_plugin_is_moved_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pool_module, "MAX_ISOLATED", 1)
@@ -188,7 +194,7 @@ async def test_isolated_checks_take_turns_and_a_faulty_plugin_leaves_the_shared_
     names = ("a", "b", "c")
     trigger.touch()
     checks = {name: {"type": "faulty", "fault": "abort", "while_exists": str(trigger)} for name in names}
-    async with running(tmp_path, checks) as node:
+    async with running_node(tmp_path, checks) as node:
         await eventually_async(lambda: all(node.results[name] for name in names))
         trigger.unlink()
         pids = await asyncio.gather(*(node.pid_of(name) for name in names))
@@ -196,28 +202,28 @@ async def test_isolated_checks_take_turns_and_a_faulty_plugin_leaves_the_shared_
     assert len(node.logged("check_worker.failed", worker="shared")) == 2
 
 
-async def test_a_batch_survives_a_member_that_hangs_and_one_that_crashes(tmp_path: Path) -> None:
-    checks = {f"good{number}": {**BYSTANDER, "every": "5s"} for number in range(10)}
+async def test_batch_survives_one_hanging_and_one_crashing_check(tmp_path: Path) -> None:
+    checks = {f"good{number}": {**HEALTHY_CHECK, "every": "5s"} for number in range(10)}
     bad = {"type": "faulty", "fault": "abort", "every": "5s"}
     hung = {"type": "faulty", "wait_s": 3600, "timeout": "1h", "every": "2h"}
-    async with running(tmp_path, {**checks, "bad": bad, "hung": hung}) as node:
+    async with running_node(tmp_path, {**checks, "bad": bad, "hung": hung}) as node:
         await eventually_async(lambda: all(node.results[name] for name in (*checks, "bad")))
     assert {name: node.statuses(name) for name in checks} == {name: {Status.HEALTHY} for name in checks}
     assert node.statuses("bad") == {Status.UNKNOWN}
 
 
 async def test_a_plugin_does_not_share_the_worker_of_a_health_check(tmp_path: Path) -> None:
-    async with running(tmp_path, {"bad": {"type": "faulty", "fault": "abort"}, "health": BYSTANDER}, ("health",)) as node:
+    async with running_node(tmp_path, {"bad": {"type": "faulty", "fault": "abort"}, "health": HEALTHY_CHECK}, ("health",)) as node:
         await node.next_result("bad", Status.UNKNOWN)
         await node.pid_of("health")
     assert len(node.logged("check_worker.started", worker="shared")) == 1
 
 
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
-async def test_no_check_is_blamed_for_a_signal_from_outside(number: signal.Signals, tmp_path: Path) -> None:
-    async with running(tmp_path, {"good": BYSTANDER}) as node:
+@pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGSTOP])
+async def test_no_check_is_blamed_for_a_signal_from_outside(signal_number: signal.Signals, tmp_path: Path) -> None:
+    async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
         first = await node.pid_of("good")
-        os.kill(first, number)
+        os.kill(first, signal_number)
         await eventually_async(lambda: not is_alive(first))
         await node.pid_of("good")
     assert node.statuses("good") == {Status.HEALTHY}
@@ -225,7 +231,7 @@ async def test_no_check_is_blamed_for_a_signal_from_outside(number: signal.Signa
 
 async def test_a_worker_that_cannot_start_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pool_module, "MAX_RESTART_DELAY_S", 0.05)
-    async with running(tmp_path, {"good": BYSTANDER}) as node:
+    async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
         with monkeypatch.context() as broken:
             broken.setattr(sys, "executable", str(tmp_path / "missing"))
             assert "No such file or directory" in (await node.next_result("good", Status.UNKNOWN)).sentence
@@ -235,7 +241,7 @@ async def test_a_worker_that_cannot_start_is_reported(tmp_path: Path, monkeypatc
 
 async def test_the_commands_of_a_dead_worker_are_killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FAULTY_CHILD_FILE", str(tmp_path / "child"))
-    async with running(tmp_path, {"bad": {"type": "faulty", "fault": "abort_with_a_child", "every": "1h"}}) as node:
+    async with running_node(tmp_path, {"bad": {"type": "faulty", "fault": "abort_with_a_child", "every": "1h"}}) as node:
         await node.next_result("bad", Status.UNKNOWN)
         child = int((tmp_path / "child").read_text(encoding="ascii"))
         await eventually_async(lambda: not is_alive(child))
@@ -243,7 +249,7 @@ async def test_the_commands_of_a_dead_worker_are_killed(tmp_path: Path, monkeypa
 
 async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) -> None:
     checks = {"bug": {"type": "faulty", "fault": "raise"}, "loud": {"type": "faulty", "fault": "print"}, "typo": {"type": "faulty", "x": 1}}
-    async with running(tmp_path, checks) as node:
+    async with running_node(tmp_path, checks) as node:
         await eventually_async(lambda: all(len(node.results[name]) >= 3 for name in checks))
     (raised,) = node.logged("check.raised")
     assert (raised["check"], raised["exception"].splitlines()[-1]) == ("bug", "KeyError: 'missing'")
@@ -255,7 +261,7 @@ async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) ->
 
 
 async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> None:
-    async with running(tmp_path, {"good": BYSTANDER}) as node:
+    async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
         pid = await node.pid_of("good")
         path = tmp_path / "quorate.yaml"
         tree = json.loads(path.read_text(encoding="ascii"))
@@ -270,7 +276,7 @@ async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> N
             with pytest.raises(ConfigurationError, match="SIGABRT"):
                 await reload({"new": {"type": "faulty_import"}})
             before = node.scheduler.states()["good"].scheduled.check
-            await reload({"good": BYSTANDER, "new": {"type": "faulty"}})
+            await reload({"good": HEALTHY_CHECK, "new": {"type": "faulty"}})
             assert await node.pid_of("new") == pid
             assert node.scheduler.states()["good"].scheduled.check is before
             assert before.part == "storage"
@@ -310,8 +316,8 @@ async def test_the_worker_of_a_real_agent_is_confined_and_dies_with_it(tmp_path:
 
 
 def open_files(pid: int) -> set[str]:
-    found = set()
+    paths = set()
     for link in Path(f"/proc/{pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
-            found.add(str(link.readlink()))
-    return found
+            paths.add(str(link.readlink()))
+    return paths

@@ -31,8 +31,8 @@ WEST = {"west1", "west2"}
 class Traffic:
     """The example on loopback. Its checks are faster and `failover_after` is longer, so that an outage is short on a busy machine too."""
 
-    def __init__(self, folder: Path, bind: BindServer) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, bind: BindServer) -> None:
+        self.directory = directory
         self.bind = bind
         self.supervisor = Supervisor()
         self.tree = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8").replace(" on:", " 'on':"))  # YAML 1.1 would read true
@@ -40,17 +40,17 @@ class Traffic:
         self.targets: list[str] = []
         """The successive targets of the DNS name."""
 
-    async def answer(self, request: web.BaseRequest) -> web.Response:
+    async def respond(self, request: web.BaseRequest) -> web.Response:
         """Respond as either of the two load balancers."""
         return web.Response(status=503 if request.path.strip("/") in self.down else 200)
 
     def start(self, consul_urls: list[str], balancer_port: int) -> None:
         tree = self.tree
-        key = self.folder / "peer.key"
-        file = self.folder / "quorate.yaml"
+        key = self.directory / "peer.key"
+        file = self.directory / "quorate.yaml"
         key.touch(0o600)
         key.write_text("00112233445566778899aabbccddeeff")
-        tree |= {"state_dir": str(self.folder / "state"), "coordination": {"consul": {"url": consul_urls}}}
+        tree |= {"state_dir": str(self.directory / "state"), "coordination": {"consul": {"url": consul_urls}}}
         tree["defaults"] |= {"every": "1s", "fall": 2, "rise": 1}
         tree["groups"]["traffic"]["service"]["failover_after"] = "30s"
         tree["api"] = {"peer_key_file": str(key)}
@@ -63,9 +63,9 @@ class Traffic:
         file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
         for node in tree["nodes"]:
             command = [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", node]
-            self.supervisor.start(Program(node, command, self.folder / f"{node}.log"))
+            self.supervisor.start(Program(node, command, self.directory / f"{node}.log"))
 
-    async def until(self, condition: Callable[[GroupStatus], object]) -> GroupStatus:
+    async def wait_for(self, condition: Callable[[GroupStatus], object]) -> GroupStatus:
         """Wait until the group, as the witness reports it, meets the condition. The name is resolved at every poll."""
 
         async def status() -> GroupStatus | None:
@@ -76,14 +76,16 @@ class Traffic:
 
         return await eventually_async(status)
 
-    async def until_settled(self, unhealthy: set[str]) -> GroupStatus:
+    async def wait_until_settled(self, unhealthy: set[str]) -> GroupStatus:
         """Wait until exactly these members have a problem, and the leader has verified the name."""
 
         def is_settled(group: GroupStatus) -> bool:
-            is_routed = any(each.here for member in group.members if member.name == group.leader for each in member.signposts)
+            is_routed = any(
+                target_status.here for member in group.members if member.name == group.leader for target_status in member.signposts
+            )
             return is_routed and {member.name for member in group.members if not member.healthy} == unhealthy
 
-        return await self.until(is_settled)
+        return await self.wait_for(is_settled)
 
 
 @pytest.fixture
@@ -96,7 +98,7 @@ async def traffic(tmp_path: Path) -> AsyncIterator[Traffic]:
         secondary.start()
         secondary.wait()
         traffic = Traffic(tmp_path, bind)
-        balancers = web.ServerRunner(web.Server(traffic.answer))
+        balancers = web.ServerRunner(web.Server(traffic.respond))
         await balancers.setup()
         stack.push_async_callback(balancers.cleanup)
         await web.TCPSite(balancers, "127.0.0.1", 0).start()
@@ -109,37 +111,37 @@ def unhealthy_in(group: GroupStatus) -> set[str]:
     return {member.name for member in group.members if not member.healthy}
 
 
-async def test_the_name_follows_the_healthy_cloudspace_and_moves_only_once(traffic: Traffic) -> None:
+async def test_dns_name_follows_the_healthy_cloudspace_and_moves_only_once(traffic: Traffic) -> None:
     east = "lb-east.example.net."
     west = "lb-west.example.net."
-    await traffic.until_settled(set())
+    await traffic.wait_until_settled(set())
     assert traffic.targets == [east]
 
     traffic.down = {"east"}  # a short outage, which ends as soon as an agent has reported it
-    await traffic.until(unhealthy_in)
+    await traffic.wait_for(unhealthy_in)
     traffic.down = set()
-    await traffic.until_settled(set())
+    await traffic.wait_until_settled(set())
     assert traffic.targets == [east]
 
     traffic.down = {"east"}  # both fail, and west's checks notice it later
-    await traffic.until(unhealthy_in)
+    await traffic.wait_for(unhealthy_in)
     traffic.down = {"east", "west"}
-    await traffic.until_settled(EAST | WEST)
+    await traffic.wait_until_settled(EAST | WEST)
     assert traffic.targets == [east]
 
     traffic.down = {"west"}
-    await traffic.until_settled(WEST)
+    await traffic.wait_until_settled(WEST)
     traffic.down = set()
-    await traffic.until_settled(set())
+    await traffic.wait_until_settled(set())
     traffic.down = {"east"}
-    await traffic.until(lambda _: west in traffic.targets)
+    await traffic.wait_for(lambda _: west in traffic.targets)
     for down, unhealthy in (({"east"}, EAST), (set(), set()), ({"east"}, EAST), (set(), set())):  # east flaps
         traffic.down = down
-        group = await traffic.until_settled(unhealthy)
+        group = await traffic.wait_until_settled(unhealthy)
     assert traffic.targets == [east, west]
 
     assert group.leader is not None
     await traffic.supervisor.stop(group.leader, signal.SIGKILL)
-    after = await traffic.until(lambda now: now.leader not in (None, group.leader))
-    await traffic.until_settled({group.leader})
+    after = await traffic.wait_for(lambda current: current.leader not in (None, group.leader))
+    await traffic.wait_until_settled({group.leader})
     assert ({group.leader, after.leader}, traffic.targets) == (WEST, [east, west])

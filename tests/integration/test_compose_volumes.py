@@ -37,11 +37,11 @@ def test_the_database_user_can_write_and_its_data_outlives_the_container(
             entry.gid = 999
             tar.addfile(entry)
     (tmp_path / "Dockerfile").write_text(f"FROM {IMAGE}\nADD directories.tar /\nVOLUME {directories[-1]}\n")
-    image = docker.tell("build", "--quiet", str(tmp_path))
+    image = docker.cli("build", "--quiet", str(tmp_path))
     for name in ("pg1", "pg2", "pg3"):
         service = SERVICES[name]
         volumes = [f"--volume=v{version}{volume}" for volume in service["volumes"] if volume.startswith(f"{name}:")]
         run = ("run", "--rm", "--network=none", f"--user={service['user']}", *volumes, image, "/bin/sh", "-c")
         file = f"{service['environment']['PGDATA']}.quorate.log"
-        docker.tell(*run, f"echo kept > {file}")
-        assert docker.tell(*run, f"read line < {file}; echo $line") == "kept"
+        docker.cli(*run, f"echo kept > {file}")
+        assert docker.cli(*run, f"read line < {file}; echo $line") == "kept"

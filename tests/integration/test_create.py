@@ -22,7 +22,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Path]:
         yield server.data_dir
 
 
-def create(folder: Path, node: str) -> int:
+def create(directory: Path, node: str) -> int:
     tree = {
         "coordination": {"consul": {"url": "http://127.0.0.1:1"}},
         "nodes": {f"pg{n}": {"address": f"127.0.0.{n}", "api": f"127.0.0.{n}:8480"} for n in (1, 2)},
@@ -30,26 +30,26 @@ def create(folder: Path, node: str) -> int:
             "main": {
                 "engine": "postgres",
                 "members": {"pg1": {}, "pg2": {}},
-                "postgres": {"data_dir": f"{folder}/volume/main", "socket_dir": str(folder)},
+                "postgres": {"data_dir": f"{directory}/volume/main", "socket_dir": str(directory)},
             }
         },
     }
-    (folder / "quorate.yaml").write_text(json.dumps(tree))
-    return run(["create", "main", "--config", str(folder / "quorate.yaml"), "--node", node])
+    (directory / "quorate.yaml").write_text(json.dumps(tree))
+    return run(["create", "main", "--config", str(directory / "quorate.yaml"), "--node", node])
 
 
-@pytest.mark.parametrize("place", [".", "pgdata", "data", "18/docker", "pgroot/data", "main/pgdata", "main/18/docker"])
-def test_every_member_refuses_to_ignore_existing_data(place: str, cluster: Path, tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+@pytest.mark.parametrize("location", [".", "pgdata", "data", "18/docker", "pgroot/data", "main/pgdata", "main/18/docker"])
+def test_every_member_refuses_to_ignore_existing_data(location: str, cluster: Path, tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
     volume = tmp_path / "volume"
-    shutil.copytree(cluster, volume / place, ignore=shutil.ignore_patterns("pg_wal", "base"))
+    shutil.copytree(cluster, volume / location, ignore=shutil.ignore_patterns("pg_wal", "base"))
     before = set(volume.rglob("*"))
     for node in ("pg2", "pg1"):
         assert create(tmp_path, node) == 1
-        assert f" {volume / place} " in capsys.readouterr().err
+        assert f" {volume / location} " in capsys.readouterr().err
     assert set(volume.rglob("*")) == before
 
 
-@pytest.mark.parametrize("place", ["main", "main.quorate.new", "main.before-a1", "other-cluster"])
-def test_own_copies_and_unrelated_clusters_are_accepted(place: str, cluster: Path, tmp_path: Path) -> None:
-    shutil.copytree(cluster, tmp_path / "volume" / place, ignore=shutil.ignore_patterns("pg_wal", "base"))
+@pytest.mark.parametrize("location", ["main", "main.quorate.new", "main.before-a1", "other-cluster"])
+def test_quorates_copies_and_unrelated_clusters_do_not_block_create(location: str, cluster: Path, tmp_path: Path) -> None:
+    shutil.copytree(cluster, tmp_path / "volume" / location, ignore=shutil.ignore_patterns("pg_wal", "base"))
     assert create(tmp_path, "pg2") == 0

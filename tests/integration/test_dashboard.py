@@ -21,7 +21,11 @@ NOW_S = 1_700_000_600
 
 
 def samples() -> Iterator[str]:
-    declared = {describe(kind, each).metric: each.labels for kind in known_kinds() for each in (HEADROOM, *load_kind(kind).measurements)}
+    declared = {
+        describe(kind, measurement).metric: measurement.labels
+        for kind in known_kinds()
+        for measurement in (HEADROOM, *load_kind(kind).measurements)
+    }
     declared |= {row.name: row.labels for row in TABLE if row.name == "quorate_check_cause"} | {"quorate:runs_out:seconds": HEADROOM.labels}
     series = [(name, "".join(f',{label}="x"' for label in labels if label != "check")) for name, labels in declared.items()]
     series += [("quorate_check_status", f',state="{state}"') for state in Status]
@@ -41,13 +45,13 @@ def test_every_query_returns_the_selected_check_with_the_labels_of_its_legend() 
         prometheus.start_with_samples(require_part("promtool"), samples())
         for target in targets:
             query = re.sub(r"\$(\w+)", lambda match: variables[match[1]], target["expr"])
-            found = [each["metric"] for each in prometheus.get("query", query=query, time=NOW_S)["result"]]
-            assert [(labels["instance"], labels["check"]) for labels in found] == [("pg1", "db")], query
-            assert set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"])) <= set(found[0]), query
+            label_sets = [series["metric"] for series in prometheus.get("query", query=query, time=NOW_S)["result"]]
+            assert [(labels["instance"], labels["check"]) for labels in label_sets] == [("pg1", "db")], query
+            assert set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"])) <= set(label_sets[0]), query
 
 
 @pytest.mark.slow
-def test_time_in_unknown_is_not_available() -> None:
+def test_time_in_unknown_state_does_not_count_as_available() -> None:
     (panel,) = (panel for panel in json.loads(DASHBOARD.read_text())["panels"] if panel["title"] == "Availability")
     query = panel["targets"][0]["expr"].replace("$__range", "1h").replace("$instance", "pg1").replace("$check", "db")
     one_minute_in_each_state = (

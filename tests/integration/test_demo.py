@@ -12,7 +12,7 @@ ROOT = Path(__file__).parents[2]
 def test_make_demo_shows_a_failover_without_a_lost_row() -> None:
     assert "\n$ make demo " in (ROOT / "README.md").read_text(encoding="utf-8")
     command = ["env", "-u", "MAKEFLAGS", "-u", "MAKELEVEL", "make", "demo", "ARGS=--output json"]  # independent of the outer `make test`
-    done = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr + done.stdout
-    told = json.loads(done.stdout)
-    assert (told["lost"], told["rejoined"], [step["step"] for step in told["steps"]][:2]) == (0, True, ["detected", "fenced"])
+    result = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr + result.stdout
+    report = json.loads(result.stdout)
+    assert (report["lost"], report["rejoined"], [step["step"] for step in report["steps"]][:2]) == (0, True, ["detected", "fenced"])

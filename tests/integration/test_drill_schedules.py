@@ -16,15 +16,15 @@ from agent.demo.throwaway_postgres import free_port
 from agent.reporting.job_status import JobOutcome, JobStatus
 from tests.polling import eventually_async
 
-WITHIN_S = 280
+TIMEOUT_S = 280
 
 
 async def respond(_: web.Request) -> web.Response:
     return web.Response()
 
 
-@pytest.mark.timeout(WITHIN_S + 20)
-async def test_two_groups_that_are_due_at_one_time_drill_one_after_the_other(tmp_path: Path) -> None:
+@pytest.mark.timeout(TIMEOUT_S + 20)
+async def test_drills_of_two_groups_due_at_the_same_time_run_sequentially(tmp_path: Path) -> None:
     api = {name: f"127.0.0.1:{free_port()}" for name in ("n1", "n2", "n3")}
     app = web.Application()
     supervisor = Supervisor()
@@ -56,7 +56,7 @@ async def test_two_groups_that_are_due_at_one_time_drill_one_after_the_other(tmp
             for name in api:
                 command = [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", name]
                 supervisor.start(Program(name, command, tmp_path / f"{name}.log", {}))
-            await eventually_async(have_both_run, WITHIN_S)
+            await eventually_async(have_both_run, TIMEOUT_S)
         finally:
             await supervisor.close()
     first, second = sorted(reports.values(), key=lambda job: job.started_wall_s)

@@ -11,18 +11,18 @@ import pytest
 
 from agent.demo.client import fetch_status
 from agent.jobs.drills.guards import GuardOptions, evaluate, refusal
-from tests.integration.test_operators import OUTLASTS_A_START, PATIENT, quorate
-from tests.polling import PATIENCE_S, eventually_async
+from tests.integration.test_operators import LEASE_OUTLASTING_RESTART, LONG_LEASE, quorate
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
 
-async def answer(group: TestGroup, *words: str) -> tuple[int, Any]:
+async def run_json(group: TestGroup, *args: str) -> tuple[int, Any]:
     try:
-        code, said = await quorate(group, *words, "--output", "json")
+        code, output = await quorate(group, *args, "--output", "json")
     except TimeoutError:
         raise AssertionError(f"{(await quorate(group, 'job', 'list'))[1]}\n{group.logs()}") from None
-    assert "{" in said, said
-    return code, json.loads(said[said.index("{") :])
+    assert "{" in output, output
+    return code, json.loads(output[output.index("{") :])
 
 
 async def is_ready(group: TestGroup) -> bool:
@@ -35,16 +35,18 @@ async def is_ready(group: TestGroup) -> bool:
 
 
 async def failovers(group: TestGroup) -> list[Any]:
-    return [entry for entry in (await answer(group, "history", "main"))[1]["history"]["main"] if entry["reason"] not in ("formed", "back")]
+    return [
+        entry for entry in (await run_json(group, "history", "main"))[1]["history"]["main"] if entry["reason"] not in ("formed", "back")
+    ]
 
 
-async def test_a_kill_drill_measures_one_failover_and_the_history_names_it(postgres_bin: Path) -> None:
-    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=PATIENT)) as group:
-        await eventually_async(lambda: is_ready(group), PATIENCE_S)
-        code, job = await answer(group, "drill", "main", "kill", "--yes")
+async def test_kill_drill_measures_one_failover_and_appears_in_the_history(postgres_bin: Path) -> None:
+    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=LONG_LEASE)) as group:
+        await eventually_async(lambda: is_ready(group), WAIT_LIMIT_S)
+        code, job = await run_json(group, "drill", "main", "kill", "--yes")
         results = job["results"]
         assert (code, job["outcome"]) == (0, "succeeded"), job
-        assert (results["old_leader"], results["new_leader"]) == (group.leader, await group.whole())
+        assert (results["old_leader"], results["new_leader"]) == (group.leader, await group.wait_healthy())
         assert (results["lost"], results["rpo_s"], results["rto_objective_s"], results["rpo_objective_s"]) == (0, 0, 30, 0)
         assert results["rto_s"] > 0.02
         assert results["acknowledged"] > 0
@@ -56,9 +58,9 @@ async def test_a_kill_drill_measures_one_failover_and_the_history_names_it(postg
 
 @pytest.mark.parametrize(("step", "victim"), [(2, "client"), (3, "leader"), (4, "client")])
 async def test_the_service_is_killed_at_most_once_if_the_runner_of_a_step_dies(postgres_bin: Path, step: int, victim: str) -> None:
-    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=OUTLASTS_A_START)) as group:
-        await eventually_async(lambda: is_ready(group), PATIENCE_S)
-        _, started = await answer(group, "drill", "main", "kill", "--yes", "--detach")
+    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=LEASE_OUTLASTING_RESTART)) as group:
+        await eventually_async(lambda: is_ready(group), WAIT_LIMIT_S)
+        _, started = await run_json(group, "drill", "main", "kill", "--yes", "--detach")
         clients: list[str] = []
 
         async def has_reached_the_step() -> bool:
@@ -67,10 +69,10 @@ async def test_the_service_is_killed_at_most_once_if_the_runner_of_a_step_dies(p
             clients.extend(job.node for job in jobs if job.step_number == 2 and job.node)
             return bool(clients) and any(job.step_number >= step for job in jobs)
 
-        await eventually_async(has_reached_the_step, PATIENCE_S)
+        await eventually_async(has_reached_the_step, WAIT_LIMIT_S)
         group.signal_agent(clients[0] if victim == "client" else group.leader, signal.SIGKILL)
-        code, job = await answer(group, "job", "show", started["identity"], "--follow")
-        await group.whole()
+        code, job = await run_json(group, "job", "show", started["identity"], "--follow")
+        await group.wait_healthy()
         count = len(await failovers(group))
         assert (code, job["outcome"], count) in {(0, "succeeded", 1), (1, "refused", 0), (3, "undecided", 0), (3, "undecided", 1)}
         assert step != 4 or (job["outcome"], count) == ("undecided", 1)

@@ -31,23 +31,23 @@ def primary(request: pytest.FixtureRequest) -> Iterator[PostgresServer]:
         yield server
 
 
-def init(*words: object) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "agent", "init", *map(str, words), "--yes"]
+def init(*args: object) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "agent", "init", *map(str, args), "--yes"]
     return subprocess.run(command, check=False, capture_output=True, text=True, timeout=120)
 
 
-def test_a_running_primary_is_found_and_made_ready(primary: PostgresServer, tmp_path: Path) -> None:
+def test_running_primary_is_detected_and_prepared(primary: PostgresServer, tmp_path: Path) -> None:
     output = tmp_path / "etc" / "quorate.yaml"
-    words = ("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--member", "pg2=192.0.2.12", "--output", output)
+    args = ("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--member", "pg2=192.0.2.12", "--output", output)
     primary.psql("DROP OWNED BY quorate; DROP ROLE quorate; ALTER ROLE quorate_rewind PASSWORD NULL")
     stored = primary.psql("SELECT array_agg(rolpassword ORDER BY rolname) FROM pg_authid")
-    refused = init(*words, "--apply")
+    refused = init(*args, "--apply")
     assert refused.returncode == 1
     assert "role replicator already has a different password" in refused.stderr
     assert primary.psql("SELECT array_agg(rolpassword ORDER BY rolname) FROM pg_authid") == stored
     output.with_name("replication.password").write_text(PASSWORDS["replicator"])
-    done = init(*words, "--apply")
-    assert done.returncode == 0, done.stderr
+    result = init(*args, "--apply")
+    assert result.returncode == 0, result.stderr
     configuration = load(output, {})
     section = configuration.groups["pg-main"].postgres
     assert section is not None
@@ -56,24 +56,24 @@ def test_a_running_primary_is_found_and_made_ready(primary: PostgresServer, tmp_
     for role in ("monitor", "replication", "rewind"):
         login = section.extra_values[role]
         password = Path(login["password_file"]).read_text().strip()  # type: ignore[index, call-overload, arg-type]
-        more = {"replication": "true"} if role == "replication" else {}
+        extra = {"replication": "true"} if role == "replication" else {}
         user = login["user"]  # type: ignore[index, call-overload]
-        with psycopg.connect(host="127.0.0.1", port=primary.port, dbname="postgres", user=user, password=password, **more) as link:
-            assert link.pgconn.used_password
+        with psycopg.connect(host="127.0.0.1", port=primary.port, dbname="postgres", user=user, password=password, **extra) as connection:
+            assert connection.pgconn.used_password
     before = output.read_text()
-    again = init(*words, "--apply")
+    again = init(*args, "--apply")
     assert again.returncode == 0, again.stderr
     assert output.read_text() == before
     assert not [*output.parent.glob("quorate.yaml.*")], "nothing changed, so no backup file was made"
 
 
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
-def test_without_apply_it_prints_what_is_to_do(primary: PostgresServer, tmp_path: Path) -> None:
-    done = init("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", tmp_path / "quorate.yaml")
-    assert done.returncode == 0, done.stderr
-    assert 'CREATE ROLE "quorate" LOGIN PASSWORD' in done.stdout
-    assert (tmp_path / "monitor.password").read_text().strip() not in done.stdout
-    assert 'host  replication  "replicator"  127.0.0.1/32  scram-sha-256' in done.stdout
+def test_init_without_apply_only_prints_the_required_changes(primary: PostgresServer, tmp_path: Path) -> None:
+    result = init("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", tmp_path / "quorate.yaml")
+    assert result.returncode == 0, result.stderr
+    assert 'CREATE ROLE "quorate" LOGIN PASSWORD' in result.stdout
+    assert (tmp_path / "monitor.password").read_text().strip() not in result.stdout
+    assert 'host  replication  "replicator"  127.0.0.1/32  scram-sha-256' in result.stdout
     assert "quorate init" not in Path(primary.psql("SHOW hba_file")).read_text()
     assert tmp_path.stat().st_uid == os.geteuid(), "an existing directory keeps its owner"
 
@@ -86,11 +86,11 @@ def test_a_synchronous_primary_stays_synchronous(primary: PostgresServer, tmp_pa
     source = tmp_path / "repmgr.conf"
     output = tmp_path / "quorate.yaml"
     source.write_text(f"node_name=pg1\nconninfo='host=127.0.0.1 sslmode=require'\ndata_directory='{primary.data_dir}'\n")
-    for words in (("--data-dir", primary.data_dir, "--address", "127.0.0.1"), ("--from", source)):
-        done = init(*words, "--node", "pg1", "--output", output)
+    for args in (("--data-dir", primary.data_dir, "--address", "127.0.0.1"), ("--from", source)):
+        result = init(*args, "--node", "pg1", "--output", output)
         (group,) = load(output, {}).groups.values()
-        assert (done.returncode, group.durability) == (0, "sync")
-    assert 'hostssl  replication  "replicator"' in done.stdout
+        assert (result.returncode, group.durability) == (0, "sync")
+    assert 'hostssl  replication  "replicator"' in result.stdout
 
 
 def test_a_password_that_sentinel_rewrote_is_read_back(tmp_path: Path) -> None:
@@ -101,17 +101,17 @@ def test_a_password_that_sentinel_rewrote_is_read_back(tmp_path: Path) -> None:
         sentinel.start()
         source = sentinel.directory / "sentinel.conf"
         eventually(lambda: "Gr\\xc3\\xbcn" in source.read_text())
-        done = init("--from", source, "--output", tmp_path / "quorate.yaml")
-    assert (done.returncode, (tmp_path / "sentinel.password").read_text()) == (0, f"{password}\n")
+        result = init("--from", source, "--output", tmp_path / "quorate.yaml")
+    assert (result.returncode, (tmp_path / "sentinel.password").read_text()) == (0, f"{password}\n")
 
 
 @pytest.mark.parametrize("part", ["Redis", "Valkey"])
-def test_a_master_and_a_sentinel_are_found_and_a_replica_is_refused(part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_master_and_sentinel_are_detected_and_a_replica_is_refused(part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = require_part(part)
     output = tmp_path / "etc" / "quorate.yaml"
     answers = tmp_path / "answers.yaml"
     answers.write_text("state_dir: /srv/quorate")
-    words = ("--node", "one", "--address", "192.0.2.11", "--output", output, "--answers", answers, "--port")
+    args = ("--node", "one", "--address", "192.0.2.11", "--output", output, "--answers", answers, "--port")
     with (
         RedisServer(program, password="hunter2") as master,
         RedisServer(program, password="hunter2", settings=replica_of(master) | {"replica-announce-ip": "192.0.2.12"}) as replica,
@@ -119,12 +119,12 @@ def test_a_master_and_a_sentinel_are_found_and_a_replica_is_refused(part: str, t
         master.start()
         replica.start()
         eventually(lambda: "slave0" in master.do("INFO", "replication"))
-        assert "set REDISCLI_AUTH" in init(*words, master.port).stderr
+        assert "set REDISCLI_AUTH" in init(*args, master.port).stderr
         monkeypatch.setenv("REDISCLI_AUTH", "hunter2")
-        assert "is a replica of 127.0.0.1" in init(*words, replica.port).stderr
+        assert "is a replica of 127.0.0.1" in init(*args, replica.port).stderr
         assert not output.parent.exists()
-        done = init(*words, master.port)
-    assert done.returncode == 0, done.stderr
+        result = init(*args, master.port)
+    assert result.returncode == 0, result.stderr
     group = load(output, {}).groups["redis-main"]
     assert {name: redis_of(group, name).port for name in group.members} == {"one": master.port, "redis-192-0-2-12": replica.port}
     assert (redis_of(group, "one").data_dir, redis_of(group, "one").socket) == (master.directory, master.socket)
@@ -133,37 +133,39 @@ def test_a_master_and_a_sentinel_are_found_and_a_replica_is_refused(part: str, t
     with RedisServer(program) as master, SentinelServer(program, master, 1) as sentinel:
         master.start()
         sentinel.start()
-        done = init("--node", "one", "--output", output, "--port", sentinel.port)
-    assert done.returncode == 0, done.stderr
+        result = init("--node", "one", "--output", output, "--port", sentinel.port)
+    assert result.returncode == 0, result.stderr
     (group,) = load(output, {}).groups.values()
     assert (group.engine, [*group.members]) == ("sentinel", ["one"])
     assert f"127.0.0.1:{sentinel.port}" in output.read_text()
 
 
-def without_roles(primary: PostgresServer, folder: Path) -> tuple[object, ...]:
+def drop_roles(primary: PostgresServer, directory: Path) -> tuple[object, ...]:
     """Drop quorate's roles, and return the arguments of `init`."""
     primary.psql("DROP OWNED BY quorate_rewind; DROP ROLE quorate, replicator, quorate_rewind")
-    return ("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", folder / "quorate.yaml")
+    return ("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", directory / "quorate.yaml")
 
 
 @pytest.mark.parametrize("options", [("--apply",), ()])
 def test_no_password_reaches_the_server_log(primary: PostgresServer, tmp_path: Path, options: tuple[str, ...]) -> None:
     primary.psql("ALTER ROLE postgres SET log_min_duration_statement = 0")
-    done = init(*without_roles(primary, tmp_path), *options)
-    assert done.returncode == 0, done.stderr
-    for line in done.stdout.splitlines():
+    result = init(*drop_roles(primary, tmp_path), *options)
+    assert result.returncode == 0, result.stderr
+    for line in result.stdout.splitlines():
         if line.startswith("  CREATE ROLE"):
             primary.psql(line)
     passwords = {file.stem: file.read_text().strip() for file in tmp_path.glob("*.password")}
     log = primary.log_file.read_text()
     assert log.count("CREATE ROLE") == len(passwords) == 3
     assert [password for password in passwords.values() if password in log] == []
-    with psycopg.connect(host="127.0.0.1", port=primary.port, dbname="postgres", user="quorate", password=passwords["monitor"]) as link:
-        assert link.pgconn.used_password
+    with psycopg.connect(
+        host="127.0.0.1", port=primary.port, dbname="postgres", user="quorate", password=passwords["monitor"]
+    ) as connection:
+        assert connection.pgconn.used_password
 
 
 def test_apply_fails_until_the_roles_can_log_in(primary: PostgresServer, tmp_path: Path) -> None:
-    arguments = without_roles(primary, tmp_path)
+    arguments = drop_roles(primary, tmp_path)
     primary.psql("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")
     assert init(*arguments, "--apply").returncode == 1
     primary.psql("GRANT CONNECT ON DATABASE postgres TO quorate, quorate_rewind")

@@ -25,9 +25,9 @@ from tests.servers.sentinel import SentinelServer
 pytestmark = pytest.mark.slow
 
 
-def init(file: Path, *words: object) -> Callable[..., None]:
+def init(file: Path, *args: object) -> Callable[..., None]:
     """Run init on the node `one`. Return a function that waits until a check reports the given status and cause."""
-    assert run(["init", "--yes", "--node", "one", "--address", "127.0.0.1", "--output", str(file), *map(str, words)]) == 0
+    assert run(["init", "--yes", "--node", "one", "--address", "127.0.0.1", "--output", str(file), *map(str, args)]) == 0
     configuration = load(file, {})
 
     async def probe(name: str) -> Result:
@@ -40,17 +40,17 @@ def init(file: Path, *words: object) -> Callable[..., None]:
             await scheduled.check.close()
 
     def expect(name: str, status: str, cause: str = "") -> None:
-        def holds() -> bool:
+        def matches() -> bool:
             result = asyncio.run(probe(name))
             print(name, result.status, result.sentence)  # noqa: T201 - shown if the test fails
             return result.status == status and (not cause or cause in result.causes)
 
-        eventually(holds, what=f"{name} is {status} {cause}")
+        eventually(matches, what=f"{name} is {status} {cause}")
 
     return expect
 
 
-def test_postgres(tmp_path: Path) -> None:
+def test_generated_checks_detect_postgres_failures(tmp_path: Path) -> None:
     with contextlib.ExitStack() as stack:
         primary = stack.enter_context(new_server(oldest_and_newest()[-1]))
         primary.start()
@@ -93,7 +93,7 @@ def test_postgres(tmp_path: Path) -> None:
         expect("one-pg-main-deep", "unknown", "authentication_failed")
 
 
-def test_redis(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_generated_checks_detect_redis_failures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = require_part("Redis")
     monkeypatch.setenv("REDISCLI_AUTH", "hunter2")
     with (
@@ -121,16 +121,16 @@ def test_redis(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         expect(deep[master.port], "unknown", "authentication_failed")
 
 
-def test_a_sentinel_its_master_and_a_server_beside_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checks_are_generated_for_a_sentinel_its_master_and_another_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = require_part("Redis")
     find_all = redis_here.running_redis
     with RedisServer(program, password="hunter2") as master, SentinelServer(program, master, 1) as sentinel, RedisServer(program) as other:
         for server in (master, sentinel, other):
             server.start()
         sentinel.do("SENTINEL", "SET", "mymaster", "auth-pass", "hunter2")
-        ours = tuple(server for server in find_all() if server.port in (master.port, sentinel.port, other.port))
-        for place in ("agent.setup.assembly.running_redis", "agent.setup.redis_here.running_redis"):
-            monkeypatch.setattr(place, lambda: ours)
+        test_servers = tuple(server for server in find_all() if server.port in (master.port, sentinel.port, other.port))
+        for target in ("agent.setup.assembly.running_redis", "agent.setup.redis_here.running_redis"):
+            monkeypatch.setattr(target, lambda: test_servers)
         monkeypatch.setattr(here, "running_postgres", tuple)
         monkeypatch.setattr(neighbours, "running_poolers", tuple)
         expect = init(tmp_path / "quorate.yaml")

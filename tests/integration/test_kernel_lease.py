@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.lab.network import Host, Network, why_impossible
+from tests.lab.network import Host, Network, unsupported_reason
 from tests.plugins.left_out import left_out
 from tests.polling import eventually_async, limit_s
 from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, chown_to_os_user, copy_new_cluster
@@ -34,12 +34,12 @@ class Attempt:
     """One write attempt of a client. `ended_s` uses CLOCK_MONOTONIC, which all namespaces share."""
 
     ended_s: float
-    took_s: float
+    duration_s: float
     outcome: str
 
 
 @dataclass
-class Site:
+class Lab:
     """pg1 with its Postgres, a peer (a witness that need not run), and a client host."""
 
     network: Network
@@ -52,13 +52,13 @@ class Site:
     def conninfo(self, address: str) -> str:
         return f"host={address} port={self.server.port} user=plain password={PASSWORDS['plain']} dbname=postgres"
 
-    def write(self, host: Host, address: str, seconds: float, pause_s: float = 0.0) -> Path:
+    def start_writer(self, host: Host, address: str, seconds: float, pause_s: float = 0.0) -> Path:
         """Start a writer on `host` and return the file in which it logs its attempts."""
-        told = self.network.folder / f"writer-{len(self.writers)}"
+        attempts_file = self.network.directory / f"writer-{len(self.writers)}"
         command = [sys.executable, str(WRITER), self.conninfo(address), str(seconds), str(pause_s)]
-        with told.open("wb") as output:
-            self.writers.append((host.popen(command, stdout=output, stderr=subprocess.STDOUT), told))
-        return told
+        with attempts_file.open("wb") as output:
+            self.writers.append((host.popen(command, stdout=output, stderr=subprocess.STDOUT), attempts_file))
+        return attempts_file
 
     def local_write(self) -> str:
         """Write a row over the local socket, to show whether Postgres itself still accepts writes."""
@@ -71,17 +71,21 @@ class Site:
         return time.monotonic()
 
     def logs(self) -> str:
-        files = [*sorted(self.network.folder.glob("*.log")), self.server.data_dir.parent / "data.quorate.log"]
-        return "\n".join(f"---- {f.name}\n" + "\n".join(f.read_text(errors="replace").splitlines()[-30:]) for f in files if f.exists())
+        files = [*sorted(self.network.directory.glob("*.log")), self.server.data_dir.parent / "data.quorate.log"]
+        return "\n".join(
+            f"---- {log_file.name}\n" + "\n".join(log_file.read_text(errors="replace").splitlines()[-30:])
+            for log_file in files
+            if log_file.exists()
+        )
 
 
-def attempts(told: Path) -> list[Attempt]:
-    rows = [line.split(" ", 2) for line in told.read_text().splitlines() if line[:1].isdigit() and line.count(" ") >= 2]
-    return [Attempt(float(ended), float(took), outcome) for ended, took, outcome in rows]
+def read_attempts(attempts_file: Path) -> list[Attempt]:
+    rows = [line.split(" ", 2) for line in attempts_file.read_text().splitlines() if line[:1].isdigit() and line.count(" ") >= 2]
+    return [Attempt(float(ended), float(duration), outcome) for ended, duration, outcome in rows]
 
 
-def last_ok_s(told: Path) -> float:
-    return max((a.ended_s for a in attempts(told) if a.outcome == "ok"), default=0.0)
+def last_ok_s(attempts_file: Path) -> float:
+    return max((attempt.ended_s for attempt in read_attempts(attempts_file) if attempt.outcome == "ok"), default=0.0)
 
 
 def _prepare(server: PostgresServer) -> None:
@@ -97,9 +101,9 @@ def _prepare(server: PostgresServer) -> None:
     chown_to_os_user(seal)
 
 
-def _configuration(site: Site, fence: list[str]) -> str:
-    folder = site.network.folder
-    server = site.server
+def _configuration(lab: Lab, fence: list[str]) -> str:
+    directory = lab.network.directory
+    server = lab.server
     roles = {"monitor": "quorate", "replication": "replicator", "rewind": "quorate_rewind"}
     postgres = {
         "data_dir": str(server.data_dir),
@@ -118,98 +122,102 @@ def _configuration(site: Site, fence: list[str]) -> str:
         "postgres": postgres,
         "lease": {"ttl": f"{TTL_S:g}s", "renew": "400ms", "fence_budget": f"{FENCE_BUDGET_S * 1000:g}ms"},
     }
-    whole = {
-        "state_dir": str(folder / "state"),
-        "coordination": {"local": {"path": str(folder / "coordination.sqlite")}},
-        "nodes": {host.name: {"address": host.address, "api": f"{host.address}:8480"} for host in (site.pg1, site.peer)},
+    tree = {
+        "state_dir": str(directory / "state"),
+        "coordination": {"local": {"path": str(directory / "coordination.sqlite")}},
+        "nodes": {host.name: {"address": host.address, "api": f"{host.address}:8480"} for host in (lab.pg1, lab.peer)},
         "groups": {"main": group},
     }
-    return yaml.safe_dump(whole)
+    return yaml.safe_dump(tree)
 
 
 @asynccontextmanager
-async def running(bin_dir: Path, fence: list[str]) -> AsyncIterator[Site]:
+async def running_lab(bin_dir: Path, fence: list[str]) -> AsyncIterator[Lab]:
     """Run a primary that accepts writes from all hosts."""
-    missing = why_impossible()
+    missing = unsupported_reason()
     if missing is not None:
         left_out(f"{missing}: whether the kernel alone cuts clients off", "run the tests as root with iproute2 and nftables")
     with Network() as network, PostgresServer(bin_dir=bin_dir, settings={"listen_addresses": "*"}) as server:
         _prepare(server)
-        site = Site(network, server, network.add("pg1", 11), network.add("peer", 12), network.add("clients", 50))
-        file = network.folder / "quorate.yaml"
-        file.write_text(_configuration(site, fence))
-        state = network.folder / "state/pg1"
+        lab = Lab(network, server, network.add("pg1", 11), network.add("peer", 12), network.add("clients", 50))
+        file = network.directory / "quorate.yaml"
+        file.write_text(_configuration(lab, fence))
+        state = network.directory / "state/pg1"
         state.mkdir(parents=True)
-        python = {"PYTHONPATH": str(ROOT)}
+        environment = {"PYTHONPATH": str(ROOT)}
         for unit, arguments in (("watchdog", ["--state-dir", str(state)]), ("agent", ["--config", str(file), "--node", "pg1"])):
-            site.pg1.keep(unit, [sys.executable, "-m", "agent", unit, *arguments], network.folder / f"{unit}.log", python)
+            lab.pg1.start_unit(unit, [sys.executable, "-m", "agent", unit, *arguments], network.directory / f"{unit}.log", environment)
         try:
-            probe = site.write(site.clients, site.pg1.address, 60)
+            probe = lab.start_writer(lab.clients, lab.pg1.address, 60)
             await eventually_async(lambda: last_ok_s(probe) > 0, 30, "a client writes")
-            _end(site)
-            yield site
+            _kill_writers(lab)
+            yield lab
         except BaseException:
-            sys.stderr.write(site.logs())
+            sys.stderr.write(lab.logs())
             raise
         finally:
-            _end(site)
+            _kill_writers(lab)
 
 
-def _end(site: Site) -> None:
-    for process, _ in site.writers:
+def _kill_writers(lab: Lab) -> None:
+    for process, _ in lab.writers:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
         process.wait(10)
 
 
 @pytest.mark.timed
-async def test_with_agent_and_watchdog_frozen_the_kernel_cuts_clients_off(postgres_bin: Path) -> None:
-    async with running(postgres_bin, ["seal", "kernel", "watchdog"]) as site:
-        steady = [site.write(site.clients, address, 120) for address in (site.pg1.address, site.pg1.address6)]
-        peer = site.write(site.peer, site.pg1.address, 120)
-        await eventually_async(lambda: all(last_ok_s(told) > 0 for told in (*steady, peer)), 10, "all clients write")
-        slow = site.write(site.clients, site.pg1.address, 120, TTL_S + 4)
+async def test_kernel_cuts_clients_off_when_agent_and_watchdog_are_frozen(postgres_bin: Path) -> None:
+    async with running_lab(postgres_bin, ["seal", "kernel", "watchdog"]) as lab:
+        steady = [lab.start_writer(lab.clients, address, 120) for address in (lab.pg1.address, lab.pg1.address6)]
+        peer = lab.start_writer(lab.peer, lab.pg1.address, 120)
+        await eventually_async(lambda: all(last_ok_s(attempts_file) > 0 for attempts_file in (*steady, peer)), 10, "all clients write")
+        slow = lab.start_writer(lab.clients, lab.pg1.address, 120, TTL_S + 4)
         sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
-        await eventually_async(lambda: site.server.psql(sleeping) == "1", 10, "the slow statement runs")
-        frozen_s = site.freeze()
-        await eventually_async(lambda: all(len(_shut(told)) >= 5 for told in steady), TTL_S + 5, "clients find the port closed")
-        assert site.local_write() == "taken", "Postgres itself was not fenced: only the kernel blocks the clients"
-        assert all(last_ok_s(told) <= frozen_s + TTL_S for told in steady), "nothing is acknowledged after the deadline"
-        assert all(_learnt_s(told) < limit_s(0.5) for told in steady), "a disconnected client gets an error at once"
+        await eventually_async(lambda: lab.server.psql(sleeping) == "1", 10, "the slow statement runs")
+        frozen_s = lab.freeze()
+        await eventually_async(
+            lambda: all(len(_refused_attempts(attempts_file)) >= 5 for attempts_file in steady), TTL_S + 5, "clients find the port closed"
+        )
+        assert lab.local_write() == "taken", "Postgres itself was not fenced: only the kernel blocks the clients"
+        assert all(last_ok_s(attempts_file) <= frozen_s + TTL_S for attempts_file in steady), "nothing is acknowledged after the deadline"
+        assert all(_disconnect_delay_s(attempts_file) < limit_s(0.5) for attempts_file in steady), (
+            "a disconnected client gets an error at once"
+        )
         await eventually_async(lambda: time.monotonic() > frozen_s + TTL_S + 6.5, 10, "the slow statement has ended")
         assert last_ok_s(slow) == 0.0, "a commit requested before the deadline is not acknowledged after it"
         assert last_ok_s(peer) > frozen_s + TTL_S + 2, "replication and observers still have access"
         thawed_s = time.monotonic()
         for unit in ("watchdog", "agent"):
-            site.pg1.signal(unit, signal.SIGCONT)
-        fresh = site.write(site.clients, site.pg1.address, 30)
+            lab.pg1.signal(unit, signal.SIGCONT)
+        fresh = lab.start_writer(lab.clients, lab.pg1.address, 30)
         await eventually_async(lambda: last_ok_s(fresh) > thawed_s, 20, "pg1 leads again after it was fenced")
 
 
-def _shut(told: Path) -> list[Attempt]:
-    return [a for a in attempts(told) if a.outcome.startswith("shut")]
+def _refused_attempts(attempts_file: Path) -> list[Attempt]:
+    return [attempt for attempt in read_attempts(attempts_file) if attempt.outcome.startswith("shut")]
 
 
-def _learnt_s(told: Path) -> float:
+def _disconnect_delay_s(attempts_file: Path) -> float:
     """Return the duration of the attempt in which the client lost its connection."""
-    return next(a.took_s for a in attempts(told) if a.outcome.startswith("lost"))
+    return next(attempt.duration_s for attempt in read_attempts(attempts_file) if attempt.outcome.startswith("lost"))
 
 
-async def test_without_the_kernel_they_write_on(postgres_bin: Path) -> None:
+async def test_clients_keep_writing_without_the_kernel_fence(postgres_bin: Path) -> None:
     """The control case: with only the other fences, the same scenario lets writes through."""
-    async with running(postgres_bin, ["seal", "watchdog"]) as site:
-        steady = site.write(site.clients, site.pg1.address, 20)
+    async with running_lab(postgres_bin, ["seal", "watchdog"]) as lab:
+        steady = lab.start_writer(lab.clients, lab.pg1.address, 20)
         await eventually_async(lambda: last_ok_s(steady) > 0, 10, "the client writes")
-        frozen_s = site.freeze()
+        frozen_s = lab.freeze()
         await eventually_async(lambda: last_ok_s(steady) > frozen_s + TTL_S + 1, 10, "the client writes after the deadline")
 
 
-async def test_a_service_that_died_is_reached_again_when_it_takes_writes_again(postgres_bin: Path) -> None:
-    async with running(postgres_bin, ["seal", "kernel", "watchdog"]) as site:
-        steady = site.write(site.clients, site.pg1.address, 30)
+async def test_port_reopens_when_a_crashed_service_is_primary_again(postgres_bin: Path) -> None:
+    async with running_lab(postgres_bin, ["seal", "kernel", "watchdog"]) as lab:
+        steady = lab.start_writer(lab.clients, lab.pg1.address, 30)
         await eventually_async(lambda: last_ok_s(steady) > 0, 10, "the client writes")
-        site.server.signal_all(signal.SIGKILL)
+        lab.server.signal_all(signal.SIGKILL)
         killed_s = time.monotonic()
         await eventually_async(lambda: last_ok_s(steady) > killed_s, 20, "the client writes again")
-        log = (site.network.folder / "agent.log").read_text()
+        log = (lab.network.directory / "agent.log").read_text()
         assert "port.unleased" not in log, log

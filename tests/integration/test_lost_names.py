@@ -61,17 +61,17 @@ async def name_server() -> AsyncIterator[NameServer]:
             transport.close()
 
 
-def configure(folder: Path, **sections: object) -> list[str]:
+def configure(directory: Path, **sections: object) -> list[str]:
     """Write the configuration and return a `quorate` command line that uses it and the test's name server."""
-    tree = {"state_dir": str(folder / "state"), "coordination": {"local": {"path": str(folder / "store.sqlite")}}, **sections}
-    (folder / "quorate.yaml").write_text(json.dumps(tree))
-    (folder / "resolv.conf").write_text("nameserver 127.0.0.11\n")
+    tree = {"state_dir": str(directory / "state"), "coordination": {"local": {"path": str(directory / "store.sqlite")}}, **sections}
+    (directory / "quorate.yaml").write_text(json.dumps(tree))
+    (directory / "resolv.conf").write_text("nameserver 127.0.0.11\n")
     script = 'mount --bind "$0/resolv.conf" /etc/resolv.conf && QUORATE_CONFIG="$0/quorate.yaml" exec "$@"'
-    return ["unshare", "--mount", "sh", "-c", script, str(folder), sys.executable, "-m", "agent"]
+    return ["unshare", "--mount", "sh", "-c", script, str(directory), sys.executable, "-m", "agent"]
 
 
 @pytest.mark.parametrize("failure", FAILURES)
-async def test_every_check_type_is_unhealthy(failure: str, tmp_path: Path) -> None:
+async def test_every_check_type_is_unhealthy_when_its_name_does_not_resolve(failure: str, tmp_path: Path) -> None:
     options = {
         "cloudspace": {"cloudspace": "east", "url": "https://gone:6443", "token": "a-token"},
         "consul": {"url": "http://gone:8500"},
@@ -84,16 +84,16 @@ async def test_every_check_type_is_unhealthy(failure: str, tmp_path: Path) -> No
         "tls": {"address": "gone:443"},
         "traefik": {"url": "http://gone:8080"},
     }
-    checks = {kind: {"type": kind, "timeout": "4s", **each} for kind, each in options.items()}
+    checks = {kind: {"type": kind, "timeout": "4s", **entry} for kind, entry in options.items()}
     quorate = configure(tmp_path, nodes={"n1": {"api": API["n1"]}}, checks=checks)
-    async with name_server() as names:
-        names.failure = failure
+    async with name_server() as dns_server:
+        dns_server.failure = failure
         process = await asyncio.create_subprocess_exec(*quorate, "check", "--output", "json", stdout=asyncio.subprocess.PIPE)
         output, _ = await process.communicate()
     expected = {kind: ("unhealthy", ["name_not_resolved"]) for kind in checks}
     if failure == "silent":
         expected["docker"] = ("unhealthy", ["timeout"])
-    assert {each["name"]: (each["status"], each["causes"]) for each in json.loads(output)["checks"]} == expected
+    assert {entry["name"]: (entry["status"], entry["causes"]) for entry in json.loads(output)["checks"]} == expected
 
 
 def failover_sections(alertmanager_url: str) -> dict[str, object]:
@@ -148,10 +148,10 @@ async def has_not_failed_over() -> bool:
     return await eventually_async(leaders) == {("n1", 1)}
 
 
-async def test_a_lost_name_pages_but_only_a_dead_service_fails_over(tmp_path: Path) -> None:
+async def test_unresolvable_name_alerts_but_only_a_dead_service_fails_over(tmp_path: Path) -> None:
     binary = require_part("Alertmanager")
     supervisor = Supervisor()
-    async with name_server() as names, await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 8000) as web:
+    async with name_server() as dns_server, await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 8000) as web:
         with Alertmanager(binary) as alertmanager:
             alertmanager.start(f"http://{API['n2']}/api/v1/alerts")
             quorate = configure(tmp_path, **failover_sections(alertmanager.url))
@@ -163,14 +163,14 @@ async def test_a_lost_name_pages_but_only_a_dead_service_fails_over(tmp_path: Pa
                     supervisor.start(Program(node, [*quorate, "agent", "--node", node], tmp_path / f"{node}.log"))
                 await wait_for_leader("n1", 1)
                 await wait_for_level("good")
-                alertmanager.tell({"alertname": "Down"})
+                alertmanager.post_alert({"alertname": "Down"})
                 for failure in FAILURES:
-                    names.failure = failure
+                    dns_server.failure = failure
                     await wait_for_level("bad")
                     await holds_async(has_not_failed_over, 8, f"no failover with {failure}")
 
                 web.close()
-                names.failure = ""  # the check stays unhealthy, and only its cause changes
+                dns_server.failure = ""  # the check stays unhealthy, and only its cause changes
                 await wait_for_leader("n2", 2)
             finally:
                 await supervisor.close()

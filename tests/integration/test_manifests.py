@@ -20,28 +20,28 @@ from tests.servers.kubernetes import MANIFESTS, KubernetesServer, manifests
 pytestmark = pytest.mark.slow
 
 
-def dry_run(kubernetes: KubernetesServer, thing: dict[str, Any]) -> str:
+def dry_run(kubernetes: KubernetesServer, manifest: dict[str, Any]) -> str:
     """Return why the API server rejects the object in a namespace with the restricted pod standard, or "" if it accepts it."""
-    version = f"/{'apis' if '/' in thing['apiVersion'] else 'api'}/{thing['apiVersion']}"
-    kind = next(each for each in kubernetes.ask("GET", version)["resources"] if each["kind"] == thing["kind"])
-    space = f"/namespaces/{thing['metadata'].get('namespace', 'strict')}" if kind["namespaced"] else ""
+    version = f"/{'apis' if '/' in manifest['apiVersion'] else 'api'}/{manifest['apiVersion']}"
+    kind = next(resource for resource in kubernetes.ask("GET", version)["resources"] if resource["kind"] == manifest["kind"])
+    namespace_path = f"/namespaces/{manifest['metadata'].get('namespace', 'strict')}" if kind["namespaced"] else ""
     try:
-        kubernetes.ask("POST", f"{version}{space}/{kind['name']}?dryRun=All&fieldValidation=Strict", thing)
+        kubernetes.ask("POST", f"{version}{namespace_path}/{kind['name']}?dryRun=All&fieldValidation=Strict", manifest)
     except urllib.error.HTTPError as error:
         with error:
             return error.read().decode()
     return ""
 
 
-def test_an_api_server_takes_them_and_their_pods(kubernetes: KubernetesServer) -> None:
+def test_api_server_accepts_the_manifests_and_their_pods(kubernetes: KubernetesServer) -> None:
     strict = {"name": "strict", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
     kubernetes.ask("POST", "/api/v1/namespaces", {"metadata": strict})
     files = yaml.safe_load((MANIFESTS / "kustomization.yaml").read_text())["resources"]
     assert {*files, "kustomization.yaml"} == {file.name for file in MANIFESTS.glob("*.yaml")}
-    for thing in manifests(*(file for file in files if file != "account.yaml")):  # the test server has already installed that one
-        assert dry_run(kubernetes, thing) == ""
-        if template := thing.get("spec", {}).get("template"):
-            claims = [claim["metadata"]["name"] for claim in thing["spec"].get("volumeClaimTemplates", ())]
+    for manifest in manifests(*(file for file in files if file != "account.yaml")):  # the test server has already installed that one
+        assert dry_run(kubernetes, manifest) == ""
+        if template := manifest.get("spec", {}).get("template"):
+            claims = [claim["metadata"]["name"] for claim in manifest["spec"].get("volumeClaimTemplates", ())]
             spec = template["spec"]
             spec.setdefault("volumes", []).extend({"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims)
             pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one"}, "spec": spec}
@@ -50,10 +50,10 @@ def test_an_api_server_takes_them_and_their_pods(kubernetes: KubernetesServer) -
             assert "restricted" in dry_run(kubernetes, pod | {"spec": spec | {"hostPID": True, "shareProcessNamespace": False}})
 
 
-def test_what_they_hold_for_quorate_and_prometheus_is_right(tmp_path: Path) -> None:
-    maps = [thing for thing in manifests("postgres.yaml", "nodes.yaml", "cluster.yaml") if thing["kind"] == "ConfigMap"]
-    parsed = [parse(thing["data"]["quorate.yaml"], "quorate.yaml", {"HOST_IP": "192.0.2.11"}) for thing in maps]
-    assert [([*each.nodes], [*each.checks]) for each in parsed] == [
+def test_embedded_quorate_and_prometheus_configurations_are_valid(tmp_path: Path) -> None:
+    config_maps = [manifest for manifest in manifests("postgres.yaml", "nodes.yaml", "cluster.yaml") if manifest["kind"] == "ConfigMap"]
+    parsed = [parse(manifest["data"]["quorate.yaml"], "quorate.yaml", {"HOST_IP": "192.0.2.11"}) for manifest in config_maps]
+    assert [([*configuration.nodes], [*configuration.checks]) for configuration in parsed] == [
         (["pg-0", "pg-1", "pg-2"], ["postgres"]),
         (["node"], ["kubelet", "cluster-dns", "disk"]),
         (["cluster"], ["cluster"]),

@@ -14,13 +14,13 @@ from actions.postgres.promotion import Promote
 from actions.postgres.recovery import PRIMARY_MARKER, needs_single_user_recovery
 from actions.postgres.replication import Follow
 from agent.engines.postgres.adapter import PostgresAdapter
-from tests.integration.test_action_postgres_recovery import comes_back, dead_under_load, large_transaction
+from tests.integration.test_action_postgres_recovery import assert_recovers, crashed_under_load, large_transaction
 from tests.polling import eventually_async
-from tests.servers.postgres import oldest_and_newest, server_folder
+from tests.servers.postgres import make_server_dir, oldest_and_newest
 from tests.servers.postgres_member import member, new_server, standby_of
 
 VERSION = oldest_and_newest()[0]
-FLUSHED = "SELECT pg_current_wal_flush_lsn()"
+FLUSH_LSN_SQL = "SELECT pg_current_wal_flush_lsn()"
 
 
 @pytest.fixture
@@ -33,17 +33,17 @@ async def pair():
                 yield n1, n2
 
 
-async def caught_up(primary, standby):
-    replayed = f"SELECT pg_last_wal_replay_lsn() >= '{primary.server.psql(FLUSHED)}'"
+async def wait_until_caught_up(primary, standby):
+    replayed = f"SELECT pg_last_wal_replay_lsn() >= '{primary.server.psql(FLUSH_LSN_SQL)}'"
     await eventually_async(lambda: standby.server.psql(replayed) == "t")
 
 
-async def test_a_standby_that_restarts_during_a_large_transaction_streams_until_it_is_over(pair):
+async def test_standby_restarted_during_a_large_transaction_streams_until_it_ends(pair):
     n1, n2 = pair
     group = GroupHistory(leader=n1.upstream)
     with large_transaction(n1.server):
         n1.server.psql("CHECKPOINT")
-        await caught_up(n1, n2)
+        await wait_until_caught_up(n1, n2)
         await n2.do(Stop(n2.instance, n2.session))
         with pytest.raises(ActionTimeout):
             await Start(n2.instance, n2.session, stuck_s=1).apply(n2.guard)
@@ -58,28 +58,28 @@ async def test_a_standby_that_restarts_during_a_large_transaction_streams_until_
     await eventually_async(lambda: n1.server.psql("SELECT application_name FROM pg_stat_replication") == "quorate/n2")
 
 
-async def test_after_a_reboot_the_last_primary_finishes_its_recovery_unless_it_was_restored():
-    async with dead_under_load(VERSION) as node:
+async def test_last_primary_finishes_recovery_after_a_reboot_unless_it_was_restored():
+    async with crashed_under_load(VERSION) as node:
         (node.server.data_dir / PRIMARY_MARKER).unlink()
         written = (await read_offline(node.instance)).checkpoint_lsn
         assert not await needs_single_user_recovery(node.instance)
         assert not await needs_single_user_recovery(node.instance, {2: written + (4 << 20)})
         await node.do(Start(node.instance, node.session, group=GroupHistory(safe_beyond={2: written})))
         assert node.steps == ["start", "recover_alone"]
-        await comes_back(node)
+        await assert_recovers(node)
 
 
 async def test_a_timeline_that_a_test_restore_archived_is_not_followed():
-    archive = server_folder("q-archive-")
+    archive = make_server_dir("q-archive-")
     try:
         with new_server(VERSION, settings={"restore_command": f"cp {archive}/%f %p"}) as server:
             server.start()
-            fork = server.psql(FLUSHED)
+            fork = server.psql(FLUSH_LSN_SQL)
             server.psql("CREATE TABLE t AS SELECT 1 AS i; CHECKPOINT")
             server.kill()
-            for folder in (archive, server.data_dir / "pg_wal"):
-                (folder / "00000002.history").write_text(f"1\t{fork}\tno recovery target specified\n")
-                (folder / "00000002.history").chmod(0o644)
+            for directory in (archive, server.data_dir / "pg_wal"):
+                (directory / "00000002.history").write_text(f"1\t{fork}\tno recovery target specified\n")
+                (directory / "00000002.history").chmod(0o644)
             async with member(server, "n1") as node:
                 await node.do(Start(node.instance, node.session, group=GroupHistory(frozenset({1}))))
                 assert server.psql("SELECT i FROM t") == "1"
@@ -89,7 +89,7 @@ async def test_a_timeline_that_a_test_restore_archived_is_not_followed():
 
 
 @pytest.mark.slow
-async def test_a_standby_follows_although_every_restore_command_outlasts_the_retry_interval(pair):
+async def test_standby_follows_even_if_restore_command_outlasts_the_retry_interval(pair):
     n1, n2 = pair
     n2.server.psql("ALTER SYSTEM SET restore_command = 'sleep 1; false'")
     n2.server.psql("ALTER SYSTEM SET wal_retrieve_retry_interval = '500ms'")
@@ -97,7 +97,7 @@ async def test_a_standby_follows_although_every_restore_command_outlasts_the_ret
     await n2.do(Start(n2.instance, n2.session))
     await n2.do(Follow(n2.instance, n2.session, n1.upstream))
     n1.server.psql("INSERT INTO t VALUES (1)")
-    await caught_up(n1, n2)
+    await wait_until_caught_up(n1, n2)
 
 
 async def test_a_former_primary_disconnects_only_its_older_network_clients(pair):

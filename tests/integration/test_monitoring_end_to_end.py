@@ -25,7 +25,7 @@ import yaml
 
 from agent.cli.main import run
 from agent.demo.throwaway_postgres import free_port
-from tests.lab.priority import be_modest, share_of_the_processor
+from tests.lab.priority import high_cpu_share, set_cpu_share
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually
 from tests.servers.alertmanager import Alertmanager
@@ -39,7 +39,7 @@ from tests.servers.traefik import TraefikServer
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 ALERTS = Path(__file__).parents[2] / "alerts"
-WAIT_S = 90.0
+TIMEOUT_S = 90.0
 UNSHARE = ("/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",)))
 
 
@@ -68,17 +68,17 @@ class Endpoint(ThreadingHTTPServer):
         stack.callback(self.shutdown)
 
 
-class Site:
+class Deployment:
     """The servers and everything that monitors them."""
 
-    def __init__(self, stack: ExitStack, folder: Path) -> None:
-        self.folder = folder
-        self.config = folder / "agent" / "quorate.yaml"
+    def __init__(self, stack: ExitStack, directory: Path) -> None:
+        self.directory = directory
+        self.config = directory / "agent" / "quorate.yaml"
         self.api = f"127.0.0.1:{free_port()}"
         checks = self._start_postgres(stack) | self._start_redis(stack) | self._start_web(stack)
         tree = {
-            "state_dir": str(folder / "state"),
-            "coordination": {"local": {"path": str(folder / "coordination.sqlite")}},
+            "state_dir": str(directory / "state"),
+            "coordination": {"local": {"path": str(directory / "coordination.sqlite")}},
             "nodes": {"one": {"api": self.api}},
             "checks": {name: check | {"on": ["one"], "every": "2s", "timeout": "1900ms"} for name, check in checks.items()},
         }
@@ -87,7 +87,7 @@ class Site:
         # In the agent's mount namespace, the primary's data directory is a small file system.
         script = 'mount -t tmpfs -o size=4m none "$1" && echo $$ > "$2" && shift 2 && exec "$@"'
         agent = (sys.executable, "-m", "agent", "agent", "--config", self.config)
-        stack.enter_context(OneProcess("agent")).run(*UNSHARE, "sh", "-c", script, "sh", self.primary.data_dir, folder / "pid", *agent)
+        stack.enter_context(OneProcess("agent")).run(*UNSHARE, "sh", "-c", script, "sh", self.primary.data_dir, directory / "pid", *agent)
 
         self.alertmanager = stack.enter_context(Alertmanager(require_part("Alertmanager")))
         self.alertmanager.start_with(ALERTS / "alertmanager.yml")
@@ -99,14 +99,14 @@ class Site:
         prometheus.start_with_groups([self.api], groups, [f"127.0.0.1:{self.alertmanager.port}"])
 
         self.browser = stack.enter_context(Browser(require_part("Chromium")))
-        eventually(lambda: self.status_check().returncode == 0, WAIT_S, "the agent finds everything healthy")
+        eventually(lambda: self.status_check().returncode == 0, TIMEOUT_S, "the agent finds everything healthy")
         self.browser.open(f"http://{self.api}/")
 
-    def _init(self, name: str, *words: object, answers: str = "{}") -> dict[str, dict]:
-        file = self.folder / f"{name}.yaml"
-        (self.folder / "answers.yaml").write_text(answers, encoding="utf-8")
-        options = ("--node", "one", "--address", "127.0.0.1", "--output", file, "--answers", self.folder / "answers.yaml")
-        assert run(["init", "--yes", *map(str, (*options, *words))]) == 0
+    def _init(self, name: str, *args: object, answers: str = "{}") -> dict[str, dict]:
+        file = self.directory / f"{name}.yaml"
+        (self.directory / "answers.yaml").write_text(answers, encoding="utf-8")
+        options = ("--node", "one", "--address", "127.0.0.1", "--output", file, "--answers", self.directory / "answers.yaml")
+        assert run(["init", "--yes", *map(str, (*options, *args))]) == 0
         checks = yaml.safe_load(file.read_text(encoding="utf-8"))["checks"]
         checks.pop("consul", None)
         # YAML 1.1 reads the key `on` as True.
@@ -116,8 +116,8 @@ class Site:
         self.primary = stack.enter_context(new_server(oldest_and_newest()[-1]))
         self.primary.start()
         self.primary.psql("DROP OWNED BY quorate; DROP ROLE quorate")
-        (self.folder / "replication.password").write_text(PASSWORDS["replicator"])
-        (self.folder / "rewind.password").write_text(PASSWORDS["quorate_rewind"])
+        (self.directory / "replication.password").write_text(PASSWORDS["replicator"])
+        (self.directory / "rewind.password").write_text(PASSWORDS["quorate_rewind"])
         self._init("postgres", "--port", self.primary.port, "--apply")
         self.standby = stack.enter_context(standby_of(self.primary, "two"))
         self.primary.wait_streaming()
@@ -136,12 +136,12 @@ class Site:
     def _start_web(self, stack: ExitStack) -> dict[str, dict]:
         self._ca = trustme.CA()
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self._ca.cert_pem.write_to_path(self.folder / "ca.pem")
+        self._ca.cert_pem.write_to_path(self.directory / "ca.pem")
         self.issue_certificate(days=90)
         self.shop = Endpoint(stack)
         self.backend = Endpoint(stack)
         secure = Endpoint(stack, self._context)
-        servers = [{"url": f"http://{each.address}"} for each in (self.backend, Endpoint(stack))]
+        servers = [{"url": f"http://{endpoint.address}"} for endpoint in (self.backend, Endpoint(stack))]
         balancer = {"loadBalancer": {"healthCheck": {"path": "/", "interval": "2s", "timeout": "1s"}, "servers": servers}}
         routes = {"routers": {"web": {"rule": "Path(`/`)", "service": "web", "entryPoints": ["web"]}}, "services": {"web": balancer}}
         traefik = stack.enter_context(TraefikServer(require_part("Traefik"), yaml.safe_dump({"http": routes})))
@@ -149,7 +149,7 @@ class Site:
         return {
             "proxy": {"type": "traefik", "url": traefik.url},
             "shop": {"type": "http", "url": f"http://{self.shop.address}/"},
-            "certificate": {"type": "tls", "address": secure.address, "ca": str(self.folder / "ca.pem")},
+            "certificate": {"type": "tls", "address": secure.address, "ca": str(self.directory / "ca.pem")},
         }
 
     def issue_certificate(self, days: int) -> None:
@@ -157,95 +157,95 @@ class Site:
 
     def status_check(self) -> subprocess.CompletedProcess[str]:
         command = (sys.executable, "-m", "agent", "status", "--check", "--config", self.config)
-        done = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False)
-        print(done.returncode, done.stdout, done.stderr)  # noqa: T201 - shown if the test fails
-        return done
+        result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        print(result.returncode, result.stdout, result.stderr)  # noqa: T201 - shown if the test fails
+        return result
 
     def alerts(self, check: str) -> list[tuple[str, str]]:
         """Return the severity and summary of each alert for this check that Alertmanager would send."""
         alerts = json.loads(self.alertmanager.request("/api/v2/alerts?inhibited=false"))
-        return [(each["labels"]["severity"], each["annotations"]["summary"]) for each in alerts if each["labels"].get("check") == check]
+        return [(alert["labels"]["severity"], alert["annotations"]["summary"]) for alert in alerts if alert["labels"].get("check") == check]
 
     def banner_level(self) -> str:
         return self.browser.run("return document.querySelector('#banner')?.dataset.level")
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+def deployment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
     if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
         left_out("mount namespaces are not available", "run as root, or allow user namespaces")
     # All checks must respond within their timeouts at the same time. In pytest's session, the whole deployment would get no more CPU time
     # than any single daemon of the tests that run in parallel.
-    with share_of_the_processor(), ExitStack() as stack:
-        be_modest(modest=True)
-        yield Site(stack, tmp_path_factory.mktemp("site"))
+    with high_cpu_share(), ExitStack() as stack:
+        set_cpu_share(reduced=True)
+        yield Deployment(stack, tmp_path_factory.mktemp("site"))
 
 
-def postgres_down(site: Site) -> Iterator[None]:
-    site.primary.stop()
+def postgres_down(deployment: Deployment) -> Iterator[None]:
+    deployment.primary.stop()
     yield
-    site.primary.start()
+    deployment.primary.start()
 
 
-def connections_exhausted(site: Site) -> Iterator[None]:
-    password = (site.folder / "monitor.password").read_text().strip()
+def connections_exhausted(deployment: Deployment) -> Iterator[None]:
+    password = (deployment.directory / "monitor.password").read_text().strip()
     with ExitStack() as clients:
         with suppress(psycopg.OperationalError):
             for _ in range(200):
-                dsn = f"host=127.0.0.1 port={site.primary.port} user=quorate dbname=postgres"
+                dsn = f"host=127.0.0.1 port={deployment.primary.port} user=quorate dbname=postgres"
                 clients.enter_context(psycopg.connect(dsn, password=password))
         yield
 
 
-def replay_paused(site: Site) -> Iterator[None]:
-    site.standby.psql("SELECT pg_wal_replay_pause()")
+def replay_paused(deployment: Deployment) -> Iterator[None]:
+    deployment.standby.psql("SELECT pg_wal_replay_pause()")
     yield
-    site.standby.psql("SELECT pg_wal_replay_resume()")
+    deployment.standby.psql("SELECT pg_wal_replay_resume()")
 
 
-def standby_lost(site: Site) -> Iterator[None]:
-    site.standby.stop()
+def standby_lost(deployment: Deployment) -> Iterator[None]:
+    deployment.standby.stop()
     yield
-    site.standby.start()
+    deployment.standby.start()
 
 
-def disk_full(site: Site) -> Iterator[None]:
-    filler = Path(f"/proc/{(site.folder / 'pid').read_text().strip()}/root{site.primary.data_dir}/filler")
+def disk_full(deployment: Deployment) -> Iterator[None]:
+    filler = Path(f"/proc/{(deployment.directory / 'pid').read_text().strip()}/root{deployment.primary.data_dir}/filler")
     with pytest.raises(OSError, match="No space left"):
         filler.write_bytes(bytes(5 << 20))
     yield
     filler.unlink()
 
 
-def redis_out_of_memory(site: Site) -> Iterator[None]:
-    site.redis.do("CONFIG", "SET", "maxmemory", "1")
+def redis_out_of_memory(deployment: Deployment) -> Iterator[None]:
+    deployment.redis.do("CONFIG", "SET", "maxmemory", "1")
     yield
-    site.redis.do("CONFIG", "SET", "maxmemory", "0")
+    deployment.redis.do("CONFIG", "SET", "maxmemory", "0")
 
 
-def backend_down(site: Site) -> Iterator[None]:
-    site.backend.code = 503
+def backend_down(deployment: Deployment) -> Iterator[None]:
+    deployment.backend.code = 503
     yield
-    site.backend.code = 200
+    deployment.backend.code = 200
 
 
-def slow_endpoint(site: Site) -> Iterator[None]:
-    site.shop.delay_s = 1.3
+def slow_endpoint(deployment: Deployment) -> Iterator[None]:
+    deployment.shop.delay_s = 1.3
     yield
-    site.shop.delay_s = 0.0
+    deployment.shop.delay_s = 0.0
 
 
-def certificate_with_three_days_left(site: Site) -> Iterator[None]:
-    site.issue_certificate(days=3)
+def certificate_with_three_days_left(deployment: Deployment) -> Iterator[None]:
+    deployment.issue_certificate(days=3)
     yield
-    site.issue_certificate(days=90)
+    deployment.issue_certificate(days=90)
 
 
-def wrong_password(site: Site) -> Iterator[None]:
-    password = (site.folder / "monitor.password").read_text().strip()
-    site.primary.psql("ALTER ROLE quorate PASSWORD 'another'")
+def wrong_password(deployment: Deployment) -> Iterator[None]:
+    password = (deployment.directory / "monitor.password").read_text().strip()
+    deployment.primary.psql("ALTER ROLE quorate PASSWORD 'another'")
     yield
-    site.primary.psql(f"ALTER ROLE quorate PASSWORD '{password}'")
+    deployment.primary.psql(f"ALTER ROLE quorate PASSWORD '{password}'")
 
 
 @pytest.mark.parametrize(
@@ -263,24 +263,26 @@ def wrong_password(site: Site) -> Iterator[None]:
         (wrong_password, "one-pg-main-deep", "authentication failed", "warning", "unknown", 3),
     ],
 )
-def test_a_failure_is_reported_everywhere(
-    site: Site, fault: Callable[[Site], Iterator[None]], check: str, cause: str, severity: str, level: str, exit_code: int
+def test_failure_is_reported_by_alert_banner_and_status_check(
+    deployment: Deployment, fault: Callable[[Deployment], Iterator[None]], check: str, cause: str, severity: str, level: str, exit_code: int
 ) -> None:
     def is_alerted() -> bool:
-        return any(each == severity and cause in summary for each, summary in site.alerts(check))
+        return any(alert_severity == severity and cause in summary for alert_severity, summary in deployment.alerts(check))
 
     def fails_status_check() -> bool:
-        done = site.status_check()
-        return done.returncode == exit_code and f"{check} is " in done.stdout
+        result = deployment.status_check()
+        return result.returncode == exit_code and f"{check} is " in result.stdout
 
-    eventually(lambda: site.status_check().returncode == 0, WAIT_S, "everything is healthy before the failure")
-    eventually(lambda: site.banner_level() == "good" and not is_alerted(), WAIT_S, "the banner and Alertmanager agree")
-    failing = fault(site)
+    eventually(lambda: deployment.status_check().returncode == 0, TIMEOUT_S, "everything is healthy before the failure")
+    eventually(lambda: deployment.banner_level() == "good" and not is_alerted(), TIMEOUT_S, "the banner and Alertmanager agree")
+    failing = fault(deployment)
     next(failing)
     try:
-        eventually(fails_status_check, WAIT_S, f"status --check exits with {exit_code}")
-        eventually(is_alerted, WAIT_S, f"a {severity} alert names the cause")
-        eventually(lambda: site.banner_level() == level and check in site.browser.text("#banner"), WAIT_S, f"the banner is {level}")
+        eventually(fails_status_check, TIMEOUT_S, f"status --check exits with {exit_code}")
+        eventually(is_alerted, TIMEOUT_S, f"a {severity} alert names the cause")
+        eventually(
+            lambda: deployment.banner_level() == level and check in deployment.browser.text("#banner"), TIMEOUT_S, f"the banner is {level}"
+        )
     finally:
-        print(site.alerts(check))  # noqa: T201 - shown if the test fails
+        print(deployment.alerts(check))  # noqa: T201 - shown if the test fails
         next(failing, None)  # repairs the fault

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from agent.reporting.status import GroupStatus
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
 CONFIRMED = ("--yes", "--accept-data-loss")
@@ -26,47 +26,49 @@ async def group(postgres_bin: Path) -> AsyncIterator[TestGroup]:
         assert started.sampler.overlap_s() <= 0, started.logs()
 
 
-async def quorate(group: TestGroup, *words: str) -> tuple[int, Any]:
+async def quorate(group: TestGroup, *args: str) -> tuple[int, Any]:
     """Run a command without a terminal. Return its exit code and its JSON output."""
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "agent", *words, "--config", str(group.cluster.config_file), "--output", "json",
+        sys.executable, "-m", "agent", *args, "--config", str(group.cluster.config_file), "--output", "json",
         stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE,
     )  # fmt: skip
-    async with asyncio.timeout(3 * PATIENCE_S):
+    async with asyncio.timeout(3 * WAIT_LIMIT_S):
         output, _ = await process.communicate()
     assert process.returncode is not None
     return process.returncode, json.loads(output or "null")
 
 
-async def status_when(group: TestGroup, node: str, condition: Callable[[GroupStatus], object]) -> GroupStatus:
+async def wait_for_status(group: TestGroup, node: str, condition: Callable[[GroupStatus], object]) -> GroupStatus:
     async def matching() -> GroupStatus | None:
         status = await group.status(node)
         return status if status is not None and condition(status) else None
 
     try:
-        found = await eventually_async(matching, PATIENCE_S)
+        matched = await eventually_async(matching, WAIT_LIMIT_S)
     except AssertionError:
         raise AssertionError(f"{await group.status(node)}\n{group.logs()}") from None
-    assert isinstance(found, GroupStatus)
-    return found
+    assert isinstance(matched, GroupStatus)
+    return matched
 
 
-async def advised(group: TestGroup, node: str, kind: str) -> list[str]:
+async def recommended_args(group: TestGroup, node: str, kind: str) -> list[str]:
     """Wait until the node's status recommends a command of this type, and return its arguments."""
-    status = await status_when(group, node, lambda seen: seen.verdict and seen.verdict.step.command.startswith(f"quorate {kind} "))
+    status = await wait_for_status(
+        group, node, lambda current: current.verdict and current.verdict.step.command.startswith(f"quorate {kind} ")
+    )
     assert status.verdict is not None
     return status.verdict.step.command.split()[1:]
 
 
-async def history(group: TestGroup, node: str, reason: str) -> dict[str, Any]:
+async def wait_for_history_entry(group: TestGroup, node: str, reason: str) -> dict[str, Any]:
     async def entry() -> dict[str, Any] | None:
-        code, found = await quorate(group, "history", "main", "--verify", "--node", node)
-        assert code == 0, found
-        return next((each for each in found["history"]["main"] if each["reason"] == reason), None)
+        code, result = await quorate(group, "history", "main", "--verify", "--node", node)
+        assert code == 0, result
+        return next((item for item in result["history"]["main"] if item["reason"] == reason), None)
 
-    found = await eventually_async(entry, PATIENCE_S)
-    assert isinstance(found, dict)
-    return found
+    result = await eventually_async(entry, WAIT_LIMIT_S)
+    assert isinstance(result, dict)
+    return result
 
 
 async def power_off(group: TestGroup, node: str) -> None:
@@ -86,31 +88,33 @@ async def test_a_forced_failover_keeps_the_lost_rows_until_reinit(group: TestGro
     for name in group.others:
         group.cluster.start_agent(name)
 
-    command = await advised(group, group.others[0], "failover")
+    command = await recommended_args(group, group.others[0], "failover")
     new = command[-1]
     for options, expected in ((("--dry-run",), (0, "planned")), ((), (1, "refused")), (("--yes",), (1, "refused"))):
         code, result = await quorate(group, *command, *options)
         assert (code, result["outcome"], result["identity"]) == (*expected, None)
-    both = await asyncio.gather(*(quorate(group, *command, *CONFIRMED, "--reason", "disk fire", "--node", name) for name in group.others))
-    assert sorted(code for code, _ in both) == [0, 1], both
+    outcomes = await asyncio.gather(
+        *(quorate(group, *command, *CONFIRMED, "--reason", "disk fire", "--node", name) for name in group.others)
+    )
+    assert sorted(code for code, _ in outcomes) == [0, 1], outcomes
     assert await asyncio.to_thread(servers[new].psql, "SELECT pg_is_in_recovery()") == "f"
-    entry = await history(group, new, "failover")
-    loss = min(both, key=lambda each: each[0])[1]["plan"]["loss"]
+    entry = await wait_for_history_entry(group, new, "failover")
+    loss = min(outcomes, key=lambda outcome: outcome[0])[1]["plan"]["loss"]
     assert (entry["leader"], entry["previous_leader"], "disk fire" in entry["sentence"]) == (new, old, True)
     assert (entry["lost_bytes"] or 0) >= (loss["lost_bytes"] or 0)
 
     group.cluster.start_agent(old)
-    command = await advised(group, new, "reinit")
+    command = await recommended_args(group, new, "reinit")
     assert command == ["reinit", "main", old, "--rewind"]
-    await status_when(group, old, lambda seen: any(m.name == old and m.state == "standby" for m in seen.members))
+    await wait_for_status(group, old, lambda current: any(member.name == old and member.state == "standby" for member in current.members))
     assert await asyncio.to_thread(servers[old].psql, "SELECT count(*) FROM extra") == "1000"
     code, result = await quorate(group, *command, *CONFIRMED)
     assert (code, result["outcome"]) == (0, "done"), group.logs()
     assert await asyncio.to_thread(servers[old].psql, "SELECT to_regclass('extra') IS NULL") == "t"
-    assert (await history(group, new, "reinit"))["lost_bytes"] == result["plan"]["loss"]["lost_bytes"] > 0
+    assert (await wait_for_history_entry(group, new, "reinit"))["lost_bytes"] == result["plan"]["loss"]["lost_bytes"] > 0
 
 
-async def test_a_forced_failover_in_strict_mode_is_not_done_while_commits_wait(postgres_bin: Path) -> None:
+async def test_forced_failover_in_strict_mode_reports_failure_while_commits_wait(postgres_bin: Path) -> None:
     """The only other standby is delayed, so it cannot become synchronous."""
     async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"sync_timeout": "never"})) as group:
         servers = group.cluster.servers
@@ -122,10 +126,12 @@ async def test_a_forced_failover_in_strict_mode_is_not_done_while_commits_wait(p
 
         for name in group.others:
             await delay(name, "1h")
-        await status_when(group, new, lambda seen: seen.sync_set == () and seen.writes and seen.writes.cause == "no_standby")
+        await wait_for_status(
+            group, new, lambda current: current.sync_set == () and current.writes and current.writes.cause == "no_standby"
+        )
         await power_off(group, group.leader)
         await delay(new, "0")
-        await advised(group, new, "failover")
+        await recommended_args(group, new, "failover")
         code, result = await quorate(group, "failover", "main", "--to", new, *CONFIRMED)
         assert (code, result["outcome"], "sync_timeout" in result["sentence"]) == (1, "failed", True), result
         assert await asyncio.to_thread(servers[new].psql, "SELECT pg_is_in_recovery()") == "f"

@@ -20,12 +20,12 @@ TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d"
 
 
 async def test_the_page_and_the_metrics_show_backups_drills_and_jobs(postgres_bin: Path) -> None:
-    more = {"objectives": {"restore": {"rpo": "2m"}}, "drills": {"kill": {"schedule": "0 10 29 2 *"}}}
+    sections = {"objectives": {"restore": {"rpo": "2m"}}, "drills": {"kill": {"schedule": "0 10 29 2 *"}}}
     with Repositories() as repositories, Browser(require_part("Chromium")) as browser:
-        async with backed_up_group(postgres_bin, repositories, **more) as main:
+        async with backed_up_group(postgres_bin, repositories, **sections) as main:
 
-            async def job(*words: str) -> dict:
-                output = await main.run(*words, "--output", "json")
+            async def job(*args: str) -> dict:
+                output = await main.run(*args, "--output", "json")
                 return json.loads(output[output.index("{") :])
 
             def set_archive_timeout(seconds: int) -> None:
@@ -35,7 +35,7 @@ async def test_the_page_and_the_metrics_show_backups_drills_and_jobs(postgres_bi
             page = Page(browser)
             api = main.group.cluster.api[main.group.others[0]]
             await asyncio.to_thread(browser.open, f"http://{api}/")
-            await page.lists(".protection li > p:first-child", ["Last backup none", "Kill drill never run"])
+            await page.wait_for_texts(".protection li > p:first-child", ["Last backup none", "Kill drill never run"])
 
             await job("backup", "run", "main")
             await main.check(main.group.leader, lambda status: status.status == "healthy")
@@ -44,11 +44,11 @@ async def test_the_page_and_the_metrics_show_backups_drills_and_jobs(postgres_bi
             set_archive_timeout(120)  # each switch shows a lag of 16 MiB for a moment, which can refuse the next drill
             assert ", done: " in (await main.run("backup", "list", "main", "--node", main.group.leader)).splitlines()[-1]
             await job("drill", "main", "switchover", "--yes", "--now")
-            leader = await main.group.whole()
+            leader = await main.group.wait_healthy()
             await main.write(leader, 1)
             staged = await job("restore", "main", "--to", main.server(leader).psql("SELECT now()"), "--stage-only")
 
-            await page.says(".job", f"quorate job confirm {staged['identity']}")
+            await page.wait_for_text(".job", f"quorate job confirm {staged['identity']}")
             backups, kill, restored, switched = await page.texts(".protection li")
             assert re.match(rf"Last backup .* ago, full, [\d.]+ MiB restorable: {TIME} to {TIME}", backups), backups
             assert re.fullmatch(r"Kill drill never run next \d{4}-0[23]-\d\d .*", kill), kill
@@ -73,5 +73,5 @@ async def test_the_page_and_the_metrics_show_backups_drills_and_jobs(postgres_bi
             assert {name: float(metrics[name]) for name in expected} == expected
 
             await main.run("job", "abort", staged["identity"])
-            await page.lists(".job p", [])
+            await page.wait_for_texts(".job p", [])
             assert await asyncio.to_thread(browser.errors) == []

@@ -23,17 +23,17 @@ from actions.postgres.pgbackrest_config import read_config
 from actions.postgres.process import find_leftovers
 from agent.demo.throwaway_postgres import _as_os_user, chown_to_os_user
 from tests.plugins.left_out import left_out
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.pgbackrest import Repositories
 from tests.servers.postgres import PostgresServer, copy_new_cluster
 from tests.servers.postgres_member import member
 
-KEY = {"repo2-cipher-type": "aes-256-cbc", "repo2-cipher-pass": "right"}
+ENCRYPTION = {"repo2-cipher-type": "aes-256-cbc", "repo2-cipher-pass": "right"}
 
 
 async def test_a_backup_is_listed_and_each_failure_names_its_cause(monkeypatch):
     with Repositories(count=2) as repositories, PostgresServer() as server:
-        repositories.options |= KEY | {"repo2-bundle": "y", "no-such-option": "causes a warning"}
+        repositories.options |= ENCRYPTION | {"repo2-bundle": "y", "no-such-option": "causes a warning"}
         config = repositories.configure(server)
         copy_new_cluster(server)
         server.start()
@@ -72,7 +72,7 @@ async def test_a_backup_is_listed_and_each_failure_names_its_cause(monkeypatch):
                 assert "encryption key" in (await stanza.info(2)).problem
             s3 = {"type": "s3", "s3-endpoint": "localhost", "storage-port": "1", "s3-uri-style": "path", "storage-ca-file": "/no-ca.pem"}
             s3 |= dict.fromkeys(("s3-bucket", "s3-region", "s3-key", "s3-key-secret"), "any")
-            repositories.options |= KEY | {f"repo2-{name}": value for name, value in s3.items()}
+            repositories.options |= ENCRYPTION | {f"repo2-{name}": value for name, value in s3.items()}
             repositories.configure(server)
             problem = (await stanza.info(2)).problem
             assert ("certificate" in problem, "encryption key" in problem) == (True, False), problem
@@ -97,14 +97,14 @@ async def test_root_can_set_up_backups_although_peer_authentication_rejects_it(t
         assert (repositories.path() / "backup" / "main" / "backup.info").owner() == server.os_user
 
 
-async def backup_command(server: PostgresServer, config: Path, directory: Path, *words: str) -> tuple[int | None, str]:
+async def backup_command(server: PostgresServer, config: Path, directory: Path, *args: str) -> tuple[int | None, str]:
     """Run `quorate backup ...` on a group that has only this server and no agent."""
     instance = {"data_dir": server.data_dir, "socket_dir": server.socket_dir, "bin_dir": server.bin_dir}
     members = {"n1": {"port": server.port, **instance}}
     group = {"engine": "postgres", "members": members, "backups": {"pgbackrest": {"config": config}}}
     tree = {"coordination": {"local": {"path": directory / "db"}}, "nodes": {"n1": {}}, "groups": {"main": group}}
     (directory / "quorate.yaml").write_text(json.dumps(tree, default=str))
-    command = (sys.executable, "-m", "agent", "backup", *words, "main", "--config", directory / "quorate.yaml")
+    command = (sys.executable, "-m", "agent", "backup", *args, "main", "--config", directory / "quorate.yaml")
     process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
     output, _ = await process.communicate()
     return process.returncode, output.decode()
@@ -138,10 +138,10 @@ def test_sections_and_old_names_are_read_as_pgbackrest_reads_them():
         command = (repositories.program, f"--config={config}", "--stanza=main", "--log-level-console=info", "--log-level-file=off")
         stop_file = repositories.directory / "main.stop"  # the command logs its options, and then ends without contacting a host
         stop_file.touch()
-        more = (f"--lock-path={stop_file.parent}", "--cmd-ssh=/bin/false", "backup")
-        done = subprocess.run((*command, *more), check=False, capture_output=True, text=True, timeout=PATIENCE_S, **_as_os_user())
-        logged = dict(re.findall(r"--((?:pg|repo)\d-[\w-]+)=(\S+)", done.stdout))
-        assert (len(logged), read_config(config, "main").options("backup")) == (9, logged), done.stdout
+        extra_args = (f"--lock-path={stop_file.parent}", "--cmd-ssh=/bin/false", "backup")
+        result = subprocess.run((*command, *extra_args), check=False, capture_output=True, text=True, timeout=WAIT_LIMIT_S, **_as_os_user())
+        logged = dict(re.findall(r"--((?:pg|repo)\d-[\w-]+)=(\S+)", result.stdout))
+        assert (len(logged), read_config(config, "main").options("backup")) == (9, logged), result.stdout
 
 
 async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
@@ -151,10 +151,10 @@ async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
         copy_new_cluster(server)
         server.start()
 
-        def runs() -> set[int]:
+        def async_archiver_pids() -> set[int]:
             return set(find_leftovers("pgbackrest", "archive-push:async")) & set(find_leftovers("pgbackrest", server.data_dir / "pg_wal"))
 
-        def failures() -> int:
+        def failure_count() -> int:
             return int(server.psql("SELECT failed_count FROM pg_stat_archiver"))
 
         async with member(server, "n1") as node:
@@ -163,15 +163,15 @@ async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
             await stanza.check()
             with repositories.outage(1, "frozen"):
                 name = server.psql("SELECT pg_walfile_name(pg_switch_wal()) FROM pg_create_restore_point('test')")
-                frozen = await eventually_async(runs, what="the archiver waits for repository 1")
+                frozen = await eventually_async(async_archiver_pids, what="the archiver waits for repository 1")
                 path = server.data_dir / "pg_wal" / name
                 options = await stanza.read_config()
                 sender = asyncio.create_task(archive_relay.send(stanza, options, 1, path))
                 await eventually_async(lambda: find_leftovers("pgbackrest", path), what="the sender waits for repository 1")
-                before = failures()
+                before = failure_count()
                 server.psql("SELECT pg_reload_conf()")  # it wakes the archiver
-                await eventually_async(lambda: failures() > before, what="the archiver has tried again")
-                assert (bool(frozen), runs()) == (True, set())
+                await eventually_async(lambda: failure_count() > before, what="the archiver has tried again")
+                assert (bool(frozen), async_archiver_pids()) == (True, set())
 
                 with pytest.raises(ActionError):  # a second sender, like that of a restarted agent
                     await archive_relay.send(stanza, options, 1, path)
@@ -206,7 +206,7 @@ async def test_the_archiver_still_discards_wal_above_its_queue_limit():
                 assert first not in waiting_for_archive(server.data_dir)
 
 
-async def test_a_repository_host_is_refused_or_takes_backups(tmp_path):
+async def test_repository_host_is_refused_before_2_55_and_works_from_then_on(tmp_path):
     with Repositories() as repositories, PostgresServer() as server:
         repositories.options |= {"repo1-cipher-type": "aes-256-cbc", "repo1-cipher-pass": "only on the host"}
         with repositories.tls_server(repositories.write_config("host", tmp_path, tmp_path, 1)) as (_, remote):
@@ -229,12 +229,12 @@ async def test_a_repository_host_is_refused_or_takes_backups(tmp_path):
                 (history := server.data_dir / "pg_wal" / "00000002.history").write_text("1\t0/9000000\treason\n")
                 await stanza.push(history, 1)
                 repository = await stanza.info(1)
-                (kept,) = repository.backups
-                assert coverage(repository.backups, await stanza.archived(repository), History(1)).backups == (kept,)
+                (retained,) = repository.backups
+                assert coverage(repository.backups, await stanza.archived(repository), History(1)).backups == (retained,)
                 assert await stanza.history(repository, 2) == History(2, ((1, 0x9000000),))
 
 
-async def test_a_backup_from_before_a_stanza_upgrade_is_listed_apart_and_restores_as_the_manual_says(tmp_path):
+async def test_backup_from_before_a_stanza_upgrade_is_listed_separately_and_restores(tmp_path):
     with Repositories() as repositories, PostgresServer() as old, PostgresServer() as new, PostgresServer() as copy:
         config = repositories.configure(old)
         copy_new_cluster(old)
@@ -255,7 +255,7 @@ async def test_a_backup_from_before_a_stanza_upgrade_is_listed_apart_and_restore
                 code, output = await backup_command(new, config, tmp_path, "list", "--output=json")
                 (listed,) = json.loads(output)["repositories"]
                 assert (code, len(listed["backups"]), len(listed["restorable"])) == (0, count, count)
-                assert [(each["label"], each["is_usable"]) for each in listed["earlier_backups"]] == [(earlier.backup.label, False)]
+                assert [(entry["label"], entry["is_usable"]) for entry in listed["earlier_backups"]] == [(earlier.backup.label, False)]
                 if not count:
                     await stanza.back_up(1, "diff", from_standby=False, on_progress=print)
         assert earlier.backup.label in (await backup_command(new, config, tmp_path, "list"))[1]
@@ -268,21 +268,21 @@ async def test_a_backup_from_before_a_stanza_upgrade_is_listed_apart_and_restore
         assert copy.psql("SELECT n FROM t") == "7"
 
 
-async def test_setup_names_the_statement_that_resets_a_value_from_alter_system(tmp_path):
+async def test_setup_prints_the_statement_that_resets_an_alter_system_value(tmp_path):
     with Repositories(count=2) as repositories, PostgresServer() as server:
         config = repositories.configure(server)
         copy_new_cluster(server)
         server.start()
-        right = repositories.settings(config)["archive_command"]
+        correct_command = repositories.settings(config)["archive_command"]
 
         async def apply(statement: str, expected: str) -> None:
             server.psql(statement)
             server.psql("SELECT pg_reload_conf()")
             await eventually_async(lambda: server.psql("SHOW archive_command") == expected, what="Postgres has reloaded")
 
-        await apply(f"ALTER SYSTEM SET archive_command = '{right} --no-archive-async'", f"{right} --no-archive-async")
+        await apply(f"ALTER SYSTEM SET archive_command = '{correct_command} --no-archive-async'", f"{correct_command} --no-archive-async")
         code, output = await backup_command(server, config, tmp_path, "setup")
         lines = [line.strip() for line in output.splitlines() if line.startswith(" ")]
-        assert (code, lines) == (1, ["ALTER SYSTEM RESET archive_command;", f"archive_command = '{right}'"])
-        await apply(lines[0], right)
+        assert (code, lines) == (1, ["ALTER SYSTEM RESET archive_command;", f"archive_command = '{correct_command}'"])
+        await apply(lines[0], correct_command)
         assert (await backup_command(server, config, tmp_path, "setup"))[0] == 0

@@ -49,13 +49,13 @@ async def pair(request: pytest.FixtureRequest) -> AsyncIterator[Pair]:
         yield Pair(a, b)
 
 
-async def start_anew(one: Member) -> None:
+async def restart(node: Member) -> None:
     """Stop and start the server as its agent would."""
-    await one.do(Stop(one.instance, one.session))
-    await one.do(Start(one.instance, one.session))
+    await node.do(Stop(node.instance, node.session))
+    await node.do(Start(node.instance, node.session))
 
 
-async def test_whatever_the_configuration_says_quorates_settings_count(pair: Pair) -> None:
+async def test_quorates_settings_override_the_existing_configuration(pair: Pair) -> None:
     """The configuration has sync names as Patroni leaves them, an encoding that returns bytes, and ALTER SYSTEM disabled."""
     a = pair.a
     b = pair.b
@@ -63,7 +63,7 @@ async def test_whatever_the_configuration_says_quorates_settings_count(pair: Pai
         forbidden = {"allow_alter_system": "off"} if int(server.psql("SHOW server_version_num")) >= 170000 else {}
         set_in_file(server, synchronous_standby_names="*", client_encoding="SQL_ASCII", **forbidden)
         server.psql("SELECT pg_reload_conf()")
-    await start_anew(b)
+    await restart(b)
     await b.do(Follow(b.instance, b.session, a.upstream))
     assert a.server.psql("SELECT application_name FROM pg_stat_replication") == stream_name("b")
     assert "application_name" not in (b.server.data_dir / "postgresql.auto.conf").read_text()
@@ -80,7 +80,7 @@ async def test_whatever_the_configuration_says_quorates_settings_count(pair: Pai
         await service.close()
 
 
-async def test_a_standby_starts_with_at_least_what_its_primary_had(pair: Pair) -> None:
+async def test_standby_restarts_with_limits_at_least_as_high_as_its_primary(pair: Pair) -> None:
     a = pair.a
     b = pair.b
     set_in_file(a.server, max_connections="77", max_worker_processes="33")
@@ -90,17 +90,21 @@ async def test_a_standby_starts_with_at_least_what_its_primary_had(pair: Pair) -
     service.set_replica_names({"a": ""})
 
     async def must_restart() -> str:
-        seen = await service.read(5.0)
-        return seen.restart_reason if seen.state is ServiceState.STANDBY and "max_connections" in seen.restart_reason else ""
+        observation = await service.read(5.0)
+        return (
+            observation.restart_reason
+            if observation.state is ServiceState.STANDBY and "max_connections" in observation.restart_reason
+            else ""
+        )
 
     b.server.psql("SELECT 1")
     assert "max_connections is" in await eventually_async(must_restart, 30, "replay is paused and the cause is reported")
     await service.close()
-    await start_anew(b)
+    await restart(b)
     assert (b.server.psql("SHOW max_connections"), b.server.psql("SHOW max_worker_processes")) == ("77", "33")
 
 
-async def test_a_clean_end_does_not_wait_for_the_archive(pair: Pair, tmp_path: Path) -> None:
+async def test_clean_stop_does_not_wait_for_the_archiver(pair: Pair, tmp_path: Path) -> None:
     a = pair.a
     marker = tmp_path / "archiving"
     tmp_path.chmod(0o777)
@@ -111,49 +115,49 @@ async def test_a_clean_end_does_not_wait_for_the_archive(pair: Pair, tmp_path: P
     a.server.psql("CREATE TABLE t AS SELECT 1")
     a.server.psql("SELECT pg_switch_wal()")
     await eventually_async(lambda: int(a.server.psql("SELECT count(*) FROM pg_ls_archive_statusdir()")) > 0)
-    patient = a.with_settings(stop_timeout_s=100 * EXIT_GRACE_S)
-    stopped = await patient.do(Stop(patient.instance, patient.session))
+    long_timeout = a.with_settings(stop_timeout_s=100 * EXIT_GRACE_S)
+    stopped = await long_timeout.do(Stop(long_timeout.instance, long_timeout.session))
     assert stopped.clean
     assert not a.server.processes()
 
 
-async def test_an_archive_that_hangs_holds_up_no_choice(pair: Pair) -> None:
+async def test_hanging_restore_command_does_not_block_a_promotion(pair: Pair) -> None:
     """The startup process handles no requests while it waits for restore_command."""
     a = pair.a
     b = pair.b
     set_in_file(b.server, restore_command="sleep 100")
     b.server.psql("SELECT pg_reload_conf()")
     a.server.kill()
-    await eventually_async(lambda: "sleep 100" in "".join(_commands_of(b.server)), 20, "restore_command is running")
+    await eventually_async(lambda: "sleep 100" in "".join(_command_lines(b.server)), 20, "restore_command is running")
     position = await b.do(StopReceiving(b.instance, b.session))
     assert position.lsn > 0
     await b.do(Promote(b.instance, b.session))
 
 
-def _commands_of(server: PostgresServer) -> list[str]:
-    found = []
+def _command_lines(server: PostgresServer) -> list[str]:
+    commands = []
     for pid in server.processes():
         try:
-            found.append(Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ").decode())
+            commands.append(Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ").decode())
         except OSError:
             continue
-    return found
+    return commands
 
 
-async def test_a_slot_of_a_server_outside_is_kept_and_moved_on(pair: Pair) -> None:
-    a, b = (one.with_settings(kept_slots=("dr_site",)) for one in (pair.a, pair.b))
-    where = "SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'dr_site'"
+async def test_slot_of_an_external_server_is_kept_and_advanced_on_the_standby(pair: Pair) -> None:
+    a, b = (node.with_settings(kept_slots=("dr_site",)) for node in (pair.a, pair.b))
+    slot_position_sql = "SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'dr_site'"
     await maintain_kept_slots(a.instance, a.session, None)
     await maintain_kept_slots(b.instance, b.session, a.upstream)
-    assert parse_lsn(b.server.psql(where)) > 0
+    assert parse_lsn(b.server.psql(slot_position_sql)) > 0
     a.server.psql("CREATE TABLE t AS SELECT generate_series(1, 10000)")
     a.server.psql("SELECT pg_replication_slot_advance('dr_site', pg_current_wal_lsn())")
-    moved = parse_lsn(a.server.psql(where))
-    await eventually_async(lambda: parse_lsn(b.server.psql("SELECT pg_last_wal_replay_lsn()")) >= moved)
+    advanced_lsn = parse_lsn(a.server.psql(slot_position_sql))
+    await eventually_async(lambda: parse_lsn(b.server.psql("SELECT pg_last_wal_replay_lsn()")) >= advanced_lsn)
     await maintain_kept_slots(b.instance, b.session, a.upstream)
-    assert parse_lsn(b.server.psql(where)) == moved
-    for one in (a, b):
-        await one.session.disconnect()
+    assert parse_lsn(b.server.psql(slot_position_sql)) == advanced_lsn
+    for node in (a, b):
+        await node.session.disconnect()
 
 
 async def test_the_slot_of_a_node_that_left_the_group_is_dropped(pair: Pair) -> None:

@@ -14,7 +14,7 @@ from actions.redis.session import connected
 from agent.decision.view import RedisAccess
 from agent.engines.redis.inventory import read_access
 from agent.reporting.access_warnings import access_warnings
-from tests.integration.test_redis_group import command, says
+from tests.integration.test_redis_group import run_cli, wait_for_output
 from tests.plugins.left_out import require_part
 from tests.servers.redis import RedisServer
 from tests.servers.redis_group import running_redis_group
@@ -31,7 +31,7 @@ async def access_of(server: RedisServer, rules: str, key: bytes | None = b"key")
 
 
 def findings(primary: RedisAccess, replica: RedisAccess) -> list[str]:
-    return [each.partition(". ")[0] for each in access_warnings("a", primary, {"b": replica})]
+    return [warning.partition(". ")[0] for warning in access_warnings("a", primary, {"b": replica})]
 
 
 async def test_only_real_differences_are_reported() -> None:
@@ -57,18 +57,18 @@ async def test_only_real_differences_are_reported() -> None:
         assert finding.startswith("cannot compare the ACL users of b")
 
 
-async def test_status_warns_of_a_group_s_users_and_publishes_no_hash(tmp_path: Path) -> None:
+async def test_status_warns_of_differing_acl_users_and_publishes_no_password_hash(tmp_path: Path) -> None:
     key_file = tmp_path / "peer.key"
     key_file.write_text("k" * 32)
     key_file.chmod(0o600)
     async with running_redis_group(require_part("Redis"), tmp_path, sections={"api": {"peer_key_file": str(key_file)}}) as group:
-        leader = await group.whole()
-        assert json.loads(await command(group, "status", "--output", "json"))["groups"][0]["warnings"] == []
-        group.said(leader, "ACL", "SETUSER", "shop", "on", ">opensesame")
-        group.said(min(set(group.ports) - {leader}), "ACL", "SETUSER", "shop", "on", ">another")
-        await says(group, "status", f"(only on {leader}: shop)")
-        await says(group, "status", "(different passwords: shop)")
-        published = (await command(group, "status", "--output", "json") + group.logs()).encode()
+        leader = await group.wait_healthy()
+        assert json.loads(await run_cli(group, "status", "--output", "json"))["groups"][0]["warnings"] == []
+        group.raw_reply(leader, "ACL", "SETUSER", "shop", "on", ">opensesame")
+        group.raw_reply(min(set(group.ports) - {leader}), "ACL", "SETUSER", "shop", "on", ">another")
+        await wait_for_output(group, "status", f"(only on {leader}: shop)")
+        await wait_for_output(group, "status", "(different passwords: shop)")
+        published = (await run_cli(group, "status", "--output", "json") + group.logs()).encode()
         published += b"".join(file.read_bytes() for file in tmp_path.glob("coordination.sqlite*"))
         assert b"login_digest" in published
         assert b"opensesame" not in published

@@ -34,7 +34,7 @@ from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.redis_group import NAMES, RedisGroup, running_redis_group
 from tests.servers.redis_member import RedisMember
-from tests.servers.restic import CONFIRMED, PASSWORD, ResticRepositories, document, everybody_has, quorate, replicate
+from tests.servers.restic import CONFIRMED, PASSWORD, ResticRepositories, document, quorate, replicate, wait_for_value
 
 pytestmark = pytest.mark.slow
 
@@ -46,27 +46,31 @@ async def back_up(group: RedisGroup, value: str) -> Any:
     return (await document(group, "backup", "run", "cache"))["results"]["backups"][0]["snapshot"]
 
 
-async def leaves_nothing(group: RedisGroup) -> None:
+async def wait_for_cleanup(group: RedisGroup) -> None:
     await eventually_async(lambda: not list(group.folder.glob("r?/quorate-job-*")), what="the staged copies are deleted")
 
 
-async def backup_check(group: RedisGroup, expected: str, labels: list[str]) -> None:
+async def wait_for_backup_status(group: RedisGroup, expected: str, labels: list[str]) -> None:
     """Wait for this status, with these snapshots that the group can use in repository 1."""
 
     async def is_reported() -> bool:
         status = await client.fetch_status(group.api["r1"])
-        found = [] if status is None else [(each.status, repository) for each in status.backups for repository in each.repositories[:1]]
-        return [(state, [b.label for b in repository.backups if b.is_usable]) for state, repository in found] == [(expected, labels)]
+        repositories = (
+            [] if status is None else [(entry.status, repository) for entry in status.backups for repository in entry.repositories[:1]]
+        )
+        return [(state, [backup.label for backup in repository.backups if backup.is_usable]) for state, repository in repositories] == [
+            (expected, labels)
+        ]
 
     await eventually_async(is_reported, what=f"the backup check is {expected} with {labels}")
 
 
 async def accepts_jobs(group: RedisGroup) -> bool:
     documents = [await client.fetch_status(address) for address in group.api.values()]
-    return all(each is not None and any(map(has_primary, each.groups)) for each in documents)
+    return all(status is not None and any(map(has_primary, status.groups)) for status in documents)
 
 
-async def test_append_only(tmp_path: Path) -> None:
+async def test_append_only_data_survives_restore_and_restart(tmp_path: Path) -> None:
     """The keys survive a restore and a restart of all members, although loading takes longer than restart_timeout."""
     repositories = ResticRepositories(tmp_path)
     keys = repositories.keys() | {"restart_timeout": "2s"}
@@ -74,7 +78,7 @@ async def test_append_only(tmp_path: Path) -> None:
     settings["loading-process-events-interval-bytes"] = "1024"
     async with running_redis_group(require_part("Redis"), tmp_path, settings, keys) as group:
         await quorate(group, "backup", "setup", "cache", "--node", "r1")
-        leader = await group.whole()
+        leader = await group.wait_healthy()
         await group.fill(leader, 2000, 0)
         await group.ask(leader, "EVAL", "redis.call('SELECT', 31); redis.call('SET', 'far', 1)", 0)
         wanted = await back_up(group, "wanted")
@@ -87,15 +91,15 @@ async def test_append_only(tmp_path: Path) -> None:
             assert (await session.execute("GET", "a"), (await session.info())["tcp_port"]) == ("wanted", "0")
             with pytest.raises(RedisRefused):
                 await session.execute("SET", "a", "changed")
-        await everybody_has(group, "regretted")
+        await wait_for_value(group, "regretted")
 
         group.end_agent(leader)  # the job continues with a new staged server
         await eventually_async(lambda: group.supervisor.programs[f"agent {leader}"].pid is None, what="the agent has ended")
         group.start_agent(leader)
         await eventually_async(lambda: client.fetch_status(group.api[leader]), what="the agent responds")
         await quorate(group, "job", "confirm", job["identity"], *CONFIRMED)
-        await everybody_has(group, "wanted")
-        await leaves_nothing(group)
+        await wait_for_value(group, "wanted")
+        await wait_for_cleanup(group)
 
         await group.power_cut()
         await eventually_async(
@@ -104,7 +108,7 @@ async def test_append_only(tmp_path: Path) -> None:
         for name in NAMES:
             group.start_agent(name)
         assert await group.ask(await group.leader(), "DBSIZE") == 2001
-        await everybody_has(group, "wanted")
+        await wait_for_value(group, "wanted")
 
 
 @pytest.mark.parametrize(("part", "settings"), [("Redis", APPEND_ONLY), ("Valkey", {})], ids=["Redis", "Valkey"])
@@ -127,39 +131,39 @@ async def test_new_hosts(tmp_path: Path, part: str, settings: dict[str, str]) ->
         assert "from repository 2" in await quorate(group, "create", "cache", "--from-backup", "--node", "r2")
         assert "already contains" in await quorate(group, "create", "cache", "--from-backup", "--node", "r2", code=1)
         group.start(("r2",))
-        await group.whole()
-        await everybody_has(group, "wanted")
+        await group.wait_healthy()
+        await wait_for_value(group, "wanted")
     finally:
         await group.close()
 
 
-async def test_refusals_and_drills(tmp_path: Path) -> None:
+async def test_unusable_backups_are_refused_and_fail_the_drill(tmp_path: Path) -> None:
     repositories = ResticRepositories(tmp_path)
     async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys()) as group:
         await quorate(group, "backup", "setup", "cache", "--node", "r1")
-        leader = await group.whole()
+        leader = await group.wait_healthy()
         await group.ask(leader, "SET", "short-lived", 1, "EX", 3600)
         first = await back_up(group, "present")
-        run_id = group.said(leader, "INFO", "server").partition("run_id:")[2][:40]
+        run_id = group.raw_reply(leader, "INFO", "server").partition("run_id:")[2][:40]
 
         drill = (await document(group, "drill", "cache", "restore"))["results"]
         assert (drill["keys"], drill["backup"], drill["node"] != leader) == (2, first["identity"][:8], True)
         assert None not in (drill["rto_s"], drill["rpo_s"])
 
-        async def refused(cause: str, *words: str, drill_outcome: str = "") -> None:
-            jobs = {"refused": await document(group, "restore", "cache", *words, *CONFIRMED, code=1)}
+        async def assert_refused(cause: str, *args: str, drill_outcome: str = "") -> None:
+            jobs = {"refused": await document(group, "restore", "cache", *args, *CONFIRMED, code=1)}
             if drill_outcome:
                 jobs[f"{drill_outcome} drill"] = await document(group, "drill", "cache", "restore", code=1)
             for expected, job in jobs.items():
                 assert (job["outcome"], cause in job["sentence"]) == (expected.split()[0], True), job["sentence"]
                 assert PASSWORD not in json.dumps(job)
 
-        await refused("no snapshot at or before", "--to", format_time(first["wall_s"] - 1))
+        await assert_refused("no snapshot at or before", "--to", format_time(first["wall_s"] - 1))
         repositories.set_password(f"not {PASSWORD}")
-        await refused("password", drill_outcome="failed")
+        await assert_refused("password", drill_outcome="failed")
         repositories.set_password(PASSWORD)
         repositories.paths[0].rename(tmp_path / "away")
-        await refused("cannot open the repository")
+        await assert_refused("cannot open the repository")
         await quorate(group, "backup", "run", "cache", code=1)
         (tmp_path / "away").rename(repositories.paths[0])
 
@@ -171,14 +175,14 @@ async def test_refusals_and_drills(tmp_path: Path) -> None:
             ("failed to load", Snapshot(0, 2, 1, 1), content[:-20], "failed"),
         ):
             repositories.run("backup", "--stdin", "--stdin-filename=dump.rdb", "--host=cache", f"--tag={snapshot.tags}", stdin=data)
-            await refused(cause, drill_outcome=outcome)
+            await assert_refused(cause, drill_outcome=outcome)
 
-        await leaves_nothing(group)
-        await everybody_has(group, "present")
-        assert (group.masters(), run_id in group.said(leader, "INFO", "server")) == ((leader,), True)
+        await wait_for_cleanup(group)
+        await wait_for_value(group, "present")
+        assert (group.masters(), run_id in group.raw_reply(leader, "INFO", "server")) == ((leader,), True)
 
 
-async def test_retention_after_a_killed_restic(tmp_path: Path) -> None:
+async def test_retention_works_despite_the_lock_of_a_killed_restic(tmp_path: Path) -> None:
     repositories = ResticRepositories(tmp_path)
     async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys(keep="30d")) as group:
         await quorate(group, "backup", "setup", "cache", "--node", "r1")
@@ -194,40 +198,40 @@ async def test_retention_after_a_killed_restic(tmp_path: Path) -> None:
             await killed.wait()
 
         new = await back_up(group, "new")
-        left = {each["hostname"]: each["id"] for each in reversed(json.loads(repositories.run("snapshots", "--json")))}
-        assert (set(left), left["cache"][:8]) == ({"cache", "other"}, new["identity"][:8])
-        await backup_check(group, "healthy", [left["cache"][:8]])
+        remaining = {snapshot["hostname"]: snapshot["id"] for snapshot in reversed(json.loads(repositories.run("snapshots", "--json")))}
+        assert (set(remaining), remaining["cache"][:8]) == ({"cache", "other"}, new["identity"][:8])
+        await wait_for_backup_status(group, "healthy", [remaining["cache"][:8]])
 
 
-async def test_missing_restic(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_restic_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     instance = RedisInstance(node="r1", data_dir=tmp_path, log_file=tmp_path, config_file=tmp_path, local=Address("", 0))
     with pytest.raises(ActionError, match=r"^restic is not installed on r1"):
         await read_catalogs(Restic(instance, "cache", (str(tmp_path),), tmp_path / "restic.env", frozenset()))
 
 
-async def test_an_empty_snapshot_then_a_failover(tmp_path: Path) -> None:
+async def test_group_fails_over_after_restoring_an_empty_snapshot(tmp_path: Path) -> None:
     repositories = ResticRepositories(tmp_path)
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}, repositories.keys()) as group:
         await quorate(group, "backup", "setup", "cache", "--node", "r1")
         await quorate(group, "backup", "run", "cache")
         await replicate(group, "regretted")
         await quorate(group, "restore", "cache", *CONFIRMED)
-        leader = await group.whole()
+        leader = await group.wait_healthy()
         assert [await group.ask(name, "DBSIZE") for name in NAMES] == [0, 0, 0]
         await replicate(group, "later")
         group.kill(leader)
-        assert await group.ask(await group.leader(but=leader), "GET", "a") == "later"
+        assert await group.ask(await group.leader(other_than=leader), "GET", "a") == "later"
 
 
-async def test_a_snapshot_over_tls(tmp_path: Path) -> None:
+async def test_snapshot_is_taken_over_tls(tmp_path: Path) -> None:
     """The server requires a client certificate and an ACL user, and is a primary without replicas."""
     authority = trustme.CA()
-    own = authority.issue_cert("redis.example.test")
+    certificate = authority.issue_cert("redis.example.test")
     ca = tmp_path / "ca.pem"
     pem = tmp_path / "own.pem"
     authority.cert_pem.write_to_path(ca)
-    own.private_key_and_cert_chain_pem.write_to_path(pem)
+    certificate.private_key_and_cert_chain_pem.write_to_path(pem)
     settings = {"tls-ca-cert-file": str(ca), "tls-cert-file": str(pem), "tls-key-file": str(pem), "port": "0"}
     tls = RedisTls(ca=ca, cert=pem)
     with RedisMember(require_part("Redis"), "n1", settings) as member:
@@ -256,17 +260,17 @@ async def test_a_second_restore_finds_every_snapshot(tmp_path: Path) -> None:
         labels = repositories.labels()
         assert (len(labels), labels[:2]) == (4, [old, first["identity"][:8]])
 
-        await backup_check(group, "healthy", labels)
-        for words, label in (((), last["identity"][:8]), (("--backup", old), old), (("--to", "2021-01-01 00:00Z"), old)):
-            plan = await quorate(group, "restore", "cache", "--dry-run", *words)
-            assert [each for each in labels if each in plan] == [label]
+        await wait_for_backup_status(group, "healthy", labels)
+        for args, label in (((), last["identity"][:8]), (("--backup", old), old), (("--to", "2021-01-01 00:00Z"), old)):
+            plan = await quorate(group, "restore", "cache", "--dry-run", *args)
+            assert [candidate for candidate in labels if candidate in plan] == [label]
         assert (await document(group, "restore", "cache", "--backup", "0" * 8, *CONFIRMED, code=1))["outcome"] == "refused"
         job = await document(group, "restore", "cache", "--backup", old, *CONFIRMED)
         assert job["results"]["snapshot"]["identity"][:8] == old
-        await everybody_has(group, "wanted")
+        await wait_for_value(group, "wanted")
 
 
-async def test_a_damaged_snapshot(tmp_path: Path) -> None:
+async def test_damaged_snapshot_is_restored_from_the_second_repository(tmp_path: Path) -> None:
     repositories = ResticRepositories(tmp_path, 2)
     async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys()) as group:
         await quorate(group, "backup", "setup", "cache", "--node", "r1")
@@ -276,12 +280,12 @@ async def test_a_damaged_snapshot(tmp_path: Path) -> None:
         repositories.damage("data/*/*")
         assert (await document(group, "restore", "cache", "--repo", "1", *CONFIRMED, code=1))["outcome"] == "refused"
         assert (await document(group, "drill", "cache", "restore", code=1))["outcome"] == "failed"
-        await everybody_has(group, "present")
+        await wait_for_value(group, "present")
 
-        twin = repositories.labels(2)[-1]
+        second_copy = repositories.labels(2)[-1]
         results = (await document(group, "restore", "cache", "--backup", wanted["identity"][:8], *CONFIRMED))["results"]
-        assert (results["repo"], results["snapshot"]["identity"][:8]) == (2, twin)
-        await everybody_has(group, "wanted")
+        assert (results["repo"], results["snapshot"]["identity"][:8]) == (2, second_copy)
+        await wait_for_value(group, "wanted")
 
 
 async def test_damaged_metadata_does_not_silently_select_an_older_snapshot(tmp_path: Path) -> None:
@@ -295,22 +299,22 @@ async def test_damaged_metadata_does_not_silently_select_an_older_snapshot(tmp_p
     assert (labels[1] in refusal, refusal.split()[-2:]) == (True, ["--backup", labels[0]])
 
 
-async def test_copies_leave_production_alone(tmp_path_factory: pytest.TempPathFactory) -> None:
+async def test_cloned_groups_do_not_delete_production_snapshots(tmp_path_factory: pytest.TempPathFactory) -> None:
     """Each group has different ports. The clones retain nothing, so they would delete every snapshot that they could."""
     tmp_path = tmp_path_factory.mktemp("copies")  # short enough for the socket of a restored copy
     repositories = ResticRepositories(tmp_path)
 
-    def hosts(name: str) -> RedisGroup:
+    def new_group(name: str) -> RedisGroup:
         (tmp_path / name).mkdir()
         return RedisGroup(require_part("Redis"), tmp_path / name, {}, repositories.keys(keep="1s"))
 
     @asynccontextmanager
-    async def created(group: RedisGroup, value: str, *words: str) -> AsyncIterator[RedisGroup]:
-        await quorate(group, "create", "cache", "--from-backup", "--node", "r1", *words)
+    async def created(group: RedisGroup, value: str, *args: str) -> AsyncIterator[RedisGroup]:
+        await quorate(group, "create", "cache", "--from-backup", "--node", "r1", *args)
         try:
             group.start()
-            await group.whole()
-            await everybody_has(group, value)
+            await group.wait_healthy()
+            await wait_for_value(group, value)
             await eventually_async(partial(accepts_jobs, group), what="every agent knows the primary")
             yield group
         finally:
@@ -320,32 +324,32 @@ async def test_copies_leave_production_alone(tmp_path_factory: pytest.TempPathFa
     async with running_redis_group(require_part("Redis"), tmp_path / "p", keys=repositories.keys()) as production:
         await quorate(production, "backup", "setup", "cache", "--node", "r1")
         await back_up(production, "first")
-        own = repositories.labels()
+        production_labels = repositories.labels()
         files = repositories.files()
-        async with created(hosts("c"), "first", "--copy") as copy:
+        async with created(new_group("c"), "first", "--copy") as copy:
             assert (await document(copy, "backup", "run", "cache", code=1))["outcome"] == "failed"
-            await backup_check(copy, "unhealthy", [])
+            await wait_for_backup_status(copy, "unhealthy", [])
         assert repositories.files() == files
 
-        async with created(hosts("r"), "first") as rehearsal:
-            own.append((await back_up(production, "second"))["identity"][:8])
+        async with created(new_group("r"), "first") as rehearsal:
+            production_labels.append((await back_up(production, "second"))["identity"][:8])
             other = (await back_up(rehearsal, "rehearsed"))["identity"][:8]
-        assert repositories.labels() == [*own, other]
+        assert repositories.labels() == [*production_labels, other]
         await quorate(production, "restore", "cache", "--backup", other, *CONFIRMED, code=1)
         await quorate(production, "restore", "cache", *CONFIRMED)
-        await everybody_has(production, "second")
-        own.append(repositories.labels()[-1])
-        await backup_check(production, "degraded", own)
+        await wait_for_value(production, "second")
+        production_labels.append(repositories.labels()[-1])
+        await wait_for_backup_status(production, "degraded", production_labels)
 
-    new = hosts("n")
+    new = new_group("n")
     refusal = await quorate(new, "create", "cache", "--from-backup", "--node", "r1", code=1)
-    assert [each for each in repositories.labels() if each in refusal] == [other, own[-1]]
-    async with created(new, "second", "--backup", own[-1]):
+    assert [label for label in repositories.labels() if label in refusal] == [other, production_labels[-1]]
+    async with created(new, "second", "--backup", production_labels[-1]):
         latest = (await back_up(new, "third"))["identity"][:8]
-    assert repositories.labels() == [*own[:2], other, own[2], latest]
+    assert repositories.labels() == [*production_labels[:2], other, production_labels[2], latest]
 
 
-async def test_a_repository_of_the_first_release_and_new_addresses(tmp_path: Path) -> None:
+async def test_old_snapshots_with_other_addresses_are_adopted_after_retagging(tmp_path: Path) -> None:
     repositories = ResticRepositories(tmp_path)
     repositories.run("init")
     old = repositories.store_as_first_release(b"data", "2020-01-01 00:00:00")
@@ -357,10 +361,10 @@ async def test_a_repository_of_the_first_release_and_new_addresses(tmp_path: Pat
 
     repositories.run("tag", "--add", f"member={member_tag('r1', '192.0.2.1', 6379)}", old)
     async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys()) as group:
-        await backup_check(group, "unhealthy", [])
+        await wait_for_backup_status(group, "unhealthy", [])
         await eventually_async(partial(accepts_jobs, group), what="every agent knows the primary")
         remedy = (await document(group, "backup", "run", "cache", code=1))["sentence"].rpartition(": restic ")[2]
         repositories.run(*remedy.split())
         new = (await back_up(group, "continued"))["identity"][:8]
         assert repositories.labels() == [new]  # the old snapshot has become this group's, and has expired
-        await backup_check(group, "healthy", [new])
+        await wait_for_backup_status(group, "healthy", [new])

@@ -9,7 +9,7 @@ import pytest
 from agent.toolkit.time_text import format_time
 from tests.plugins.left_out import require_part
 from tests.servers.redis_group import NAMES, running_redis_group
-from tests.servers.restic import CONFIRMED, ResticRepositories, document, everybody_has, quorate, replicate
+from tests.servers.restic import CONFIRMED, ResticRepositories, document, quorate, replicate, wait_for_value
 
 pytestmark = pytest.mark.slow
 
@@ -27,6 +27,6 @@ async def test_a_snapshot_is_restored(tmp_path: Path) -> None:
         snapshot = backup["backups"][0]["snapshot"]
         job = await document(group, "restore", "cache", "--to", format_time(snapshot["wall_s"]), *CONFIRMED)
         assert job["results"]["snapshot"]["identity"].startswith(snapshot["identity"])
-        await everybody_has(group, "wanted")
-        kept = dict(each.split(":") for each in job["results"]["kept"])
-        assert {name: b"regretted" in Path(path, "dump.rdb").read_bytes() for name, path in kept.items()} == dict.fromkeys(NAMES, True)
+        await wait_for_value(group, "wanted")
+        kept_dirs = dict(entry.split(":") for entry in job["results"]["kept"])
+        assert {name: b"regretted" in Path(path, "dump.rdb").read_bytes() for name, path in kept_dirs.items()} == dict.fromkeys(NAMES, True)

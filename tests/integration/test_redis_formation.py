@@ -16,39 +16,39 @@ pytestmark = pytest.mark.slow
 
 
 @asynccontextmanager
-async def unformed(folder: Path, settings: Mapping[str, str], keys: Mapping[str, object] | None = None) -> AsyncIterator[RedisGroup]:
+async def new_group(directory: Path, settings: Mapping[str, str], keys: Mapping[str, object] | None = None) -> AsyncIterator[RedisGroup]:
     """Yield a group that is not bootstrapped and of which nothing is running."""
-    group = RedisGroup(require_part("Redis"), folder, settings, keys or {})
+    group = RedisGroup(require_part("Redis"), directory, settings, keys or {})
     try:
         yield group
     finally:
         await group.close()
 
 
-async def test_the_running_master_leads_and_not_a_replica_that_was_cut_off_long_ago(tmp_path: Path) -> None:
+async def test_running_master_leads_rather_than_a_long_disconnected_replica(tmp_path: Path) -> None:
     """An append-only file stores no offset, so after a stop the master's offset is lower than the replica's."""
-    async with unformed(tmp_path, {"appendonly": "yes"}) as group:
+    async with new_group(tmp_path, {"appendonly": "yes"}) as group:
         with group.config_file("r2").open("a", encoding="utf-8") as file:
             file.write(f"replicaof 127.0.0.1 {group.ports['r1']}\nmasteruser quorate-replica\nmasterauth {PASSWORD}\n")
         for name in ("r1", "r2"):
-            group.start_by_hand(name)
+            group.start_manually(name)
         await eventually_async(lambda: group.facts("r2").get("master_link_status") == "up", 15, "r2 follows")
         assert await group.ask("r1", "SET", "a", "old") == "OK"
-        await eventually_async(lambda: "old" in group.said("r2", "GET", "a"), 5, "r2 has the key")
+        await eventually_async(lambda: "old" in group.raw_reply("r2", "GET", "a"), 5, "r2 has the key")
         await group.ask("r1", "ACL", "SETUSER", "quorate-replica", "off")
         await group.ask("r1", "CLIENT", "KILL", "TYPE", "replica")
         assert await group.ask("r1", "SET", "a", "new") == "OK"
         group.start()
-        assert await group.whole() == "r1"
-        assert "new" in group.said("r1", "GET", "a")
+        assert await group.wait_healthy() == "r1"
+        assert "new" in group.raw_reply("r1", "GET", "a")
 
 
-async def test_a_master_that_saves_for_long_before_it_joins_is_not_killed(tmp_path: Path) -> None:
+async def test_master_with_a_slow_save_is_not_killed_during_bootstrap(tmp_path: Path) -> None:
     """The master is unresponsive while it saves, and no other server has its data."""
-    async with unformed(tmp_path, {"save": "3600 1"}, {"quorum": {"patience": "500ms"}}) as group:
-        group.start_by_hand("r1")
-        await eventually_async(lambda: "PONG" in group.said("r1", "PING"), 5, "r1 answers")
+    async with new_group(tmp_path, {"save": "3600 1"}, {"quorum": {"patience": "500ms"}}) as group:
+        group.start_manually("r1")
+        await eventually_async(lambda: "PONG" in group.raw_reply("r1", "PING"), 5, "r1 answers")
         await group.fill("r1", keys=2000, save_s=4.0)
         group.start()
-        assert await group.whole() == "r1"
-        assert ":2000" in group.said("r1", "DBSIZE")
+        assert await group.wait_healthy() == "r1"
+        assert ":2000" in group.raw_reply("r1", "DBSIZE")

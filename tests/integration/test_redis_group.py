@@ -25,203 +25,205 @@ pytestmark = pytest.mark.slow
 CONFIRMED = ("--yes", "--accept-data-loss")
 
 
-async def command(group: RedisGroup, *words: str) -> str:
+async def run_cli(group: RedisGroup, *args: str) -> str:
     """Run a `quorate` command and return its combined output."""
     config = ("--config", str(group.folder / "quorate.yaml"))
     # Its own session gives it the same share of the CPU as each agent. In pytest's, it would compete with all other workers for one share.
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "agent", *words, *config, stdout=PIPE, stderr=STDOUT, start_new_session=True
+        sys.executable, "-m", "agent", *args, *config, stdout=PIPE, stderr=STDOUT, start_new_session=True
     )
     output = asyncio.create_task(process.communicate())
-    _, late = await asyncio.wait({output}, timeout=60)
-    if late:
+    _, pending = await asyncio.wait({output}, timeout=60)
+    if pending:
         process.kill()
-    said = (await output)[0].decode()
-    assert not late, f"`quorate {' '.join(words)}` did not end within 60 s:\n{said}\n{group.logs()}"
-    return said
+    text = (await output)[0].decode()
+    assert not pending, f"`quorate {' '.join(args)}` did not end within 60 s:\n{text}\n{group.logs()}"
+    return text
 
 
-async def says(group: RedisGroup, word: str, sentence: str) -> None:
+async def wait_for_output(group: RedisGroup, subcommand: str, sentence: str) -> None:
     """Wait until the output of `status` or `explain` contains the sentence."""
 
-    async def said() -> bool:
-        return sentence in " ".join((await command(group, word, "cache")).split())
+    async def is_printed() -> bool:
+        return sentence in " ".join((await run_cli(group, subcommand, "cache")).split())
 
-    await eventually_async(said, 30, sentence)
+    await eventually_async(is_printed, 30, sentence)
 
 
-async def replicated(group: RedisGroup, key: str, value: str) -> None:
+async def write_replicated(group: RedisGroup, key: str, value: str) -> None:
     """Write to the leader and wait until all replicas have the value."""
     (leader,) = group.masters()
-    assert group.said(leader, "SET", key, value).startswith("+OK")
+    assert group.raw_reply(leader, "SET", key, value).startswith("+OK")
     others = [name for name in group.ports if name != leader]
-    await eventually_async(lambda: all(f"\r\n{value}\r\n" in group.said(name, "GET", key) for name in others), 5, "all replicas have it")
+    await eventually_async(
+        lambda: all(f"\r\n{value}\r\n" in group.raw_reply(name, "GET", key) for name in others), 5, "all replicas have it"
+    )
 
 
-async def on_disk(group: RedisGroup) -> None:
+async def wait_for_aof_rewrite(group: RedisGroup) -> None:
     """Wait until no append-only file is being rewritten. A replica writes its initial copy to that file in the background."""
     idle = {"aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"}
     await eventually_async(
-        lambda: all(idle <= set(group.said(name, "INFO", "persistence").split()) for name in group.ports), 10, "rewrites end"
+        lambda: all(idle <= set(group.raw_reply(name, "INFO", "persistence").split()) for name in group.ports), 10, "rewrites end"
     )
 
 
-async def test_the_master_is_killed_and_comes_back_as_a_replica(tmp_path: Path) -> None:
+async def test_killed_master_comes_back_as_a_replica(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Valkey"), tmp_path, {"dual-channel-replication-enabled": "yes"}) as group:
-        first = await group.whole()
-        await replicated(group, "a", "one")
+        first = await group.wait_healthy()
+        await write_replicated(group, "a", "one")
         group.kill(first)
-        second = await group.leader(but=first)
-        assert "one" in group.said(second, "GET", "a")
-        assert await group.whole() == second
-        assert "one" in group.said(first, "GET", "a")
+        second = await group.leader(other_than=first)
+        assert "one" in group.raw_reply(second, "GET", "a")
+        assert await group.wait_healthy() == second
+        assert "one" in group.raw_reply(first, "GET", "a")
 
 
 async def test_hosts_that_shut_down_one_after_another_hand_over_and_keep_the_data(tmp_path: Path) -> None:
     """No server is configured to save. The last one saves anyway, because it has the only copy."""
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
-        leader = await group.whole()
-        await replicated(group, "a", "one")
+        leader = await group.wait_healthy()
+        await write_replicated(group, "a", "one")
         for remaining in (2, 1, 0):
             group.end_agent(leader, signal.SIGUSR1)
             agent = group.supervisor.programs[f"agent {leader}"]
             await eventually_async(lambda agent=agent: agent.pid is None, 60, "the agent has exited")
             assert not service_pids(str(group.data_dir(leader)), os.geteuid())
             if remaining:
-                leader = await group.leader(but=leader)
-                assert "one" in group.said(leader, "GET", "a")
+                leader = await group.leader(other_than=leader)
+                assert "one" in group.raw_reply(leader, "GET", "a")
         for name in group.ports:
             group.start_agent(name)
-        assert "one" in group.said(await group.whole(), "GET", "a")
-        history = json.loads(await command(group, "history", "--output", "json"))["history"]["cache"]
+        assert "one" in group.raw_reply(await group.wait_healthy(), "GET", "a")
+        history = json.loads(await run_cli(group, "history", "--output", "json"))["history"]["cache"]
         assert [entry["reason"] for entry in history[1:3]] == ["switchover", "switchover"]
 
 
-async def test_a_leader_restarted_in_place_lets_whoever_has_the_data_lead(tmp_path: Path) -> None:
+async def test_leader_restarted_empty_yields_to_a_replica_with_the_data(tmp_path: Path) -> None:
     """Persistence is off, so promoting the empty server again would make its replicas discard their data."""
     keys = {"on_crash": "restart"}
     async with running_redis_group(require_part("Redis"), tmp_path, keys=keys) as group:
-        first = await group.whole()
-        await replicated(group, "a", "one")
+        first = await group.wait_healthy()
+        await write_replicated(group, "a", "one")
         group.kill(first)
-        second = await group.leader(but=first)
-        assert "one" in group.said(second, "GET", "a")
-        assert await group.whole() == second
-        assert "one" in group.said(first, "GET", "a")
+        second = await group.leader(other_than=first)
+        assert "one" in group.raw_reply(second, "GET", "a")
+        assert await group.wait_healthy() == second
+        assert "one" in group.raw_reply(first, "GET", "a")
 
 
-async def test_a_switchover_loses_nothing_and_copies_nothing(tmp_path: Path) -> None:
+async def test_switchover_loses_no_data_and_needs_no_full_resync(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
-        first = await group.whole()
-        await replicated(group, "a", "one")
-        group.said(first, "SET", "b", "two")
+        first = await group.wait_healthy()
+        await write_replicated(group, "a", "one")
+        group.raw_reply(first, "SET", "b", "two")
         other = next(name for name in group.ports if name != first)
-        said = await command(group, "switchover", "cache", "--to", other)
-        assert await group.leader(but=first) == other, said
-        assert "two" in group.said(other, "GET", "b")
-        assert await group.whole() == other
-        stats = dict(line.split(":", 1) for line in group.said(other, "INFO", "stats").splitlines() if ":" in line)
+        output = await run_cli(group, "switchover", "cache", "--to", other)
+        assert await group.leader(other_than=first) == other, output
+        assert "two" in group.raw_reply(other, "GET", "b")
+        assert await group.wait_healthy() == other
+        stats = dict(line.split(":", 1) for line in group.raw_reply(other, "INFO", "stats").splitlines() if ":" in line)
         assert (stats["sync_full"], stats["sync_partial_ok"]) == ("0", "2")
 
 
-async def test_without_its_agent_the_watchdog_ends_the_master_wherever_it_saves(tmp_path: Path) -> None:
+async def test_watchdog_kills_the_master_even_after_config_set_dir(tmp_path: Path) -> None:
     """CONFIG SET dir changes the working directory, which quorate uses to find the server's processes."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"enable-protected-configs": "yes"}) as group:
-        first = await group.whole()
-        await replicated(group, "a", "one")
+        first = await group.wait_healthy()
+        await write_replicated(group, "a", "one")
         (tmp_path / "elsewhere").mkdir()
         assert await group.ask(first, "CONFIG", "SET", "dir", str(tmp_path / "elsewhere")) == "OK"
         await holds_async(lambda: group.masters() == (first,), 6.0, "the master keeps leading")
         group.end_agent(first)
-        second = await group.leader(but=first)
-        assert group.said(first, "PING") == "", "the watchdog has killed the server"
+        second = await group.leader(other_than=first)
+        assert group.raw_reply(first, "PING") == "", "the watchdog has killed the server"
         assert not service_pids(str(group.data_dir(first)), os.geteuid())
-        assert "one" in group.said(second, "GET", "a")
+        assert "one" in group.raw_reply(second, "GET", "a")
 
 
-async def test_status_speaks_of_it_as_of_any_group(tmp_path: Path) -> None:
+async def test_status_reports_the_redis_engine_and_its_master(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
-        await group.whole()
+        await group.wait_healthy()
 
         async def names_the_master() -> bool:
             """On a busy machine the leader may have changed, so compare with the current master."""
-            (seen,) = json.loads(await command(group, "status", "--output", "json"))["groups"]
-            return seen["engine"] == "redis" and (seen["leader"],) == group.masters()
+            (status,) = json.loads(await run_cli(group, "status", "--output", "json"))["groups"]
+            return status["engine"] == "redis" and (status["leader"],) == group.masters()
 
         await eventually_async(names_the_master, 60, "status names the master")
 
 
-async def test_a_leader_that_came_back_without_its_data_wipes_nobody_whose_agent_is_away(tmp_path: Path) -> None:
+async def test_leader_restarted_empty_does_not_wipe_replicas_whose_agents_are_down(tmp_path: Path) -> None:
     """The leader was a replica before. The position that it recorded then must not be taken for its current data."""
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
-        first = await group.whole()
+        first = await group.wait_healthy()
         leader, *_ = (name for name in group.ports if name != first)
-        await command(group, "switchover", "cache", "--to", leader)
-        assert await group.leader(but=first) == leader
-        await group.whole()
-        await replicated(group, "a", "one")
+        await run_cli(group, "switchover", "cache", "--to", leader)
+        assert await group.leader(other_than=first) == leader
+        await group.wait_healthy()
+        await write_replicated(group, "a", "one")
         others = [name for name in group.ports if name != leader]
         for name in others:
             group.end_agent(name)
-        await says(group, "status", "leader: 2, available: 0")
+        await wait_for_output(group, "status", "leader: 2, available: 0")
         group.kill(leader)
-        await says(group, "status", f"Redis restarted empty, and {others[0]}, {others[1]} may have more")
+        await wait_for_output(group, "status", f"Redis restarted empty, and {others[0]}, {others[1]} may have more")
         assert group.masters() == ()
-        assert all("one" in group.said(name, "GET", "a") for name in others)
+        assert all("one" in group.raw_reply(name, "GET", "a") for name in others)
 
 
-async def test_the_last_member_that_is_left_is_not_killed_while_it_saves(tmp_path: Path) -> None:
+async def test_last_remaining_member_is_not_killed_while_it_saves(tmp_path: Path) -> None:
     """An operator restarts the server, and its final save takes longer than the lease."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
-        last = await group.whole()
+        last = await group.wait_healthy()
         for name in group.ports:
             if name != last:
                 group.end_agent(name)
                 group.kill(name)
-        await says(group, "status", "no failover candidate")
+        await wait_for_output(group, "status", "no failover candidate")
         await group.fill(last, keys=2000, save_s=8.0)
         (pid, *_) = service_pids(str(group.data_dir(last)), os.geteuid())
         os.kill(pid, signal.SIGTERM)
         await eventually_async(lambda: pid not in service_pids(str(group.data_dir(last)), os.geteuid()), 30, "the server exits")
         assert await group.leader() == last
-        assert ":2000" in group.said(last, "DBSIZE")
+        assert ":2000" in group.raw_reply(last, "DBSIZE")
 
 
-async def test_after_a_power_cut_the_last_leader_leads_with_its_append_only_file(tmp_path: Path) -> None:
+async def test_last_leader_leads_with_its_append_only_file_after_a_power_cut(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes", "appendfsync": "always"}) as group:
-        await group.whole()
-        await replicated(group, "a", "one")
-        await on_disk(group)
+        await group.wait_healthy()
+        await write_replicated(group, "a", "one")
+        await wait_for_aof_rewrite(group)
         last = await group.power_cut()
         for name in group.ports:
             group.start_agent(name)
-        assert await group.whole() == last
-        assert all("one" in group.said(name, "GET", "a") for name in group.ports)
+        assert await group.wait_healthy() == last
+        assert all("one" in group.raw_reply(name, "GET", "a") for name in group.ports)
 
 
-async def test_a_replica_whose_files_do_not_load_copies_the_leader(tmp_path: Path) -> None:
+async def test_replica_with_unloadable_files_resyncs_from_the_leader(tmp_path: Path) -> None:
     """After a power cut its append-only file ends with a block of zeros."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes"}) as group:
-        leader = await group.whole()
-        await replicated(group, "a", "one")
-        await on_disk(group)
+        leader = await group.wait_healthy()
+        await write_replicated(group, "a", "one")
+        await wait_for_aof_rewrite(group)
         broken = next(name for name in group.ports if name != leader)
         group.end_agent(broken)
         group.kill(broken)
         for file in (group.data_dir(broken) / "appendonlydir").glob("*.incr.aof"):
             file.write_bytes(file.read_bytes() + bytes(4096))
         group.start_agent(broken)
-        assert await group.whole() == leader
-        assert "one" in group.said(broken, "GET", "a")
+        assert await group.wait_healthy() == leader
+        assert "one" in group.raw_reply(broken, "GET", "a")
         assert (group.data_dir(broken) / UNLOADABLE_DIRECTORY).exists()
 
 
-async def test_after_a_power_cut_whose_append_only_file_loads_leads(tmp_path: Path) -> None:
+async def test_member_with_a_loadable_append_only_file_leads_after_a_power_cut(tmp_path: Path) -> None:
     """The last leader's file is damaged. Redis stores no replication ID in that file, so quorate records its age next to it."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes"}) as group:
-        await group.whole()
-        await replicated(group, "a", "one")
-        await on_disk(group)
+        await group.wait_healthy()
+        await write_replicated(group, "a", "one")
+        await wait_for_aof_rewrite(group)
         await eventually_async(
             lambda: all((group.data_dir(name) / POSITIONS_FILE).exists() for name in group.ports), 10, "all ages are recorded"
         )
@@ -230,49 +232,49 @@ async def test_after_a_power_cut_whose_append_only_file_loads_leads(tmp_path: Pa
             file.write_bytes(b"\xff" * 100 + file.read_bytes())
         for name in group.ports:
             group.start_agent(name)
-        second = await group.leader(but=first)
-        assert "one" in group.said(second, "GET", "a")
-        assert await group.whole() == second
-        assert "one" in group.said(first, "GET", "a")
+        second = await group.leader(other_than=first)
+        assert "one" in group.raw_reply(second, "GET", "a")
+        assert await group.wait_healthy() == second
+        assert "one" in group.raw_reply(first, "GET", "a")
 
 
-async def test_a_replica_with_an_append_only_file_is_recovered_alone(tmp_path: Path) -> None:
+async def test_sole_surviving_replica_is_recovered_with_the_suggested_command(tmp_path: Path) -> None:
     """Only one replica returns after a power cut, and the age of its data is unknown."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes", "appendfsync": "always"}) as group:
-        await group.whole()
-        await replicated(group, "a", "one")
-        await on_disk(group)
+        await group.wait_healthy()
+        await write_replicated(group, "a", "one")
+        await wait_for_aof_rewrite(group)
         first = await group.power_cut()
-        left = next(name for name in group.ports if name != first)
-        (group.data_dir(left) / POSITIONS_FILE).unlink(missing_ok=True)
-        group.start_agent(left)
-        await says(group, "explain", UNKNOWN_POSITION)
+        survivor = next(name for name in group.ports if name != first)
+        (group.data_dir(survivor) / POSITIONS_FILE).unlink(missing_ok=True)
+        group.start_agent(survivor)
+        await wait_for_output(group, "explain", UNKNOWN_POSITION)
         assert group.masters() == ()
-        down = ",".join(sorted(name for name in group.ports if name != left))
-        await says(group, "status", f"quorate recover cache --to {left} --assume-down {down}")
+        down = ",".join(sorted(name for name in group.ports if name != survivor))
+        await wait_for_output(group, "status", f"quorate recover cache --to {survivor} --assume-down {down}")
 
-        async def recovered() -> bool:
-            return "done:" in await command(group, "recover", "cache", "--to", left, "--assume-down", down, *CONFIRMED)
+        async def try_recover() -> bool:
+            return "done:" in await run_cli(group, "recover", "cache", "--to", survivor, "--assume-down", down, *CONFIRMED)
 
-        await eventually_async(recovered, 180, "the others have been unreachable for long enough")
-        assert await group.leader() == left
-        assert "one" in group.said(left, "GET", "a")
+        await eventually_async(try_recover, 180, "the others have been unreachable for long enough")
+        assert await group.leader() == survivor
+        assert "one" in group.raw_reply(survivor, "GET", "a")
 
 
 async def test_a_restored_backup_replaces_the_data_of_every_member(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
-        leader = await group.whole()
-        await replicated(group, "a", "one")
+        leader = await group.wait_healthy()
+        await write_replicated(group, "a", "one")
         await group.ask(leader, "SAVE")
         dump = group.data_dir(leader) / "dump.rdb"
         backup = dump.read_bytes()
-        await replicated(group, "a", "two")
-        await command(group, "pause", "cache", "--yes")
+        await write_replicated(group, "a", "two")
+        await run_cli(group, "pause", "cache", "--yes")
         group.kill(leader)
         dump.write_bytes(backup)
-        assert "done:" in await command(group, "recover", "cache", "--to", leader, "--restored", *CONFIRMED), group.logs()
-        assert "one" in group.said(leader, "GET", "a")
+        assert "done:" in await run_cli(group, "recover", "cache", "--to", leader, "--restored", *CONFIRMED), group.logs()
+        assert "one" in group.raw_reply(leader, "GET", "a")
         for name in (name for name in group.ports if name != leader):
-            assert "two" in group.said(name, "GET", "a")
-            assert "done:" in await command(group, "reinit", "cache", name, *CONFIRMED), group.logs()
-            assert "one" in group.said(name, "GET", "a")
+            assert "two" in group.raw_reply(name, "GET", "a")
+            assert "done:" in await run_cli(group, "reinit", "cache", name, *CONFIRMED), group.logs()
+            assert "one" in group.raw_reply(name, "GET", "a")

@@ -17,38 +17,38 @@ from tests.servers.systemd import SystemdServer
 pytestmark = pytest.mark.slow
 
 
-async def nobody(_group: str, _node: str) -> str:
+async def no_switchover(_group: str, _node: str) -> str:
     raise AssertionError("no group is concerned")
 
 
-async def test_a_container_that_hangs_runs_again_and_a_paused_one_is_left_alone() -> None:
+async def test_container_is_restarted_unless_it_is_paused_or_missing() -> None:
     with DockerServer(require_part("Docker")) as docker:
         docker.start()
         docker.create("Shop.1", "trap 'exit 0' TERM; sleep 600 & wait")
         step = Step(restart=Restart(container="Shop.1", host=docker.host))
-        docker.tell("start", "Shop.1")
-        began = docker.tell("inspect", "--format={{.State.StartedAt}}", "Shop.1")
-        assert await execute_step(step, "n1", nobody) == "restarted container Shop.1"
-        assert docker.tell("inspect", "--format={{.State.Running}}", "Shop.1") == "true"
-        assert docker.tell("inspect", "--format={{.State.StartedAt}}", "Shop.1") != began
-        docker.tell("pause", "Shop.1")
+        docker.cli("start", "Shop.1")
+        started_at = docker.cli("inspect", "--format={{.State.StartedAt}}", "Shop.1")
+        assert await execute_step(step, "n1", no_switchover) == "restarted container Shop.1"
+        assert docker.cli("inspect", "--format={{.State.Running}}", "Shop.1") == "true"
+        assert docker.cli("inspect", "--format={{.State.StartedAt}}", "Shop.1") != started_at
+        docker.cli("pause", "Shop.1")
         with pytest.raises(ActionError, match="not restarted because it is paused"):
-            await execute_step(step, "n1", nobody)
+            await execute_step(step, "n1", no_switchover)
         docker.remove("Shop.1")
         with pytest.raises(ActionError, match="not restarted because it is missing"):
-            await execute_step(step, "n1", nobody)
+            await execute_step(step, "n1", no_switchover)
 
 
-async def test_a_unit_that_failed_runs_again_and_one_that_cannot_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_unit_is_restarted_and_a_missing_one_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     require_part("systemd")
     with SystemdServer() as host:
         host.start()
         monkeypatch.setenv("PATH", f"{host.folder}:{os.environ['PATH']}")
         host.write("job.service", "[Service]\nExecStart=/bin/sleep 600\n")
-        host.tell("start", "job.service")
-        host.tell("kill", "--signal=KILL", "job.service")
-        await eventually_async(lambda: host.tell("is-active", "job.service") == "failed", 20)
-        assert await execute_step(Step(restart=Restart(unit="job.service")), "n1", nobody) == "restarted job.service"
-        assert host.tell("is-active", "job.service") == "active"
+        host.systemctl("start", "job.service")
+        host.systemctl("kill", "--signal=KILL", "job.service")
+        await eventually_async(lambda: host.systemctl("is-active", "job.service") == "failed", 20)
+        assert await execute_step(Step(restart=Restart(unit="job.service")), "n1", no_switchover) == "restarted job.service"
+        assert host.systemctl("is-active", "job.service") == "active"
         with pytest.raises(ActionError, match=r"systemctl exited with code 5: .*none\.service not found"):
-            await execute_step(Step(restart=Restart(unit="none.service")), "n1", nobody)
+            await execute_step(Step(restart=Restart(unit="none.service")), "n1", no_switchover)

@@ -8,28 +8,28 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.integration.test_operators import PATIENT, quorate
+from tests.integration.test_operators import LONG_LEASE, quorate
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
 
-def postmaster(group: TestGroup, name: str) -> str:
+def postmaster_pid(group: TestGroup, name: str) -> str:
     return (group.cluster.directory / name / "data" / "postmaster.pid").read_text().split()[0]
 
 
-async def test_a_restart_of_the_leader_continues_without_its_command(postgres_bin: Path) -> None:
-    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=PATIENT)) as group:
+async def test_restart_job_for_the_leader_continues_after_the_cli_detaches(postgres_bin: Path) -> None:
+    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=LONG_LEASE)) as group:
         old = group.leader
         standby = group.others[0]
-        before = postmaster(group, standby)
-        code, said = await quorate(group, "restart", "main", standby, "--node", old)
-        assert (code, said.splitlines()[-1]) == (0, f"done: the service on {standby} was restarted and is streaming again")
-        assert (postmaster(group, standby) != before, await group.whole()) == (True, old)
+        before = postmaster_pid(group, standby)
+        code, output = await quorate(group, "restart", "main", standby, "--node", old)
+        assert (code, output.splitlines()[-1]) == (0, f"done: the service on {standby} was restarted and is streaming again")
+        assert (postmaster_pid(group, standby) != before, await group.wait_healthy()) == (True, old)
 
-        code, said = await quorate(group, "restart", "main", old, "--node", standby, "--reason", "a test", "--detach", "--output", "json")
-        identity = json.loads(said[said.index("{") :])["identity"]
-        code, said = await quorate(group, "job", "show", identity, "--follow")
-        assert code == 0, said
-        assert await group.whole() != old
+        code, output = await quorate(group, "restart", "main", old, "--node", standby, "--reason", "a test", "--detach", "--output", "json")
+        identity = json.loads(output[output.index("{") :])["identity"]
+        code, output = await quorate(group, "job", "show", identity, "--follow")
+        assert code == 0, output
+        assert await group.wait_healthy() != old
         assert group.sampler.overlap_s() <= 0
 
         assert (await quorate(group, "pause", "main", "--yes"))[0] == 0

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_restore import command, job, leftovers, now, open_job, sql
-from tests.polling import PATIENCE_S, eventually_async
+from tests.integration.test_restore import leftovers, open_job, run_cli, run_json, server_time, sql
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.backed_up_group import BackedUpGroup, backed_up_group
 from tests.servers.pgbackrest import Repositories
 
@@ -34,90 +34,90 @@ CREATE TRIGGER touch BEFORE INSERT ON {ORDERS} FOR EACH ROW EXECUTE FUNCTION tou
 pytestmark = pytest.mark.timeout(900)
 
 
-async def client(ready: BackedUpGroup, program: str, *words: str, stdin: Path | None = None, database: str = "postgres") -> str:
-    server = ready.server(ready.group.leader)
+async def run_client(main: BackedUpGroup, program: str, *args: str, stdin: Path | None = None, database: str = "postgres") -> str:
+    server = main.server(main.group.leader)
     address = {"PGHOST": str(server.socket_dir), "PGPORT": str(server.port), "PGUSER": "postgres", "PGDATABASE": database}
     content = b"" if stdin is None else await asyncio.to_thread(stdin.read_bytes)
-    environment = {**address, "PATH": f"{ready.group.cluster.bin_dir}:{os.defpath}"}
-    done = await asyncio.to_thread(
-        subprocess.run, (program, *words), input=content, env=environment, capture_output=True, timeout=PATIENCE_S, check=False
+    environment = {**address, "PATH": f"{main.group.cluster.bin_dir}:{os.defpath}"}
+    result = await asyncio.to_thread(
+        subprocess.run, (program, *args), input=content, env=environment, capture_output=True, timeout=WAIT_LIMIT_S, check=False
     )
-    assert done.returncode == 0, done.stderr.decode()
-    return done.stdout.decode().strip()
+    assert result.returncode == 0, result.stderr.decode()
+    return result.stdout.decode().strip()
 
 
-async def in_shop(ready: BackedUpGroup, statement: str) -> str:
-    return await client(ready, "psql", "-XAt", "-c", statement, database=DATABASE)
+async def query_shop(main: BackedUpGroup, statement: str) -> str:
+    return await run_client(main, "psql", "-XAt", "-c", statement, database=DATABASE)
 
 
-async def load(ready: BackedUpGroup, output: str, case: str) -> None:
+async def load_dump(main: BackedUpGroup, output: str, case: str) -> None:
     line = next(line for line in output.splitlines() if case in line)
-    *words, _, file = shlex.split(line.partition("sudo -u postgres ")[2])
-    await client(ready, *words, stdin=Path(file))
+    *args, _, file = shlex.split(line.partition("sudo -u postgres ")[2])
+    await run_client(main, *args, stdin=Path(file))
 
 
-async def test_a_table_and_a_database_come_back_while_other_writes_stay(postgres_bin: Path, tmp_path: Path) -> None:
+async def test_dump_restores_a_table_and_a_database_and_keeps_other_writes(postgres_bin: Path, tmp_path: Path) -> None:
     with Repositories() as repositories:
-        async with backed_up_group(postgres_bin, repositories, has_templates=True) as ready:
-            leader = ready.group.leader
-            await sql(ready, leader, f'CREATE DATABASE "{DATABASE}"')
-            await command(ready, "backup", "run", "main")
-            await in_shop(ready, SCHEMA)
-            expected = await in_shop(ready, CHECKSUM)
-            dump = ("restore", "main", "--to", await now(ready, leader), "--database", DATABASE, "--dump")
-            before = await ready.group.status(leader)
+        async with backed_up_group(postgres_bin, repositories, has_templates=True) as main:
+            leader = main.group.leader
+            await sql(main, leader, f'CREATE DATABASE "{DATABASE}"')
+            await run_cli(main, "backup", "run", "main")
+            await query_shop(main, SCHEMA)
+            expected = await query_shop(main, CHECKSUM)
+            dump = ("restore", "main", "--to", await server_time(main, leader), "--database", DATABASE, "--dump")
+            before = await main.group.status(leader)
 
-            await in_shop(ready, f"DROP TABLE {ORDERS}")
-            await sql(ready, leader, "INSERT INTO t VALUES (1)")
-            output = await command(ready, *dump, str(tmp_path / "my orders"), "--table", "Orders*")
+            await query_shop(main, f"DROP TABLE {ORDERS}")
+            await sql(main, leader, "INSERT INTO t VALUES (1)")
+            output = await run_cli(main, *dump, str(tmp_path / "my orders"), "--table", "Orders*")
             assert (tmp_path / "my orders").stat().st_size > 1 << 20  # more than one part
             assert (tmp_path / "my orders").stat().st_mode & 0o777 == 0o600
-            await load(ready, output, "dropped")
-            assert await in_shop(ready, CHECKSUM) == expected
+            await load_dump(main, output, "dropped")
+            assert await query_shop(main, CHECKSUM) == expected
 
-            await in_shop(ready, f"TRUNCATE {ORDERS}")
-            await load(ready, output, "empty now")
-            assert await in_shop(ready, CHECKSUM) == expected
+            await query_shop(main, f"TRUNCATE {ORDERS}")
+            await load_dump(main, output, "empty now")
+            assert await query_shop(main, CHECKSUM) == expected
 
-            await sql(ready, leader, f'DROP DATABASE "{DATABASE}"')
-            output = await command(ready, *dump, str(tmp_path / "shop"))
-            await load(ready, output, "dropped")
-            assert await in_shop(ready, CHECKSUM) == expected
+            await sql(main, leader, f'DROP DATABASE "{DATABASE}"')
+            output = await run_cli(main, *dump, str(tmp_path / "shop"))
+            await load_dump(main, output, "dropped")
+            assert await query_shop(main, CHECKSUM) == expected
             assert "public.sessions" in output
 
-            reports = (await job(ready, "job", "list", "--kind", "dump"))["reports"]
-            assert [(each["outcome"], each["results"]["node"] != leader) for each in reports] == [("succeeded", True)] * 2
-            after = await ready.group.status(leader)
+            reports = (await run_json(main, "job", "list", "--kind", "dump"))["reports"]
+            assert [(report["outcome"], report["results"]["node"] != leader) for report in reports] == [("succeeded", True)] * 2
+            after = await main.group.status(leader)
             assert before is not None
             assert after is not None
-            assert (after.epoch, await sql(ready, leader, "SELECT count(*) FROM t")) == (before.epoch, "1")
-            await eventually_async(lambda: not leftovers(ready))
+            assert (after.epoch, await sql(main, leader, "SELECT count(*) FROM t")) == (before.epoch, "1")
+            await eventually_async(lambda: not leftovers(main))
 
 
-async def test_a_damaged_source_is_passed_over_and_a_failure_leaves_nothing(postgres_bin: Path, tmp_path: Path) -> None:
+async def test_damaged_repository_is_skipped_and_a_failed_dump_leaves_no_files(postgres_bin: Path, tmp_path: Path) -> None:
     with Repositories(count=2) as repositories:
         repositories.options |= {"job-retry": "0", "repo2-bundle": "y"}
-        async with backed_up_group(postgres_bin, repositories) as ready:
-            leader = ready.group.leader
-            await command(ready, "backup", "run", "main")
-            segment = await ready.write(leader, 1)
-            dump = ("restore", "main", "--to", await now(ready, leader), "--dump", str(tmp_path / "t.dump"), "--database")
-            await sql(ready, leader, "CREATE TABLE later ()")
+        async with backed_up_group(postgres_bin, repositories) as main:
+            leader = main.group.leader
+            await run_cli(main, "backup", "run", "main")
+            segment = await main.write(leader, 1)
+            dump = ("restore", "main", "--to", await server_time(main, leader), "--dump", str(tmp_path / "t.dump"), "--database")
+            await sql(main, leader, "CREATE TABLE later ()")
 
             async def is_clean() -> bool:
-                return open_job(ready) is None and not leftovers(ready) and not await asyncio.to_thread(lambda: list(tmp_path.iterdir()))
+                return open_job(main) is None and not leftovers(main) and not await asyncio.to_thread(lambda: list(tmp_path.iterdir()))
 
-            for words, named in ((("postgres", "--table", "later"), '"later"'), (("shop",), '"shop"')):
-                ended = await job(ready, *dump, *words, code=1)
-                assert (ended["outcome"], named in ended["sentence"]) == ("refused", True), ended
+            for args, quoted_name in ((("postgres", "--table", "later"), '"later"'), (("shop",), '"shop"')):
+                result = await run_json(main, *dump, *args, code=1)
+                assert (result["outcome"], quoted_name in result["sentence"]) == ("refused", True), result
                 await eventually_async(is_clean)
 
-            config = ("--config", str(ready.group.cluster.config_file))
+            config = ("--config", str(main.group.cluster.config_file))
             for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
                 process = await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", *dump, "postgres", *config)
-                await eventually_async(lambda: leftovers(ready))
+                await eventually_async(lambda: leftovers(main))
                 process.send_signal(number)
-                assert await asyncio.wait_for(process.wait(), PATIENCE_S) == 130
+                assert await asyncio.wait_for(process.wait(), WAIT_LIMIT_S) == 130
                 await eventually_async(is_clean)
 
             def bundle(number: int) -> Path:
@@ -126,10 +126,10 @@ async def test_a_damaged_source_is_passed_over_and_a_failure_leaves_nothing(post
             for file in (bundle(1), repositories.archived(segment, 1)[0]):
                 content = file.read_bytes()
                 file.write_bytes(content[:100] + bytes(len(content) - 100))
-                assert (await job(ready, *dump, "postgres", "--table", "T"))["results"]["repo"] == 2
-                assert "\n1\n" in await client(ready, "pg_restore", "--data-only", "--file=-", stdin=tmp_path / "t.dump")
-                await command(ready, *dump, "postgres", code=64)
+                assert (await run_json(main, *dump, "postgres", "--table", "T"))["results"]["repo"] == 2
+                assert "\n1\n" in await run_client(main, "pg_restore", "--data-only", "--file=-", stdin=tmp_path / "t.dump")
+                await run_cli(main, *dump, "postgres", code=64)
                 (tmp_path / "t.dump").unlink()
-                assert (await job(ready, *dump, "postgres", "--repo", "1", code=1))["outcome"] == "refused"
+                assert (await run_json(main, *dump, "postgres", "--repo", "1", code=1))["outcome"] == "refused"
                 await eventually_async(is_clean)
                 file.write_bytes(content)

@@ -14,7 +14,7 @@ from tests.servers.weighted_proxies import GRPC, browser, fetch
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 KINDS = ("traefik", "haproxy", "nginx")
-HALF = ROLLOUT | {"steps": [50, 100]}
+HALF_THEN_ALL = ROLLOUT | {"steps": [50, 100]}
 
 
 async def outage_metric(shop):
@@ -24,8 +24,8 @@ async def outage_metric(shop):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_404s_and_broken_responses_are_rolled_back_but_the_old_share_of_404s_passes(kind, tmp_path):
-    async with shop_behind(kind, tmp_path, rollout=HALF) as shop:
+async def test_new_404s_and_broken_responses_roll_back_but_the_usual_404_rate_passes(kind, tmp_path):
+    async with shop_behind(kind, tmp_path, rollout=HALF_THEN_ALL) as shop:
         green = shop.sides["green"]
         shop.send_traffic()
         for green.fault, green.every in (("404", 1), ("breaks", 3)):
@@ -42,7 +42,7 @@ async def test_404s_and_broken_responses_are_rolled_back_but_the_old_share_of_40
 
 @pytest.mark.parametrize("kind", ["traefik", "nginx"])
 async def test_grpc_errors_are_rolled_back(kind, tmp_path):
-    async with shop_behind(kind, tmp_path, rollout=HALF) as shop:
+    async with shop_behind(kind, tmp_path, rollout=HALF_THEN_ALL) as shop:
         shop.sides["green"].fault = "grpc"
         shop.send_traffic(headers=GRPC)
         code, job = await shop.rollout()
@@ -52,7 +52,7 @@ async def test_grpc_errors_are_rolled_back(kind, tmp_path):
 
 @pytest.mark.parametrize("kind", ["traefik", "haproxy"])
 async def test_a_side_that_fails_the_proxys_own_check_is_rolled_back(kind, tmp_path):
-    async with shop_behind(kind, tmp_path, has_own_check=True, rollout=HALF | {"drain": "30m"}) as shop, browser() as session:
+    async with shop_behind(kind, tmp_path, has_own_check=True, rollout=HALF_THEN_ALL | {"drain": "30m"}) as shop, browser() as session:
         shop.spawn(fetch(session, f"{shop.proxies['edge1'].clients}/long", 600))
         await eventually_async(lambda: shop.sides["blue"].open)
         shop.send_traffic()
@@ -69,8 +69,8 @@ async def test_a_side_that_fails_the_proxys_own_check_is_rolled_back(kind, tmp_p
         assert (await shop.served_by(), await outage_metric(shop)) == ([{"503"}] * 2, [1])
 
 
-async def test_a_split_that_loses_its_router_is_an_outage_that_no_rollback_hides(tmp_path):
-    async with shop_behind("traefik", tmp_path, rollout=HALF | {"hold": "30m"}) as shop:
+async def test_lost_router_is_reported_as_an_outage_despite_the_rollback(tmp_path):
+    async with shop_behind("traefik", tmp_path, rollout=HALF_THEN_ALL | {"hold": "30m"}) as shop:
         rollout = shop.spawn(shop.rollout())
         await shop.until_weights({"blue": 50, "green": 50})
         traefik = shop.proxies["edge2"]
@@ -85,9 +85,9 @@ async def test_a_split_that_loses_its_router_is_an_outage_that_no_rollback_hides
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_open_websockets_are_not_called_drained_and_only_a_dead_active_side_is_an_outage(kind, tmp_path):
+async def test_open_websockets_are_not_drained_and_only_a_dead_active_side_is_an_outage(kind, tmp_path):
     checks = {side: {"type": "http", "url": f"http://127.0.0.1:{{{side}}}/health", "severity": "info"} for side in BLUE}
-    async with shop_behind(kind, tmp_path, checks, rollout=HALF, counts="none") as shop:
+    async with shop_behind(kind, tmp_path, checks, rollout=HALF_THEN_ALL, counts="none") as shop:
         async with browser() as session, contextlib.AsyncExitStack() as sockets:
             for proxy in shop.proxies.values():
                 await sockets.enter_async_context(session.ws_connect(f"{proxy.clients}/ws"))
@@ -106,15 +106,15 @@ async def test_open_websockets_are_not_called_drained_and_only_a_dead_active_sid
 
 
 @pytest.mark.parametrize("kind", ["traefik", "haproxy"])
-async def test_sticky_clients_are_named_as_the_obstacle_and_the_advice_works(kind, tmp_path):
-    async with shop_behind(kind, tmp_path, is_sticky=True, rollout=HALF) as shop:
+async def test_sticky_clients_are_reported_as_the_obstacle_and_the_advice_works(kind, tmp_path):
+    async with shop_behind(kind, tmp_path, is_sticky=True, rollout=HALF_THEN_ALL) as shop:
         shop.send_traffic(sticky_every=1)
         await eventually_async(lambda: len(shop.seen) > 100)
         _, job = await shop.rollout("--detach")
 
         async def gives_advice():
             document = await client.fetch_status(shop.api["ops"])
-            return document is not None and any("--steps 100" in each.sentence for each in document.jobs.open)
+            return document is not None and any("--steps 100" in open_job.sentence for open_job in document.jobs.open)
 
         await eventually_async(gives_advice)
         assert ((await shop.run("job", "abort", job["identity"]))[0], shop.sides["green"].requests) == (0, 0)
@@ -122,10 +122,10 @@ async def test_sticky_clients_are_named_as_the_obstacle_and_the_advice_works(kin
 
 
 async def test_a_side_whose_only_server_is_drained_gets_no_traffic(tmp_path):
-    async with shop_behind("haproxy", tmp_path, rollout=HALF | {"hold": "30m"}, counts="none") as shop:
+    async with shop_behind("haproxy", tmp_path, rollout=HALF_THEN_ALL | {"hold": "30m"}, counts="none") as shop:
         rollout = shop.spawn(shop.rollout())
         await shop.until_weights({"blue": 50, "green": 50})
-        shop.proxies["edge1"].said("set server app/g1 state drain")
+        shop.proxies["edge1"].run_command("set server app/g1 state drain")
         assert (await rollout)[0] == 1
         assert (await shop.run("traffic", "shop", "--set", "green=100", "--force"))[0] == 3
         assert [proxy.weights for proxy in (await shop.until(bool)).proxies] == [BLUE, GREEN]

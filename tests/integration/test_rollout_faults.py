@@ -18,28 +18,28 @@ QUARTER = {"blue": 75, "green": 25}
 STAYS_AT_A_QUARTER = ROLLOUT | {"steps": [25, 100], "hold": "30m"}
 
 
-async def started(shop, *words):
+async def start_rollout(shop, *args):
     """Start a rollout, wait until it has reached 25 % on both proxies, and return its ID."""
-    _, job = await shop.rollout("--detach", *words)
+    _, job = await shop.rollout("--detach", *args)
     await shop.until_weights(QUARTER)
     return job["identity"]
 
 
-async def ended(shop, identity, node="ops"):
-    code, out, _ = await shop.run("job", "show", identity, "--follow", "--output", "json", node=node)
-    return code, json.loads(out)
+async def wait_for_job(shop, identity, node="ops"):
+    code, output, _ = await shop.run("job", "show", identity, "--follow", "--output", "json", node=node)
+    return code, json.loads(output)
 
 
-async def test_another_agent_finishes_the_rollout_of_one_that_was_killed(tmp_path):
+async def test_another_agent_finishes_the_rollout_of_a_killed_agent(tmp_path):
     async with shop_behind("haproxy", tmp_path, rollout=ROLLOUT | {"steps": [25, 100], "hold": "10s"}) as shop:
         shop.send_traffic()
-        identity = await started(shop)
+        identity = await start_rollout(shop)
         await eventually_async(lambda: shop.sides["green"].requests > 20)
         runner = json.loads((await shop.run("job", "show", identity, "--output", "json"))[1])["node"]
         await shop.kill(runner)
         if runner in EDGES:  # as systemd would; a proxy without its agent ends the rollout
             shop.start(runner)
-        code, job = await ended(shop, identity, "edge1")
+        code, job = await wait_for_job(shop, identity, "edge1")
         assert (code, shop.failures) == (0, {})
         assert [event["sentence"] for event in job["events"]].count("send 25 % to green") == 2
         await shop.until_weights(GREEN, "edge1")
@@ -49,7 +49,7 @@ async def test_another_agent_finishes_the_rollout_of_one_that_was_killed(tmp_pat
 async def test_without_consul_each_proxy_returns_to_the_old_side_and_stays_there(tmp_path):
     async with shop_behind("traefik", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
         shop.send_traffic()
-        identity = await started(shop)
+        identity = await start_rollout(shop)
         shop.consul.kill()
         stopped_s = time.monotonic()
         await shop.kill("edge2")  # after its restart it has only its local state
@@ -63,15 +63,15 @@ async def test_without_consul_each_proxy_returns_to_the_old_side_and_stays_there
         requests = shop.sides["green"].requests
         await asyncio.to_thread(shop.consul.start)
         await shop.until(lambda split: not split.job)
-        code, job = await ended(shop, identity)
+        code, job = await wait_for_job(shop, identity)
         assert (code, job["outcome"], shop.sides["green"].requests, shop.failures) == (1, "failed", requests, {})
 
 
-async def test_a_proxy_without_its_agent_ends_the_rollout_and_is_named(tmp_path):
+async def test_proxy_without_its_agent_fails_the_rollout_and_is_reported(tmp_path):
     async with shop_behind("haproxy", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
-        identity = await started(shop)
+        identity = await start_rollout(shop)
         await shop.kill("edge2")
-        code, job = await ended(shop, identity)
+        code, job = await wait_for_job(shop, identity)
         assert (code, "may still send traffic to green: edge2" in job["sentence"]) == (1, True)
         assert await shop.served_by() == [{"blue"}, {"blue", "green"}]
         async with aiohttp.ClientSession() as session, session.get(f"http://{shop.api['edge1']}/metrics") as response:
@@ -86,7 +86,7 @@ async def test_a_proxy_without_its_agent_ends_the_rollout_and_is_named(tmp_path)
 
 async def test_traffic_never_returns_to_an_unhealthy_old_side(tmp_path):
     async with shop_behind("nginx", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
-        identity = await started(shop)
+        identity = await start_rollout(shop)
         shop.sides["blue"].is_healthy = False
         for node in shop.api:
             await shop.until(lambda split: split.sides[0].is_healthy is False, node)
@@ -98,23 +98,23 @@ async def test_traffic_never_returns_to_an_unhealthy_old_side(tmp_path):
 
         shop.sides["blue"].is_healthy = True
         await shop.until_weights(BLUE)
-        identity = await started(shop)
+        identity = await start_rollout(shop)
         shop.sides["green"].is_healthy = False
-        assert (await ended(shop, identity))[1]["outcome"] == "failed"
+        assert (await wait_for_job(shop, identity))[1]["outcome"] == "failed"
         assert await shop.served_by() == [{"blue"}] * 2
 
 
 @pytest.mark.timed
-async def test_weights_set_by_hand_abort_a_rollout_and_survive_a_reload_and_the_loss_of_consuls_data(tmp_path):
+async def test_manual_weights_abort_a_rollout_and_survive_a_reload_and_consul_data_loss(tmp_path):
     async with shop_behind("haproxy", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
-        identity = await started(shop)
+        identity = await start_rollout(shop)
         code, _, error = await shop.run("rollout", "shop", node="edge1")
         assert (code, identity in error) == (1, True)
         for weights in ("blue=0,green=0", "blue=60,green=60", "red=100"):
             assert (await shop.run("traffic", "shop", "--set", weights))[0] == 1
         assert (await shop.run("traffic", "shop", "--set", "green=100", node="edge2"))[0] == 0
         assert await shop.served_by() == [{"green"}] * 2
-        assert (await ended(shop, identity))[1]["outcome"] == "aborted"
+        assert (await wait_for_job(shop, identity))[1]["outcome"] == "aborted"
 
         haproxy = shop.proxies["edge1"]
         haproxy.kill()

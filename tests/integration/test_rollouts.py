@@ -18,11 +18,11 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("kind", ["traefik", "haproxy", "nginx"])
-async def test_a_good_version_goes_out_without_a_failed_request(kind, tmp_path):
+async def test_good_version_is_rolled_out_without_a_failed_request(kind, tmp_path):
     drain = "5m" if kind == "haproxy" else "20s"  # HAProxy reports when the old side is idle
     async with shop_behind(kind, tmp_path, is_sticky=True, rollout=ROLLOUT | {"drain": drain}) as shop, browser() as session:
         blue = shop.sides["blue"]
-        long = shop.spawn(fetch(session, f"{shop.proxies['edge1'].clients}/long", 600))
+        long_request = shop.spawn(fetch(session, f"{shop.proxies['edge1'].clients}/long", 600))
         await eventually_async(lambda: blue.open)
         shop.send_traffic()
         rollout = shop.spawn(shop.rollout("--reason", "v1.4"))
@@ -33,7 +33,7 @@ async def test_a_good_version_goes_out_without_a_failed_request(kind, tmp_path):
         blue.release.set()
         code, job = await rollout
 
-        assert (code, await long, shop.failures, blue.open) == (0, "blue", {}, 0)
+        assert (code, await long_request, shop.failures, blue.open) == (0, "blue", {}, 0)
         assert blue.requests - requests <= 2  # requests that were already in flight
         steps = job["results"]["steps"]
         assert [(step["percent"], step["has_passed"]) for step in steps] == [(5, True), (25, True), (50, True), (100, True)]
@@ -80,7 +80,7 @@ async def test_with_traefik_a_slow_version_is_rolled_back(tmp_path):
         await shop.until_weights(BLUE)
 
 
-async def test_without_enough_traffic_it_is_undecided_and_one_error_in_ten_is_no_rollback(tmp_path):
+async def test_low_traffic_is_undecided_and_one_error_in_ten_is_no_rollback(tmp_path):
     async with shop_behind("haproxy", tmp_path, rollout={"steps": [50, 100], "hold": "1s", "patience": "25s"}) as shop:
         green = shop.sides["green"]
         green.fault = "500"
@@ -103,7 +103,7 @@ async def test_without_enough_traffic_it_is_undecided_and_one_error_in_ten_is_no
         assert "268 more requests" in job["sentence"]
 
 
-async def test_with_one_step_the_old_side_is_measured_first_and_the_way_back_is_the_same(tmp_path):
+async def test_single_step_rollout_measures_the_old_side_first_in_both_directions(tmp_path):
     async with shop_behind("haproxy", tmp_path) as shop:
         shop.send_traffic()
         for new, weights in (("green", GREEN), ("blue", BLUE)):

@@ -9,7 +9,7 @@ from tests.polling import eventually_async
 from tests.servers.group import ClusterOptions, running_group
 
 
-async def test_frozen_agent_without_fences_overlaps(postgres_bin: Path) -> None:
+async def test_frozen_agent_without_fences_causes_a_split_brain(postgres_bin: Path) -> None:
     """The test's relay cuts the primary's host off from the voters, while a local client still reaches the primary."""
     async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"fence": []}), cuttable=True) as group:
         group.relays[group.leader].cut()

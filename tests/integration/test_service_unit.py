@@ -24,7 +24,7 @@ INSTALL = "[Install]\nWantedBy=only.target\n"
 
 
 @pytest.fixture(scope="module")
-def booted() -> Iterator[SystemdServer]:
+def systemd() -> Iterator[SystemdServer]:
     require_part("systemd")
     with SystemdServer() as host:
         host.start()
@@ -34,14 +34,14 @@ def booted() -> Iterator[SystemdServer]:
         host.write("timed.timer", "[Timer]\nOnActiveSec=1h\n")
         host.write("listening.socket", "[Socket]\nListenStream=/run/listening.sock\n")
         host.write("apps.target", "Wants=wanted.service\n")
-        host.tell("enable", "--runtime", "enabled.service")
-        host.tell("start", "timed.timer", "listening.socket", "apps.target")
+        host.systemctl("enable", "--runtime", "enabled.service")
+        host.systemctl("start", "timed.timer", "listening.socket", "apps.target")
         yield host
 
 
 @pytest.fixture(autouse=True)
-def systemctl(booted: SystemdServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PATH", str(booted.folder), prepend=os.pathsep)
+def systemctl(systemd: SystemdServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(systemd.folder), prepend=os.pathsep)
     monkeypatch.setattr("agent.engines.service.place.SYSTEMCTL_TIMEOUT_S", 60.0)
 
 
@@ -78,7 +78,7 @@ def test_config_check_reports_a_unit_that_systemd_starts_by_itself(
     assert advice in errors
 
 
-async def test_the_agent_warns_once_and_the_member_stays_eligible(tmp_path: Path) -> None:
+async def test_enabled_unit_causes_one_warning_and_the_member_stays_eligible(tmp_path: Path) -> None:
     service = plain_service(parse(configuration("enabled.service", "leader", tmp_path), "quorate.yaml", {}), "jobs", "n1")
     with capture_logs() as lines:
         await service.start(GUARD)

@@ -17,11 +17,11 @@ from actions.proxies.pgbouncer import PgBouncerEndpoint
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer, port_behind
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 
-Make = Callable[[str], PgBouncerServer]
+PgBouncerFactory = Callable[[str], PgBouncerServer]
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def nodes() -> Iterator[Mapping[str, PostgresServer]]:
 
 
 @pytest.fixture
-def make(nodes: Mapping[str, PostgresServer]) -> Iterator[Make]:
+def start_pgbouncer(nodes: Mapping[str, PostgresServer]) -> Iterator[PgBouncerFactory]:
     """Provide a function that starts a PgBouncer with the given pool mode, routing to pg1."""
     with ExitStack() as stack:
 
@@ -52,30 +52,32 @@ def leader(nodes: Mapping[str, PostgresServer], node: str, address: str = "127.0
     return Leader("pg-main", 1, node, address, nodes[node].port)
 
 
-def endpoint(server: PgBouncerServer, **more: object) -> PgBouncerEndpoint:
+def endpoint(server: PgBouncerServer, **options: object) -> PgBouncerEndpoint:
     password_file = server.directory / "password"
     password_file.write_text(PASSWORDS["quorate"], encoding="utf-8")
     raw = {"consoles": [server.socket], "databases": [DATABASE], "prepared": server.prepared, "password_file": str(password_file)}
-    return PgBouncerEndpoint(PgBouncerOptions.model_validate({**raw, "timeout": "10s", **more}))
+    return PgBouncerEndpoint(PgBouncerOptions.model_validate({**raw, "timeout": "10s", **options}))
 
 
-async def test_a_connected_client_moves_without_noticing(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server = make("transaction")
+async def test_a_connected_client_moves_without_noticing(start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]) -> None:
+    server = start_pgbouncer("transaction")
     with server.connect() as client:
         for node in ("pg1", "pg2", "pg1"):
             await endpoint(server).update(leader(nodes, node), GUARD)
             assert port_behind(client) == nodes[node].port
 
 
-async def test_a_console_without_tls_is_refused_if_tls_is_required(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server = make("transaction")
+async def test_a_console_without_tls_is_refused_if_tls_is_required(
+    start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]
+) -> None:
+    server = start_pgbouncer("transaction")
     with pytest.raises(ActionError, match="SSL was required"):
         await endpoint(server, consoles=[f"127.0.0.1:{server.port}"], tls={"mode": "require"}).update(leader(nodes, "pg2"), GUARD)
 
 
-async def test_clients_that_all_wait_are_let_on(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
+async def test_globally_paused_pgbouncer_is_resumed(start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]) -> None:
     """After PAUSE without a database name, each database still reports that it is not paused."""
-    server = make("transaction")
+    server = start_pgbouncer("transaction")
     server.console("PAUSE")
     await endpoint(server).update(leader(nodes, "pg2"), GUARD)
     with server.connect() as client:
@@ -83,86 +85,92 @@ async def test_clients_that_all_wait_are_let_on(make: Make, nodes: Mapping[str, 
         assert port_behind(client) == nodes["pg2"].port
 
 
-async def test_a_running_transaction_is_waited_for(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server = make("transaction")
-    to = leader(nodes, "pg2")
+async def test_a_running_transaction_is_waited_for(start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]) -> None:
+    server = start_pgbouncer("transaction")
+    new_leader = leader(nodes, "pg2")
     with server.connect() as client, server.connect() as other:
         client.execute("BEGIN")
         assert port_behind(client) == nodes["pg1"].port
-        turning = asyncio.ensure_future(endpoint(server, patience="5s").update(to, GUARD))
-        said = f"PgBouncer at {server.socket} still has clients of {DATABASE} on the old leader"
+        updating = asyncio.ensure_future(endpoint(server, patience="5s").update(new_leader, GUARD))
+        expected = f"PgBouncer at {server.socket} still has clients of {DATABASE} on the old leader"
 
-        async def is_turned() -> bool:
-            return (await endpoint(server).read_state(to)).sentence == said
+        async def is_updated() -> bool:
+            return (await endpoint(server).read_state(new_leader)).sentence == expected
 
-        await eventually_async(is_turned, what="only the transaction is left")
+        await eventually_async(is_updated, what="only the transaction is left")
         assert port_behind(other) == nodes["pg2"].port, "other clients do not wait"
-        assert not turning.done()
+        assert not updating.done()
         assert port_behind(client) == nodes["pg1"].port
         client.execute("COMMIT")
-        await turning
+        await updating
         assert port_behind(client) == nodes["pg2"].port
 
 
 @pytest.mark.parametrize("mode", ["transaction", "session"])
-async def test_clients_of_a_host_that_is_gone_without_a_word_are_cut_off(
-    make: Make, nodes: Mapping[str, PostgresServer], mode: str
+async def test_clients_of_an_unresponsive_old_leader_are_disconnected(
+    start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer], mode: str
 ) -> None:
-    server = make(mode)
-    to = leader(nodes, "pg2")
+    server = start_pgbouncer(mode)
+    new_leader = leader(nodes, "pg2")
     with server.connect() as client:
         client.execute("BEGIN")
         client.execute("SELECT 1")
         nodes["pg1"].signal_all(signal.SIGSTOP)
         waiting = asyncio.ensure_future(asyncio.to_thread(port_behind, client))
         try:
-            await endpoint(server, patience="300ms").update(to, GUARD)
-            assert await asyncio.wait_for(asyncio.shield(waiting), PATIENCE_S) is None
+            await endpoint(server, patience="300ms").update(new_leader, GUARD)
+            assert await asyncio.wait_for(asyncio.shield(waiting), WAIT_LIMIT_S) is None
         finally:
             nodes["pg1"].kill()  # otherwise a client that is still waiting would block forever
             await waiting
-    assert (await endpoint(server).read_state(to)).is_current
+    assert (await endpoint(server).read_state(new_leader)).is_current
     with server.connect() as client:
         assert port_behind(client) == nodes["pg2"].port
 
 
-async def test_after_a_crash_clients_have_the_new_leader_within_seconds(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server = make("transaction")
+async def test_after_a_crash_clients_have_the_new_leader_within_seconds(
+    start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]
+) -> None:
+    server = start_pgbouncer("transaction")
     with server.connect() as client:
         assert port_behind(client) == nodes["pg1"].port
         nodes["pg1"].kill()
         waiting = asyncio.ensure_future(asyncio.to_thread(port_behind, client))
-        began_s = time.monotonic()
+        started_s = time.monotonic()
         await endpoint(server).update(leader(nodes, "pg2"), GUARD)
         assert await waiting in {nodes["pg2"].port, None}
     with server.connect() as client:
         assert port_behind(client) == nodes["pg2"].port
-    assert time.monotonic() - began_s < PATIENCE_S
+    assert time.monotonic() - started_s < WAIT_LIMIT_S
 
 
-async def test_connections_that_were_renewed_by_hand_are_none_with_an_old_leader(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
+async def test_manual_reconnect_is_not_mistaken_for_clients_on_an_old_leader(
+    start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]
+) -> None:
     """RECONNECT also marks connections for closing, and in session mode they last long. They must not be killed for that."""
-    server = make("session")
+    server = start_pgbouncer("session")
     with server.connect() as client:
         assert port_behind(client) == nodes["pg1"].port
         server.console("RECONNECT")
         assert (await endpoint(server).read_state(leader(nodes, "pg1"))).is_current
 
 
-async def test_a_host_may_have_a_name(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server = make("transaction")
-    to = leader(nodes, "pg2", "localhost")
-    for node, each in nodes.items():
-        text = f"%include {server.directory}/base.ini\n[databases]\n{DATABASE} = host=localhost port={each.port} dbname=postgres\n"
+async def test_leader_can_be_addressed_by_host_name(start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]) -> None:
+    server = start_pgbouncer("transaction")
+    new_leader = leader(nodes, "pg2", "localhost")
+    for node, postgres_server in nodes.items():
+        text = (
+            f"%include {server.directory}/base.ini\n[databases]\n{DATABASE} = host=localhost port={postgres_server.port} dbname=postgres\n"
+        )
         Path(server.prepared.replace("{node}", node)).write_text(text, encoding="utf-8")
-    await endpoint(server).update(to, GUARD)
+    await endpoint(server).update(new_leader, GUARD)
     with server.connect() as client:
         assert port_behind(client) == nodes["pg2"].port
-    assert (await endpoint(server).read_state(to)).is_current
+    assert (await endpoint(server).read_state(new_leader)).is_current
 
 
-async def test_a_file_that_was_not_prepared_is_named(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server = make("transaction")
+async def test_missing_prepared_file_is_named_in_the_error(start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]) -> None:
+    server = start_pgbouncer("transaction")
     missing = server.prepared.replace("leader", "missing")
     with pytest.raises(ActionError) as caught:
         await endpoint(server, prepared=missing).update(leader(nodes, "pg2"), GUARD)
@@ -173,8 +181,10 @@ async def test_a_file_that_was_not_prepared_is_named(make: Make, nodes: Mapping[
         assert port_behind(client) == nodes["pg2"].port
 
 
-async def test_who_may_not_is_told_so(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server = make("transaction")
+async def test_rejected_console_login_is_reported_without_the_password(
+    start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]
+) -> None:
+    server = start_pgbouncer("transaction")
     with pytest.raises(ActionError, match=r"cannot connect to .* as postgres") as caught:
         await endpoint(server, user="postgres").read_state(leader(nodes, "pg1"))
     assert PASSWORDS["quorate"] not in str(caught.value)

@@ -24,9 +24,9 @@ pytestmark = pytest.mark.slow
 
 def primary_behind(port: int, database: str) -> int | None:
     """Return the port of the primary that a new client reaches through `port`, or None if it reaches no primary."""
-    where = f"host=127.0.0.1 port={port} dbname={database} user=postgres password={PASSWORDS['postgres']} connect_timeout=2"
+    conninfo = f"host=127.0.0.1 port={port} dbname={database} user=postgres password={PASSWORDS['postgres']} connect_timeout=2"
     try:
-        with psycopg.connect(where, autocommit=True, prepare_threshold=None) as client:
+        with psycopg.connect(conninfo, autocommit=True, prepare_threshold=None) as client:
             row = client.execute("SELECT inet_server_port() WHERE NOT pg_is_in_recovery()").fetchone()
     except psycopg.Error:
         return None
@@ -47,28 +47,28 @@ async def test_clients_of_every_proxy_reach_the_new_leader(postgres_bin: Path, t
             "prepared": pgbouncer.prepared,
             "password_file": str(password_file),
         }
-        follows = [
+        endpoints = [
             {"haproxy": {"sockets": [haproxy.address], "backend": BACKEND}},
             {"pgbouncer": bouncer},
             {"consul_service": {"name": "pg-main", "url": consul.urls[0]}},
         ]
 
-        def in_catalogue() -> int | None:
-            found = json.loads(consul.servers[0].ask("/v1/catalog/service/pg-main"))
-            return found[0]["ServicePort"] if len(found) == 1 else None
+        def port_in_catalogue() -> int | None:
+            instances = json.loads(consul.servers[0].request("/v1/catalog/service/pg-main"))
+            return instances[0]["ServicePort"] if len(instances) == 1 else None
 
-        def reached() -> set[int | None]:
-            return {primary_behind(haproxy.port, "postgres"), primary_behind(pgbouncer.port, DATABASE), in_catalogue()}
+        def reached_ports() -> set[int | None]:
+            return {primary_behind(haproxy.port, "postgres"), primary_behind(pgbouncer.port, DATABASE), port_in_catalogue()}
 
-        async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"follows_leader": follows})) as group:
+        async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"follows_leader": endpoints})) as group:
             haproxy.servers = pgbouncer.ports = {name: group.cluster.servers[name].port for name in MEMBERS}
             haproxy.start()
             pgbouncer.start()
-            await all_reach(group, group.leader, reached, 60)
+            await wait_until_all_reach(group, group.leader, reached_ports, 60)
             group.cluster.kill_service(group.leader)
-            await all_reach(group, await group.new_leader(), reached, 15)
+            await wait_until_all_reach(group, await group.new_leader(), reached_ports, 15)
 
 
-async def all_reach(group: TestGroup, node: str, reached: Callable[[], set[int | None]], within_s: float) -> None:
+async def wait_until_all_reach(group: TestGroup, node: str, reached_ports: Callable[[], set[int | None]], within_s: float) -> None:
     port = group.cluster.servers[node].port
-    await eventually_async(lambda: asyncio.to_thread(lambda: reached() == {port}), within_s, f"all reach {node}\n{group.logs()}")
+    await eventually_async(lambda: asyncio.to_thread(lambda: reached_ports() == {port}), within_s, f"all reach {node}\n{group.logs()}")

@@ -10,33 +10,33 @@ import yaml
 
 from agent.demo.cluster import MEMBERS
 from tests.plugins.left_out import require_part
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.redis_group import NAMES, RedisGroup
 from tests.servers.two_sites import SITES, two_sites
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
-@pytest.mark.parametrize("consuls", [1, 2])
-async def test_all_groups_move_there_and_back_and_lose_nothing(postgres_bin: Path, tmp_path: Path, consuls: int) -> None:
+@pytest.mark.parametrize("consul_count", [1, 2])
+async def test_all_groups_move_to_the_other_site_and_back_without_data_loss(postgres_bin: Path, tmp_path: Path, consul_count: int) -> None:
     redis = RedisGroup(require_part("Redis"), tmp_path, {}, {})
 
     def edit(tree: dict) -> None:
         cache = yaml.safe_load((tmp_path / "quorate.yaml").read_text())["groups"]["cache"]
         del tree["checks"]
         tree["groups"]["sessions"] = cache | {"members": {node: cache["members"][name] for node, name in zip(MEMBERS, NAMES, strict=True)}}
-        if consuls == 1:
+        if consul_count == 1:
             tree["coordination"] = {"consul": tree["coordination"]["consul"]["sites"]["east"]}
         for group in tree["groups"].values():
             group["lease"] = {"ttl": "15s", "renew": "2s", "fence_budget": "2s"}
-            group |= {"sites": {"first": "east"} if consuls == 2 else {}, "objectives": {"failover": {"rto": f"{PATIENCE_S:.0f}s"}}}
+            group |= {"sites": {"first": "east"} if consul_count == 2 else {}, "objectives": {"failover": {"rto": f"{WAIT_LIMIT_S:.0f}s"}}}
 
     try:
         async with two_sites(postgres_bin, edit) as sites:
 
-            async def drill(*words: str) -> tuple[int | None, dict]:
-                code, said = await sites.quorate("pg3", "drill", *words, "--now", "--output", "json")
-                return code, json.loads(said[said.index("{") :]) if "{" in said else {}
+            async def drill(*args: str) -> tuple[int | None, dict]:
+                code, output = await sites.quorate("pg3", "drill", *args, "--now", "--output", "json")
+                return code, json.loads(output[output.index("{") :]) if "{" in output else {}
 
             async def is_ready() -> bool:
                 return (await drill("--site", "west", "--dry-run"))[0] == 0
@@ -49,13 +49,13 @@ async def test_all_groups_move_there_and_back_and_lose_nothing(postgres_bin: Pat
             async def run(*groups: str) -> dict:
                 return (await drill(*groups, "--site", "west", "--yes"))[1]
 
-            async def repeat(group: str) -> dict | None:
+            async def retry(group: str) -> dict | None:
                 return next((job for job in (await run(group)).get("jobs", ()) if job["outcome"] != "refused"), None)
 
-            jobs = (await eventually_async(run, 3 * PATIENCE_S))["jobs"]
+            jobs = (await eventually_async(run, 3 * WAIT_LIMIT_S))["jobs"]
             assert [job["subject"] for job in jobs] == ["main", "sessions"]
             for first in jobs:  # on a busy machine a guard can fail in the warm-up, which changes nothing
-                job = first if first["outcome"] != "refused" else await eventually_async(lambda: repeat(first["subject"]), 3 * PATIENCE_S)  # noqa: B023
+                job = first if first["outcome"] != "refused" else await eventually_async(lambda: retry(first["subject"]), 3 * WAIT_LIMIT_S)  # noqa: B023
                 assert job["outcome"] == "succeeded", job
                 results = job["results"]
                 visit = job["results"]["visit"]

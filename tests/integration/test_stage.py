@@ -30,7 +30,7 @@ from tests.servers.postgres_member import Crash, Member, member
 
 
 @dataclass
-class Scene:
+class Environment:
     repositories: Repositories
     node: Member
     stanza: Stanza
@@ -55,7 +55,7 @@ class Scene:
         timeline = files.newest_timeline(self.node.server.data_dir)
         return History(timeline, files.read_history(self.node.server.data_dir, timeline))
 
-    async def staged(self, statement: str = "SELECT array_agg(n ORDER BY n) FROM t") -> object:
+    async def query_staged(self, statement: str = "SELECT array_agg(n ORDER BY n) FROM t") -> object:
         session = self.stage.session()
         try:
             return (await session.rows(statement))[0][0]
@@ -64,7 +64,7 @@ class Scene:
 
 
 @pytest.fixture
-async def scene() -> AsyncIterator[Scene]:
+async def env() -> AsyncIterator[Environment]:
     with Repositories() as repositories, PostgresServer(settings={"track_commit_timestamp": "on"}) as server:
         repositories.options |= {"delta": "y", "link-all": "y", "db-include": "none"}  # none of them may apply to a stage
         repositories.options["job-retry"] = "0"
@@ -78,104 +78,106 @@ async def scene() -> AsyncIterator[Scene]:
             await stanza.create()
             stage = Stage(stanza, server.directory / "stage")
             try:
-                yield Scene(repositories, node, stanza, stage)
+                yield Environment(repositories, node, stanza, stage)
             finally:
                 await stage.discard()
 
 
 @pytest.fixture
-def elsewhere() -> Iterator[Path]:
+def other_disk() -> Iterator[Path]:
     """Provide a directory on a different file system than the servers, if those are in memory."""
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         chown_to_os_user(Path(name))
         yield Path(name)
 
 
-async def test_a_restore_has_the_newest_rows_despite_a_skipped_and_a_foreign_timeline(scene: Scene) -> None:
-    node = scene.node
-    server = scene.node.server
-    await scene.back_up()
-    await scene.insert(1)
+async def test_a_restore_has_the_newest_rows_despite_a_skipped_and_a_foreign_timeline(env: Environment) -> None:
+    node = env.node
+    server = env.node.server
+    await env.back_up()
+    await env.insert(1)
     await node.do(Stop(node.instance, node.session))
     server.settings["max_connections"] = "80"  # the replay has to be restarted with this
     server.write_config()
     await node.do(Start(node.instance, node.session))
     assert (await node.do(Promote(node.instance, node.session, highest_timeline=2))).timeline == 3
-    await scene.insert(2)
-    await scene.stage.restore(await find_source(scene.stanza), Target())
-    assert await scene.staged() == [1, 2]
+    await env.insert(2)
+    await env.stage.restore(await find_source(env.stanza), Target())
+    assert await env.query_staged() == [1, 2]
 
-    await scene.stage.finish(0)
+    await env.stage.finish(0)
     with PostgresServer() as foreign:
-        scene.repositories.configure(foreign)
-        scene.stage.instance.data_dir.rename(foreign.data_dir)
+        env.repositories.configure(foreign)
+        env.stage.instance.data_dir.rename(foreign.data_dir)
         files.unseal(foreign.data_dir)
         foreign.write_config()
         foreign.start()
         foreign.psql("INSERT INTO t VALUES (99)")
-        stanza = replace(scene.stanza, config=scene.repositories.configure(foreign))
+        stanza = replace(env.stanza, config=env.repositories.configure(foreign))
         await stanza.push(files.history_path(foreign.data_dir, 4), 1)
         await stanza.check()
-    await scene.insert(3)
+    await env.insert(3)
     with pytest.raises(ActionError, match=r"timeline 3, which left 1 .*timeline 4, which left 3 .*--timeline"):
-        await find_source(scene.stanza)
-    for timeline, rows in ((scene.history, [1, 2, 3]), (4, [1, 2, 99])):
-        await scene.stage.restore(await find_source(scene.stanza, Search(timeline=timeline)), Target())
-        assert await scene.staged() == rows
-        assert await scene.staged("SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)") == "00000005"
+        await find_source(env.stanza)
+    for timeline, rows in ((env.history, [1, 2, 3]), (4, [1, 2, 99])):
+        await env.stage.restore(await find_source(env.stanza, Search(timeline=timeline)), Target())
+        assert await env.query_staged() == rows
+        assert await env.query_staged("SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)") == "00000005"
 
 
-async def test_a_stage_stays_in_its_directory(scene: Scene, elsewhere: Path) -> None:
+async def test_staged_restore_writes_only_inside_its_directory(env: Environment, other_disk: Path) -> None:
     for name in ("old", "new"):
-        (elsewhere / name).mkdir()
-        chown_to_os_user(elsewhere / name)
-    scene.sql(f"CREATE TABLESPACE old LOCATION '{elsewhere / 'old'}'")
-    scene.sql("ALTER TABLE t SET TABLESPACE old")
-    await scene.back_up()
-    await scene.insert(1)
-    scene.sql("SELECT pg_create_restore_point('here')")
-    await scene.insert(2)
-    scene.sql("CHECKPOINT")
+        (other_disk / name).mkdir()
+        chown_to_os_user(other_disk / name)
+    env.sql(f"CREATE TABLESPACE old LOCATION '{other_disk / 'old'}'")
+    env.sql("ALTER TABLE t SET TABLESPACE old")
+    await env.back_up()
+    await env.insert(1)
+    env.sql("SELECT pg_create_restore_point('here')")
+    await env.insert(2)
+    env.sql("CHECKPOINT")
 
-    def written() -> dict[Path, int]:
-        paths = (*elsewhere.rglob("*"), *scene.repositories.path().rglob("*"))
+    def modification_times() -> dict[Path, int]:
+        paths = (*other_disk.rglob("*"), *env.repositories.path().rglob("*"))
         return {path: path.stat().st_mtime_ns for path in paths}
 
-    before = written()
-    source = await find_source(scene.stanza, Search(timeline=scene.history))
-    scene.stage = Stage(scene.stanza, scene.stage.directory.with_name(f"a name that's too long for a socket {'.' * 80}"))
+    before = modification_times()
+    source = await find_source(env.stanza, Search(timeline=env.history))
+    env.stage = Stage(env.stanza, env.stage.directory.with_name(f"a name that's too long for a socket {'.' * 80}"))
     try:
-        replayed = await scene.stage.restore(source, Target(restore_point="here"))
-        assert (replayed.is_promoted, await scene.staged(), await scene.staged("SHOW listen_addresses")) == (False, [1], "")
-        await scene.stage.close()
-        assert (await scene.stage.resume()).lsn == replayed.lsn
+        replayed = await env.stage.restore(source, Target(restore_point="here"))
+        assert (replayed.is_promoted, await env.query_staged(), await env.query_staged("SHOW listen_addresses")) == (False, [1], "")
+        await env.stage.close()
+        assert (await env.stage.resume()).lsn == replayed.lsn
     finally:
-        await scene.stage.discard()
-    assert (written(), scene.stage.directory.exists(), processes_in(scene.stage.instance.data_dir)) == (before, False, ())
+        await env.stage.discard()
+    assert (modification_times(), env.stage.directory.exists(), processes_in(env.stage.instance.data_dir)) == (before, False, ())
 
-    scene.stage = Stage(scene.stanza, scene.node.server.directory / "stage")
+    env.stage = Stage(env.stanza, env.node.server.directory / "stage")
     with pytest.raises(OutOfSpace):
-        await Stage(scene.stanza, scene.stage.directory, Supervision(reserve_bytes=1 << 60)).restore(source, Target())
-    scene.sql(f"CREATE TABLESPACE new LOCATION '{elsewhere / 'new'}'")
+        await Stage(env.stanza, env.stage.directory, Supervision(reserve_bytes=1 << 60)).restore(source, Target())
+    env.sql(f"CREATE TABLESPACE new LOCATION '{other_disk / 'new'}'")
     with pytest.raises(ActionError, match="newer than the backup"):
-        await scene.stage.restore(source, Target())
+        await env.stage.restore(source, Target())
 
 
 @pytest.mark.parametrize("linked", ["data", "data/pg_wal"])
-async def test_an_installation_keeps_the_replaced_data_on_any_file_system(scene: Scene, elsewhere: Path, linked: str, monkeypatch) -> None:
-    node = scene.node
-    server = scene.node.server
-    await scene.back_up()
-    await scene.insert(1)
-    target_wall_s = scene.now()
-    await scene.insert(2)
-    source = await find_source(scene.stanza, Search(Target(target_wall_s), timeline=scene.history))
-    await scene.stage.restore(source, Target(target_wall_s))
-    await scene.stage.finish(6)
-    scene.sql("ALTER SYSTEM SET work_mem = '5MB'")
+async def test_an_installation_keeps_the_replaced_data_on_any_file_system(
+    env: Environment, other_disk: Path, linked: str, monkeypatch
+) -> None:
+    node = env.node
+    server = env.node.server
+    await env.back_up()
+    await env.insert(1)
+    target_wall_s = env.now()
+    await env.insert(2)
+    source = await find_source(env.stanza, Search(Target(target_wall_s), timeline=env.history))
+    await env.stage.restore(source, Target(target_wall_s))
+    await env.stage.finish(6)
+    env.sql("ALTER SYSTEM SET work_mem = '5MB'")
     server.stop()
-    server.run("/bin/mv", str(server.directory / linked), str(elsewhere / "disk"))
-    (server.directory / linked).symlink_to(elsewhere / "disk")
+    server.run("/bin/mv", str(server.directory / linked), str(other_disk / "disk"))
+    (server.directory / linked).symlink_to(other_disk / "disk")
 
     install.require_disk_space(node.instance, source.backup.size_bytes, is_staging_here=True)
     with pytest.raises(OutOfSpace):
@@ -194,16 +196,16 @@ async def test_an_installation_keeps_the_replaced_data_on_any_file_system(scene:
         patch.setattr(Path, "rename", rename)
         for _ in range(200):
             with contextlib.suppress(Crash):
-                install.prepare(node.instance, scene.stage.instance.data_dir)
+                install.prepare(node.instance, env.stage.instance.data_dir)
                 install.swap(node.instance)
     assert 30 < len(interrupted) < 190
     try:
         await Start(node.instance, node.session).apply(node.guard)
-        facts = "SELECT array_agg(n), count(pg_xact_commit_timestamp(xmin)), current_setting('work_mem') FROM t"
-        assert (scene.sql(facts), scene.history.timeline) == ("{1}|1|5MB", 7)
+        query = "SELECT array_agg(n), count(pg_xact_commit_timestamp(xmin)), current_setting('work_mem') FROM t"
+        assert (env.sql(query), env.history.timeline) == ("{1}|1|5MB", 7)
     finally:
         await Stop(node.instance, node.session).apply(node.guard)
-    assert (server.data_dir / "pg_wal").resolve().is_relative_to(elsewhere)
+    assert (server.data_dir / "pg_wal").resolve().is_relative_to(other_disk)
     assert not replaced_data.is_protected(server.data_dir)
     with PostgresServer(settings={"track_commit_timestamp": "on"}) as old:
         replaced_data.kept_directory(server.data_dir, "1").rename(old.data_dir)
@@ -213,18 +215,18 @@ async def test_an_installation_keeps_the_replaced_data_on_any_file_system(scene:
 
 
 @pytest.mark.parametrize("is_damaged", [False, True])
-async def test_a_clone_streams_and_falls_back_to_a_base_backup(scene: Scene, *, is_damaged: bool) -> None:
-    await scene.back_up()
-    await scene.insert(1)
-    scene.sql("INSERT INTO t VALUES (2)")
+async def test_a_clone_streams_and_falls_back_to_a_base_backup(env: Environment, *, is_damaged: bool) -> None:
+    await env.back_up()
+    await env.insert(1)
+    env.sql("INSERT INTO t VALUES (2)")
     if is_damaged:
-        shutil.rmtree(next((scene.repositories.path() / "backup").glob("main/*F/bundle")))
+        shutil.rmtree(next((env.repositories.path() / "backup").glob("main/*F/bundle")))
     with PostgresServer() as server:
-        config = scene.repositories.configure(server)
+        config = env.repositories.configure(server)
         server.write_config()
         async with member(server, "n2") as node:
-            await node.do(Clone(Stanza(node.instance, "main", config), node.session, scene.node.upstream))
-            scene.sql("INSERT INTO t VALUES (3)")
+            await node.do(Clone(Stanza(node.instance, "main", config), node.session, env.node.upstream))
+            env.sql("INSERT INTO t VALUES (3)")
             eventually(lambda: server.psql("SELECT array_agg(n) FROM t") == "{1,2,3}")
         assert (server.data_dir / "backup_manifest").exists() is is_damaged  # only pg_basebackup writes one
         assert list(server.directory.glob("*clone*")) == []

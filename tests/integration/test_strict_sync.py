@@ -15,13 +15,13 @@ from tests.polling import eventually_async
 from tests.servers.freezing import freeze
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
-NAMES = "SHOW synchronous_standby_names"
+SHOW_SYNC_NAMES = "SHOW synchronous_standby_names"
 
 
-async def sync_standby(group: TestGroup, but: str = "") -> str:
+async def sync_standby(group: TestGroup, excluding: str = "") -> str:
     async def recorded() -> str | None:
         status = await group.status(group.leader)
-        return None if status is None else next((name for name in status.sync_set or () if name != but), None)
+        return None if status is None else next((name for name in status.sync_set or () if name != excluding), None)
 
     return str(await eventually_async(recorded, 20, "a standby is in the sync set"))
 
@@ -40,12 +40,14 @@ async def test_commits_need_a_standby_until_the_setting_is_changed(postgres_bin:
         freeze(receiver)
         try:
             await asyncio.to_thread(primary.psql, "CREATE TABLE replaced ()")
-            other = await sync_standby(group, but=dead)
+            other = await sync_standby(group, excluding=dead)
             assert await replica_probe(group, other) == 200
 
             servers[other].psql("ALTER SYSTEM SET recovery_min_apply_delay = '1h'")
             servers[other].psql("SELECT pg_reload_conf()")
-            await eventually_async(lambda: primary.psql(NAMES) == 'FIRST 1 ("quorate/no standby")', 20, "the delayed standby is left out")
+            await eventually_async(
+                lambda: primary.psql(SHOW_SYNC_NAMES) == 'FIRST 1 ("quorate/no standby")', 20, "the delayed standby is left out"
+            )
             assert await replica_probe(group, other) == 503
             commit = asyncio.create_task(asyncio.to_thread(primary.psql, "CREATE TABLE waited ()"))
 
@@ -53,11 +55,11 @@ async def test_commits_need_a_standby_until_the_setting_is_changed(postgres_bin:
                 status = await group.status(name)
                 return status if status is not None and status.writes is not None and status.writes.cause == "no_standby" else None
 
-            elsewhere = await eventually_async(lambda: outage(other), 20, "a standby's agent reports the wait")
+            standby_status = await eventually_async(lambda: outage(other), 20, "a standby's agent reports the wait")
             status = await eventually_async(lambda: outage(group.leader), 20, "the leader reports the wait")
             assert (status.sync_wait.standbys, status.sync_wait.is_indefinite, status.sync_set, status.heirs) == ((dead,), True, (), ())
-            assert (status.is_strict, elsewhere.is_strict) == (True, True)
-            assert elsewhere.verdict.step.command == "systemctl reload quorate-agent"
+            assert (status.is_strict, standby_status.is_strict) == (True, True)
+            assert standby_status.verdict.step.command == "systemctl reload quorate-agent"
             await eventually_async(
                 lambda: primary.psql("SELECT 1 FROM pg_stat_activity WHERE query ~ '^CREATE' AND wait_event = 'SyncRep'"),
                 10,
@@ -71,6 +73,6 @@ async def test_commits_need_a_standby_until_the_setting_is_changed(postgres_bin:
             file.write_text(file.read_text().replace("sync_timeout: never", "sync_timeout: 2s"))
             group.signal_agent(group.leader, signal.SIGHUP)
             await commit
-            assert primary.psql(NAMES) == ""
+            assert primary.psql(SHOW_SYNC_NAMES) == ""
         finally:
             os.kill(receiver, signal.SIGCONT)

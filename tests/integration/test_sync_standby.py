@@ -28,7 +28,7 @@ from tests.servers.postgres import PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
 VERSIONS = oldest_and_newest()
-UNTUNED = {"wal_sender_timeout": "60s"}
+DEFAULT_TIMEOUT = {"wal_sender_timeout": "60s"}
 """The Postgres default."""
 
 
@@ -42,11 +42,11 @@ class Group:
 
 
 @asynccontextmanager
-async def streaming(version: str, sender_timeout_s: float | None) -> AsyncIterator[Group]:
+async def streaming_group(version: str, sender_timeout_s: float | None) -> AsyncIterator[Group]:
     async with AsyncExitStack() as stack:
-        primary = stack.enter_context(new_server(version, settings=UNTUNED))
+        primary = stack.enter_context(new_server(version, settings=DEFAULT_TIMEOUT))
         primary.start()
-        standbys = [stack.enter_context(standby_of(primary, node, settings=UNTUNED)) for node in ("b", "c")]
+        standbys = [stack.enter_context(standby_of(primary, node, settings=DEFAULT_TIMEOUT)) for node in ("b", "c")]
         primary.wait_streaming(2)
         primary.psql("CREATE TABLE t (i int)")
         servers = zip((primary, *standbys), ("a", "b", "c"), strict=True)
@@ -64,26 +64,26 @@ def receiver_of(server: PostgresServer) -> int:
     return int(server.psql("SELECT pid FROM pg_stat_wal_receiver"))
 
 
-def senders_of(primary: PostgresServer, node: str) -> int:
+def sender_count(primary: PostgresServer, node: str) -> int:
     return primary.psql("SELECT application_name FROM pg_stat_replication").splitlines().count(node)
 
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
-async def test_a_standby_says_itself_how_soon_its_sender_gives_it_up(version: str) -> None:
-    async with streaming(version, sender_timeout_s=2.0) as group:
+async def test_standby_sets_the_timeout_of_its_wal_sender(version: str) -> None:
+    async with streaming_group(version, sender_timeout_s=2.0) as group:
         receiver = receiver_of(group.b.server)
         freeze(receiver)
         try:
-            began = time.monotonic()
-            await eventually_async(lambda: senders_of(group.a.server, "b") == 0, 20, "the sender of b times out")
-            assert time.monotonic() - began > 0.9
-            assert senders_of(group.a.server, "c") == 1
+            started_s = time.monotonic()
+            await eventually_async(lambda: sender_count(group.a.server, "b") == 0, 20, "the sender of b times out")
+            assert time.monotonic() - started_s > 0.9
+            assert sender_count(group.a.server, "c") == 1
         finally:
             os.kill(receiver, signal.SIGCONT)
-        await eventually_async(lambda: senders_of(group.a.server, "b") == 1, 30, "b streams again")
+        await eventually_async(lambda: sender_count(group.a.server, "b") == 1, 30, "b streams again")
 
 
-class Eyes:
+class PrimaryObserver:
     """Polls a primary as its agent does."""
 
     def __init__(self, group: Group) -> None:
@@ -91,24 +91,24 @@ class Eyes:
         self._service = PostgresAdapter(group.a.instance, {"b": group.b.upstream, "c": group.c.upstream}, 0.3)
         self._service.set_replica_names({"b": "", "c": ""})
         self._clock = SystemClock()
-        self._before = ServiceView(ServiceState.UNKNOWN)
+        self._previous = ServiceView(ServiceState.UNKNOWN)
 
-    async def look(self, *, write: bool) -> dict[str, Replica]:
+    async def poll(self, *, write: bool) -> dict[str, Replica]:
         """Poll the primary, after a write if `write` is set, and return its standbys by name."""
         if write:
             await asyncio.to_thread(self._primary.server.psql, "INSERT INTO t VALUES (1)")
-        seen = await self._service.read(2.0)
-        assert seen.state is ServiceState.PRIMARY, seen.sentence
+        observation = await self._service.read(2.0)
+        assert observation.state is ServiceState.PRIMARY, observation.sentence
         now = self._clock.now()
-        self._before = replace(with_signs_of_life(self._before, seen, now), polled_at=now)
-        return {r.name: r for r in self._before.replicas}
+        self._previous = replace(with_signs_of_life(self._previous, observation, now), polled_at=now)
+        return {replica.name: replica for replica in self._previous.replicas}
 
     async def wait_alive(self, *names: str, write: bool) -> None:
         """Poll until the latest poll has seen a response from each of these standbys."""
 
         async def alive() -> bool:
-            seen = await self.look(write=write)
-            return all(name in seen and seen[name].last_alive_at == self._before.polled_at for name in names)
+            replicas = await self.poll(write=write)
+            return all(name in replicas and replicas[name].last_alive_at == self._previous.polled_at for name in names)
 
         await eventually_async(alive, 10, f"{names} answer")
 
@@ -117,25 +117,25 @@ class Eyes:
 
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
-async def test_a_silent_standby_is_seen_while_postgres_still_calls_it_streaming(version: str) -> None:
-    async with streaming(version, sender_timeout_s=None) as group:
-        eyes = Eyes(group)
+async def test_silent_standby_is_detected_while_postgres_still_reports_streaming(version: str) -> None:
+    async with streaming_group(version, sender_timeout_s=None) as group:
+        observer = PrimaryObserver(group)
         try:
             for write in (False, False, True, True):
-                await eyes.wait_alive("b", "c", write=write)
+                await observer.wait_alive("b", "c", write=write)
             receiver = receiver_of(group.b.server)
             freeze(receiver)
             try:
-                silent_since = (await eyes.look(write=True))["b"].last_alive_at
+                silent_since = (await observer.poll(write=True))["b"].last_alive_at
                 for write in (False, True, False, True):
-                    await eyes.wait_alive("c", write=write)
-                    b = (await eyes.look(write=write))["b"]
+                    await observer.wait_alive("c", write=write)
+                    b = (await observer.poll(write=write))["b"]
                     assert (b.streaming, b.last_alive_at) == (True, silent_since)
             finally:
                 os.kill(receiver, signal.SIGCONT)
-            await eyes.wait_alive("b", "c", write=True)
+            await observer.wait_alive("b", "c", write=True)
         finally:
-            await eyes.close()
+            await observer.close()
 
 
 # ------------------------------------------------------------------ a complete group with agents
@@ -153,7 +153,7 @@ async def group(postgres_bin: Path) -> AsyncIterator[TestGroup]:
 
 
 @pytest.mark.timed
-async def test_commits_wait_for_a_dead_standby_as_long_as_sync_timeout_and_say_so(group: TestGroup) -> None:
+async def test_commits_wait_sync_timeout_for_a_dead_standby_and_status_names_it(group: TestGroup) -> None:
     primary = group.cluster.servers[group.leader]
 
     async def sync_set() -> tuple[str, ...]:
@@ -164,24 +164,24 @@ async def test_commits_wait_for_a_dead_standby_as_long_as_sync_timeout_and_say_s
     receiver = receiver_of(group.cluster.servers[dead])
     freeze(receiver)
     try:
-        began = time.monotonic()
+        started_s = time.monotonic()
         commit = asyncio.create_task(asyncio.to_thread(primary.psql, "CREATE TABLE waited_for ()"))
 
-        async def is_said() -> bool:
+        async def is_reported() -> bool:
             status = await group.status(group.leader)
             return status is not None and status.sync_wait is not None and status.sync_wait.standbys == (dead,)
 
-        await eventually_async(is_said, SYNC_TIMEOUT_S, "the status names the standby that commits wait for")
+        await eventually_async(is_reported, SYNC_TIMEOUT_S, "the status names the standby that commits wait for")
         await commit
-        waited_s = time.monotonic() - began
+        waited_s = time.monotonic() - started_s
         assert SYNC_TIMEOUT_S - SLACK_S < waited_s < limit_s(SYNC_TIMEOUT_S + SLACK_S), group.logs()
         [other] = (name for name in group.others if name != dead)
 
-        async def other_is_in() -> bool:
+        async def is_other_in_sync_set() -> bool:
             return await sync_set() == (other,)
 
-        await eventually_async(other_is_in, 20, f"{other} is in the set instead")
-        assert await group.leads(but=dead) == group.leader
+        await eventually_async(is_other_in_sync_set, 20, f"{other} is in the set instead")
+        assert await group.current_leader(other_than=dead) == group.leader
     finally:
         os.kill(receiver, signal.SIGCONT)
-    assert await group.whole() == group.leader
+    assert await group.wait_healthy() == group.leader

@@ -34,7 +34,7 @@ NAME = "server.dc1.consul"
 
 
 @pytest.fixture
-def keys(tmp_path: Path) -> dict[str, str]:
+def tls_options(tmp_path: Path) -> dict[str, str]:
     ca = trustme.CA()
     ca.cert_pem.write_to_path(tmp_path / "ca.pem")
     for side, name in (("server", NAME), ("client", "quorate")):
@@ -44,7 +44,7 @@ def keys(tmp_path: Path) -> dict[str, str]:
     return {"ca": f"{tmp_path}/ca.pem", "cert": f"{tmp_path}/client.pem", "key": f"{tmp_path}/client.key", "tls_server_name": NAME}
 
 
-HTTP = """\
+HTTP_CONFIG = """\
 coordination: {local: {path: /c}}
 nodes: {n1: {}}
 checks:
@@ -72,7 +72,9 @@ notifications: {n: {webhook: {url: "https://AT/notification", KEYS}}}
 LEADER = Leader("a", 1, "n1", "192.0.2.1", 5432)
 
 
-async def test_every_http_client(keys: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_every_http_client_honours_the_tls_options(
+    tls_options: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     reached: dict[str, str | None] = {}
 
     async def record(request: web.BaseRequest) -> web.Response:
@@ -85,7 +87,7 @@ async def test_every_http_client(keys: dict[str, str], tmp_path: Path, monkeypat
     await runner.setup()
     context = server_context(tmp_path / "server.pem", tmp_path / "server.key", tmp_path / "ca.pem")
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
-    text = HTTP.replace("AT", f"127.0.0.1:{runner.addresses[0][1]}").replace("KEYS", json.dumps(keys)[1:-1])
+    text = HTTP_CONFIG.replace("AT", f"127.0.0.1:{runner.addresses[0][1]}").replace("KEYS", json.dumps(tls_options)[1:-1])
     configuration = parse(text.replace("HEADERS", f"{tmp_path}/headers"), "f", {})
     endpoints = build_endpoints("a", configuration.groups["a"])
     requests = [
@@ -104,7 +106,7 @@ async def test_every_http_client(keys: dict[str, str], tmp_path: Path, monkeypat
     assert reached.keys() == {"http", "traefik", "_ping", "checked", "fence", "fenced", "powerdns", "cloudflare", "step", "notification"}
 
 
-CONSUL = """\
+CONSUL_CONFIG = """\
 coordination: {consul: {url: URLS, KEYS}}
 nodes: {n1: {}}
 checks: {consul: {type: consul, url: "URL"}}
@@ -117,13 +119,13 @@ groups:
 """
 
 
-async def test_everything_reaches_consul_with_the_coordinators_settings(keys: dict[str, str], tmp_path: Path) -> None:
+async def test_everything_reaches_consul_with_the_coordinators_settings(tls_options: dict[str, str], tmp_path: Path) -> None:
     (address,) = free_loopback_addresses(1)
-    tls = Tls(tmp_path / "ca.pem", tmp_path / "server.pem", tmp_path / "server.key", ask_for_client_cert=True)
-    with loopback_cluster(require_part("Consul"), servers=1, tls=tls, addresses=(address,)), refused() as down:
+    tls = Tls(tmp_path / "ca.pem", tmp_path / "server.pem", tmp_path / "server.key", requires_client_cert=True)
+    with loopback_cluster(require_part("Consul"), servers=1, tls=tls, addresses=(address,)), refused() as closed_port:
         url = f"https://{address}:{tls.port}"
-        text = CONSUL.replace("URLS", json.dumps([f"https://127.0.0.1:{down}", url])).replace("URL", url)
-        configuration = parse(text.replace("KEYS", json.dumps(keys)[1:-1]), "f", {})
+        text = CONSUL_CONFIG.replace("URLS", json.dumps([f"https://127.0.0.1:{closed_port}", url])).replace("URL", url)
+        configuration = parse(text.replace("KEYS", json.dumps(tls_options)[1:-1]), "f", {})
         coordinator = await open_coordinator(configuration, SystemClock())
         assert (await coordinator.read("a/", 30)).entries == {}
         await coordinator.close()

@@ -11,17 +11,17 @@ from subprocess import PIPE, Popen
 
 import pytest
 
-from tests.lab.network import ROOT, Host, Network, why_impossible
+from tests.lab.network import ROOT, Host, Network, unsupported_reason
 from tests.plugins.left_out import left_out
 from tests.polling import eventually
 
 pytestmark = pytest.mark.slow
 
 PROGRAM = Path(__file__).parent / "agents" / "vip_hand.py"
-FOUR = "192.0.2.100/24"
-SIX = "2001:db8::64/64"
-BOTH = pytest.mark.parametrize("vip", [FOUR, SIX], ids=["ipv4", "ipv6"])
-KNOCK = """
+IPV4_VIP = "192.0.2.100/24"
+IPV6_VIP = "2001:db8::64/64"
+BOTH_FAMILIES = pytest.mark.parametrize("vip", [IPV4_VIP, IPV6_VIP], ids=["ipv4", "ipv6"])
+CONNECT_SCRIPT = """
 import socket, sys
 try:
     socket.create_connection((sys.argv[1], 9), timeout=0.8)
@@ -34,14 +34,14 @@ except OSError as error:
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    why = why_impossible()
-    if why is not None:
-        left_out(f"a VIP between hosts: {why}", "run the tests as root of a host with nft")
-    with Network() as made:
-        yield made
+    reason = unsupported_reason()
+    if reason is not None:
+        left_out(f"a VIP between hosts: {reason}", "run the tests as root of a host with nft")
+    with Network() as lab_network:
+        yield lab_network
 
 
-class Hand:
+class VipProcess:
     """A helper process on a host that applies commands to one VIP. It reads one command per line and prints one reply."""
 
     def __init__(self, host: Host, vip: str) -> None:
@@ -50,17 +50,17 @@ class Hand:
         self.process: Popen[str] = host.popen(command, stdin=PIPE, stdout=PIPE, text=True, cwd=ROOT)
         self.vip = vip
 
-    def do(self, order: str) -> str:
+    def do(self, command: str) -> str:
         assert self.process.stdin is not None
         assert self.process.stdout is not None
-        self.process.stdin.write(order + "\n")
+        self.process.stdin.write(command + "\n")
         self.process.stdin.flush()
         return self.process.stdout.readline().strip()
 
-    def has_it(self) -> bool:
+    def has_vip(self) -> bool:
         return self.vip.partition("/")[0] + "/" in self.host.run(["ip", "-o", "addr", "show"]).stdout
 
-    def end(self) -> None:
+    def close(self) -> None:
         self.process.kill()
         self.process.communicate()
 
@@ -71,152 +71,154 @@ def hosts(network: Network) -> tuple[Host, Host, Host]:
 
 
 @pytest.fixture(scope="module")
-def all_hands(hosts: tuple[Host, Host, Host]) -> Iterator[dict[str, tuple[Hand, Hand]]]:
-    made = {vip: (Hand(hosts[0], vip), Hand(hosts[1], vip)) for vip in (FOUR, SIX)}
+def vip_processes(hosts: tuple[Host, Host, Host]) -> Iterator[dict[str, tuple[VipProcess, VipProcess]]]:
+    processes = {vip: (VipProcess(hosts[0], vip), VipProcess(hosts[1], vip)) for vip in (IPV4_VIP, IPV6_VIP)}
     try:
-        for hand in (each for pair in made.values() for each in pair):
-            assert hand.do("probe") == "nobody"  # once, so that everything is imported and the links are up
-        yield made
+        for process in (item for pair in processes.values() for item in pair):
+            assert process.do("probe") == "nobody"  # once, so that everything is imported and the links are up
+        yield processes
     finally:
-        for hand in (each for pair in made.values() for each in pair):
-            hand.end()
+        for process in (item for pair in processes.values() for item in pair):
+            process.close()
 
 
 @pytest.fixture
-def tools(hosts: tuple[Host, Host, Host], all_hands: dict[str, tuple[Hand, Hand]], vip: str) -> Iterator[tuple[Hand, Hand, Host]]:
+def testbed(
+    hosts: tuple[Host, Host, Host], vip_processes: dict[str, tuple[VipProcess, VipProcess]], vip: str
+) -> Iterator[tuple[VipProcess, VipProcess, Host]]:
     """Provide the helper processes of both hosts and the client. No host has the VIP before or after the test."""
-    one, two = all_hands[vip]
-    yield one, two, hosts[2]
-    for hand in (one, two):
-        hand.process.send_signal(signal.SIGCONT)
-        assert hand.do("drop") == "done"
+    host1, host2 = vip_processes[vip]
+    yield host1, host2, hosts[2]
+    for process in (host1, host2):
+        process.process.send_signal(signal.SIGCONT)
+        assert process.do("drop") == "done"
     hosts[2].run(["ip", "neigh", "flush", "all"])
 
 
 def is_reached(client: Host, vip: str) -> bool:
     """Return whether a single SYN to a closed port is refused. The timeout is shorter than the retransmission after one second."""
-    return client.run([sys.executable, "-I", "-S", "-c", KNOCK, vip.partition("/")[0]]).stdout.strip() == "refused"
+    return client.run([sys.executable, "-I", "-S", "-c", CONNECT_SCRIPT, vip.partition("/")[0]]).stdout.strip() == "refused"
 
 
-def who_answers(client: Host, vip: str) -> str:
+def mac_behind(client: Host, vip: str) -> str:
     """Return the MAC address that the client has cached for the VIP after sending one packet."""
     assert is_reached(client, vip)
-    found = client.run(["ip", "neigh", "show", vip.partition("/")[0]]).stdout.split()
-    return found[found.index("lladdr") + 1]
+    fields = client.run(["ip", "neigh", "show", vip.partition("/")[0]]).stdout.split()
+    return fields[fields.index("lladdr") + 1]
 
 
-@BOTH
-def test_the_clients_next_packet_goes_to_the_new_host(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    one, two, client = tools
-    assert one.do("raise 5") == "done"
-    first = who_answers(client, vip)
-    assert one.do("drop") == "done"
-    assert two.do("raise 5") == "done"
-    assert who_answers(client, vip) != first
+@BOTH_FAMILIES
+def test_clients_next_packet_goes_to_the_new_host(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+    host1, host2, client = testbed
+    assert host1.do("raise 5") == "done"
+    first = mac_behind(client, vip)
+    assert host1.do("drop") == "done"
+    assert host2.do("raise 5") == "done"
+    assert mac_behind(client, vip) != first
 
 
-@BOTH
-def test_without_an_announcement_it_would_not(tools: tuple[Hand, Hand, Host], vip: str) -> None:
+@BOTH_FAMILIES
+def test_client_misses_the_new_host_without_an_announcement(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     """The control case for the test above: without an announcement, the client keeps sending to the old host."""
-    one, two, client = tools
-    assert one.do("raise 5") == "done"
+    host1, host2, client = testbed
+    assert host1.do("raise 5") == "done"
     assert is_reached(client, vip)
-    assert one.do("drop") == "done"
-    two.host.run(["ip", "addr", "add", vip, "dev", _interface(two.host), *(["nodad"] if vip == SIX else [])])
+    assert host1.do("drop") == "done"
+    host2.host.run(["ip", "addr", "add", vip, "dev", _interface(host2.host), *(["nodad"] if vip == IPV6_VIP else [])])
     assert not is_reached(client, vip)
-    assert two.do("announce") == "done"
+    assert host2.do("announce") == "done"
     assert is_reached(client, vip)
 
 
-@BOTH
-def test_it_vanishes_when_nobody_renews_it(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    one, _, client = tools
-    began = time.monotonic()
-    assert one.do("raise 4.2") == "done"
-    one.process.send_signal(signal.SIGSTOP)
+@BOTH_FAMILIES
+def test_vip_expires_when_it_is_not_renewed(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+    host1, _, client = testbed
+    started_s = time.monotonic()
+    assert host1.do("raise 4.2") == "done"
+    host1.process.send_signal(signal.SIGSTOP)
     assert is_reached(client, vip)
-    eventually(lambda: not one.has_it(), 5, "the kernel removes the VIP")
-    assert time.monotonic() - began >= 4.2
+    eventually(lambda: not host1.has_vip(), 5, "the kernel removes the VIP")
+    assert time.monotonic() - started_s >= 4.2
     assert not is_reached(client, vip)
 
 
-@BOTH
-def test_renewed_it_stays_and_a_vanished_one_is_not_brought_back(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    one, _, _ = tools
-    assert one.do("raise 3") == "done"
+@BOTH_FAMILIES
+def test_renewal_keeps_the_vip_but_does_not_restore_an_expired_one(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+    host1, _, _ = testbed
+    assert host1.do("raise 3") == "done"
     end = time.monotonic() + 5
     while time.monotonic() < end:
-        assert one.do("renew 3") == "renewed"
-    assert one.has_it()
-    eventually(lambda: not one.has_it(), 5)
-    assert one.do("renew 1") == "gone"
-    assert not one.has_it()
-    assert one.do("raise forever") == "done"
-    assert "forever" in one.host.run(["ip", "addr", "show", "to", vip.partition("/")[0]]).stdout
+        assert host1.do("renew 3") == "renewed"
+    assert host1.has_vip()
+    eventually(lambda: not host1.has_vip(), 5)
+    assert host1.do("renew 1") == "gone"
+    assert not host1.has_vip()
+    assert host1.do("raise forever") == "done"
+    assert "forever" in host1.host.run(["ip", "addr", "show", "to", vip.partition("/")[0]]).stdout
 
 
-@BOTH
-def test_an_address_that_answers_elsewhere_is_not_raised(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    one, two, _ = tools
-    assert one.do("raise 10") == "done"
-    shown = one.host.run(["ip", "link", "show", _interface(one.host)]).stdout.split()
-    mac = shown[shown.index("link/ether") + 1]
-    assert two.do("raise 10") == f"{vip.partition('/')[0]} answers elsewhere, from {mac}: it is not raised while that is so"
-    assert not two.has_it()
-    assert two.do("probe") == mac
-    assert one.do("probe") == "nobody"  # the host's own VIP is not a conflict
-    assert one.do("drop") == "done"
-    assert two.do("raise 10") == "done"
+@BOTH_FAMILIES
+def test_vip_in_use_on_another_host_is_not_assigned(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+    host1, host2, _ = testbed
+    assert host1.do("raise 10") == "done"
+    fields = host1.host.run(["ip", "link", "show", _interface(host1.host)]).stdout.split()
+    mac = fields[fields.index("link/ether") + 1]
+    assert host2.do("raise 10") == f"{vip.partition('/')[0]} answers elsewhere, from {mac}: it is not raised while that is so"
+    assert not host2.has_vip()
+    assert host2.do("probe") == mac
+    assert host1.do("probe") == "nobody"  # the host's own VIP is not a conflict
+    assert host1.do("drop") == "done"
+    assert host2.do("raise 10") == "done"
 
 
-@BOTH
-def test_a_host_never_speaks_from_it_and_keeps_its_own_route(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    one, _, client = tools
-    family = "-6" if vip == SIX else "-4"
-    routes = one.host.run(["ip", family, "route"]).stdout
-    assert one.do("raise 2") == "done"
-    assert one.host.run(["ip", family, "route"]).stdout == routes
-    target = "2001:db8::d" if vip == SIX else client.address
-    said = one.host.run(["ip", family, "route", "get", target]).stdout.split()
-    assert said[said.index("src") + 1] != vip.partition("/")[0]
-    eventually(lambda: not one.has_it(), 5)
-    assert one.host.run(["ip", family, "route"]).stdout == routes
+@BOTH_FAMILIES
+def test_vip_is_never_a_source_address_and_leaves_routes_unchanged(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+    host1, _, client = testbed
+    family = "-6" if vip == IPV6_VIP else "-4"
+    routes = host1.host.run(["ip", family, "route"]).stdout
+    assert host1.do("raise 2") == "done"
+    assert host1.host.run(["ip", family, "route"]).stdout == routes
+    target = "2001:db8::d" if vip == IPV6_VIP else client.address
+    output = host1.host.run(["ip", family, "route", "get", target]).stdout.split()
+    assert output[output.index("src") + 1] != vip.partition("/")[0]
+    eventually(lambda: not host1.has_vip(), 5)
+    assert host1.host.run(["ip", family, "route"]).stdout == routes
 
 
-@BOTH
-def test_what_a_hand_added_is_dropped_wherever_it_stands(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    one, _, _ = tools
-    one.host.run(["ip", "addr", "add", f"{vip.partition('/')[0]}/{128 if vip == SIX else 32}", "dev", "lo"])
-    assert one.has_it()
-    assert one.do("drop") == "done"
-    assert not one.has_it()
+@BOTH_FAMILIES
+def test_manually_added_vip_is_removed_from_any_interface(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+    host1, _, _ = testbed
+    host1.host.run(["ip", "addr", "add", f"{vip.partition('/')[0]}/{128 if vip == IPV6_VIP else 32}", "dev", "lo"])
+    assert host1.has_vip()
+    assert host1.do("drop") == "done"
+    assert not host1.has_vip()
 
 
-@BOTH
-def test_a_permission_that_ends_meanwhile_leaves_nothing(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    one, _, _ = tools
-    assert one.vip == vip
-    assert one.do("raise late") == "the lease ran out"
-    assert not one.has_it()
+@BOTH_FAMILIES
+def test_vip_is_removed_if_the_lease_expires_while_it_is_assigned(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+    host1, _, _ = testbed
+    assert host1.vip == vip
+    assert host1.do("raise late") == "the lease ran out"
+    assert not host1.has_vip()
 
 
-@BOTH
-def test_the_watchdog_takes_it_off_without_the_agent(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    one, _, _ = tools
-    assert one.do("raise forever") == "done"
+@BOTH_FAMILIES
+def test_watchdog_removes_the_vip_without_the_agent(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+    host1, _, _ = testbed
+    assert host1.do("raise forever") == "done"
     program = f"from agent.watchdog.address import remove_address; print(remove_address({vip!r}) or 'off')"
-    assert one.host.run([sys.executable, "-c", f"import sys; sys.path.insert(0, {str(ROOT)!r}); {program}"]).stdout == "off\n"
-    assert not one.has_it()
+    assert host1.host.run([sys.executable, "-c", f"import sys; sys.path.insert(0, {str(ROOT)!r}); {program}"]).stdout == "off\n"
+    assert not host1.has_vip()
 
 
-def test_where_no_interface_fits_it_says_so(hosts: tuple[Host, Host, Host]) -> None:
-    hand = Hand(hosts[0], "198.51.100.7/24")
+def test_vip_without_a_matching_interface_is_reported(hosts: tuple[Host, Host, Host]) -> None:
+    process = VipProcess(hosts[0], "198.51.100.7/24")
     try:
-        said = hand.do("raise 5")
-        assert said == "cannot assign 198.51.100.7: no interface of this host has an address in 198.51.100.0/24. Set `interface`"
-        assert hand.do("drop") == "done"
+        output = process.do("raise 5")
+        assert output == "cannot assign 198.51.100.7: no interface of this host has an address in 198.51.100.0/24. Set `interface`"
+        assert process.do("drop") == "done"
     finally:
-        hand.end()
+        process.close()
 
 
 def _interface(host: Host) -> str:

@@ -16,41 +16,45 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.lab.network import ROOT, Network, why_impossible
+from tests.lab.network import ROOT, Network, unsupported_reason
 from tests.lab.servers.consul.consul import ServerPlan
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually
-from tests.unit.actions.netns import MOVE
+from tests.unit.actions.netns import VIP_SCRIPT
 
 pytestmark = pytest.mark.slow
 
-HELD = ("192.0.2.100", "2001:db8::64")
-KEPT = "192.0.2.101"
-OWN = "192.0.2.102"
-OURS = {*HELD, KEPT, OWN}
-BEHIND = "198.51.100.0/24"
+NETLINK_VIPS = ("192.0.2.100", "2001:db8::64")
+KEEPALIVED_VIP = "192.0.2.101"
+EXEC_VIP = "192.0.2.102"
+ALL_VIPS = {*NETLINK_VIPS, KEEPALIVED_VIP, EXEC_VIP}
+ROUTED_NETWORK = "198.51.100.0/24"
 GATEWAY = "192.0.2.50"
 
 
-class Site:
+class Lab:
     """The hosts h1 and h2, each with an agent and keepalived, and a third host with Consul."""
 
     def __init__(self, network: Network) -> None:
         self.network = network
         self.store = network.add("store", 20)
         self.hosts = {f"h{n}": network.add(f"h{n}", 10 + n) for n in (1, 2)}
-        shown = self.hosts["h1"].run(["ip", "-o", "-4", "addr", "show", "to", "192.0.2.11"]).stdout
-        self.interface = shown.split()[1]
-        self.move = network.folder / "move"
-        self.move.write_text(MOVE)
-        self.move.chmod(0o755)
+        output = self.hosts["h1"].run(["ip", "-o", "-4", "addr", "show", "to", "192.0.2.11"]).stdout
+        self.interface = output.split()[1]
+        self.move_script = network.directory / "move"
+        self.move_script.write_text(VIP_SCRIPT)
+        self.move_script.chmod(0o755)
 
     def write_configuration(self) -> None:
-        run = {verb: [str(self.move), verb] for verb in ("up", "down", "check")}
+        run = {verb: [str(self.move_script), verb] for verb in ("up", "down", "check")}
         vips = [
-            {"address": [f"{HELD[0]}/24", f"{HELD[1]}/64"], "label": "db", "routes": [{"to": BEHIND, "via": GATEWAY}]},
-            {"mode": "keepalived", "address": f"{KEPT}/24", "track_file": "/run/quorate/pg-main.vip"},
-            {"mode": "exec", "address": f"{OWN}/24", "interface": self.interface, **run},
+            {
+                "address": [f"{NETLINK_VIPS[0]}/24", f"{NETLINK_VIPS[1]}/64"],
+                "label": "db",
+                "routes": [{"to": ROUTED_NETWORK, "via": GATEWAY}],
+            },
+            {"mode": "keepalived", "address": f"{KEEPALIVED_VIP}/24", "track_file": "/run/quorate/pg-main.vip"},
+            {"mode": "exec", "address": f"{EXEC_VIP}/24", "interface": self.interface, **run},
         ]
         group = {
             "engine": "service",
@@ -59,53 +63,53 @@ class Site:
             "follows_leader": [{"vip": vip} for vip in vips],
             "service": {"runs": "everywhere"},
         }
-        whole = {
-            "state_dir": str(self.network.folder / "state"),
+        tree = {
+            "state_dir": str(self.network.directory / "state"),
             "coordination": {"consul": {"url": f"http://{self.store.address}:8500"}},
             "nodes": {name: {"address": host.address, "api": f"{host.address}:8480"} for name, host in self.hosts.items()},
             "groups": {"pg-main": group},
         }
-        (self.network.folder / "quorate.yaml").write_text(yaml.safe_dump(whole))
+        (self.network.directory / "quorate.yaml").write_text(yaml.safe_dump(tree))
 
     def start_consul(self, binary: Path) -> None:
-        plan = ServerPlan("store", self.network.folder / "consul", binary, self.store.address)
-        plan.folder.mkdir()
-        file = plan.folder / "consul.json"
+        plan = ServerPlan("store", self.network.directory / "consul", binary, self.store.address)
+        plan.directory.mkdir()
+        file = plan.directory / "consul.json"
         file.write_text(json.dumps(plan.configuration()))
-        self.store.keep("consul", [str(binary), "agent", f"-config-file={file}"], plan.folder / "log")
+        self.store.start_unit("consul", [str(binary), "agent", f"-config-file={file}"], plan.directory / "log")
 
-    def agent(self, name: str, *words: str) -> list[str]:
-        return [sys.executable, "-m", "agent", *words, "--config", str(self.network.folder / "quorate.yaml"), "--node", name]
+    def agent_command(self, name: str, *args: str) -> list[str]:
+        return [sys.executable, "-m", "agent", *args, "--config", str(self.network.directory / "quorate.yaml"), "--node", name]
 
     def start(self, name: str, keepalived: Path) -> None:
         host = self.hosts[name]
-        folder = self.network.folder
+        directory = self.network.directory
         host.run(["mount", "-t", "tmpfs", "none", "/run"])
         host.run(["mkdir", "/run/quorate"])
         text = (ROOT / "docs" / "routing.md").read_text(encoding="utf-8")
-        shown = re.search(r"```\n(# /etc/keepalived/keepalived\.conf.*?)```", text, re.DOTALL)
-        assert shown is not None
-        own = {
+        example = re.search(r"```\n(# /etc/keepalived/keepalived\.conf.*?)```", text, re.DOTALL)
+        assert example is not None
+        replacements = {
             "192.0.2.11:8480": f"{host.address}:8480",
-            "192.0.2.100/24": f"{KEPT}/24",
+            "192.0.2.100/24": f"{KEEPALIVED_VIP}/24",
             "eth0": self.interface,
             "advert_int 1": "advert_int 0.1",
         }
-        configuration = shown[1].replace("global_defs {", "global_defs {\n  vrrp_version 3")
-        for word, instead in own.items():
-            assert word in configuration or host.address in word
-            configuration = configuration.replace(word, instead)
-        (folder / f"{name}.keepalived").write_text(configuration)
-        command = [str(keepalived), "--dont-fork", "--log-console", "--vrrp", "--use-file", str(folder / f"{name}.keepalived")]
-        host.keep("keepalived", command, folder / f"{name}.keepalived.log", restart=False)
-        host.keep("agent", self.agent(name, "agent"), folder / f"{name}.log", {"PYTHONPATH": str(ROOT)}, restart=False)
+        configuration = example[1].replace("global_defs {", "global_defs {\n  vrrp_version 3")
+        for old, new in replacements.items():
+            assert old in configuration or host.address in old
+            configuration = configuration.replace(old, new)
+        (directory / f"{name}.keepalived").write_text(configuration)
+        command = [str(keepalived), "--dont-fork", "--log-console", "--vrrp", "--use-file", str(directory / f"{name}.keepalived")]
+        host.start_unit("keepalived", command, directory / f"{name}.keepalived.log", restart=False)
+        host.start_unit("agent", self.agent_command(name, "agent"), directory / f"{name}.log", {"PYTHONPATH": str(ROOT)}, restart=False)
 
     def held_by(self, name: str) -> set[str]:
-        shown = self.hosts[name].run(["ip", "-o", "addr", "show"]).stdout
-        return {address for address in OURS if f" {address}/" in shown}
+        output = self.hosts[name].run(["ip", "-o", "addr", "show"]).stdout
+        return {address for address in ALL_VIPS if f" {address}/" in output}
 
     def other(self, name: str) -> str:
-        return next(each for each in self.hosts if each != name)
+        return next(candidate for candidate in self.hosts if candidate != name)
 
     def leader(self) -> str | None:
         """Return the host that has all VIPs and routes while the other has none, or None."""
@@ -113,46 +117,46 @@ class Site:
 
     def all_are_on(self, name: str) -> bool:
         other = self.other(name)
-        return self.held_by(name) == OURS and not self.held_by(other) and self.has_route(name) and not self.has_route(other)
+        return self.held_by(name) == ALL_VIPS and not self.held_by(other) and self.has_route(name) and not self.has_route(other)
 
     def has_route(self, name: str) -> bool:
-        return f"{BEHIND} via {GATEWAY}" in self.hosts[name].run(["ip", "route"]).stdout
+        return f"{ROUTED_NETWORK} via {GATEWAY}" in self.hosts[name].run(["ip", "route"]).stdout
 
 
 @contextmanager
-def running() -> Iterator[Site]:
+def running_lab() -> Iterator[Lab]:
     """Run all hosts and their daemons. If the test fails, print their logs."""
-    missing = why_impossible()
+    missing = unsupported_reason()
     if missing is not None:
         left_out(f"{missing}: a VIP of each mode", "run the tests as root with iproute2 and nftables")
     keepalived = require_part("keepalived")
     consul = require_part("Consul")
     with Network() as network:
-        made = Site(network)
-        made.write_configuration()
-        made.start_consul(consul)
-        for name in made.hosts:
-            made.start(name, keepalived)
+        lab = Lab(network)
+        lab.write_configuration()
+        lab.start_consul(consul)
+        for name in lab.hosts:
+            lab.start(name, keepalived)
         try:
-            yield made
+            yield lab
         except BaseException:
-            sys.stderr.write("".join(f"{log.name}:\n{log.read_text()[-6000:]}\n" for log in sorted(network.folder.glob("*.log"))))
+            sys.stderr.write("".join(f"{log.name}:\n{log.read_text()[-6000:]}\n" for log in sorted(network.directory.glob("*.log"))))
             raise
 
 
-def test_every_vip_is_where_the_leader_is_and_nowhere_else() -> None:
-    with running() as site:
-        leader = eventually(site.leader, 90, "all VIPs and routes are on one host")
-        here = site.hosts[leader]
-        there = site.hosts[site.other(leader)]
-        assert "db" in here.run(["ip", "-4", "addr", "show", "to", HELD[0]]).stdout.split()
-        for address in (HELD[0], OWN):
-            here.run(["ip", "addr", "del", f"{address}/24", "dev", site.interface])
-            there.run(["ip", "addr", "add", f"{address}/24", "dev", site.interface])
-        here.run(["ip", "route", "del", BEHIND])
-        log = site.network.folder / f"{leader}.log"
-        leader = eventually(site.leader, 60, "manual changes are corrected")
-        assert f"vip {OWN}: present -> absent" in log.read_text(), "the loss is logged (keepalived may fix its VIP before a poll)"
-        site.hosts[leader].hold("agent", signal.SIGKILL)
-        heir = site.other(leader)
-        eventually(lambda: site.all_are_on(heir), 60, "all VIPs move, keepalived's through its second condition")
+def test_every_vip_is_on_the_leader_and_nowhere_else() -> None:
+    with running_lab() as lab:
+        leader = eventually(lab.leader, 90, "all VIPs and routes are on one host")
+        leader_host = lab.hosts[leader]
+        other_host = lab.hosts[lab.other(leader)]
+        assert "db" in leader_host.run(["ip", "-4", "addr", "show", "to", NETLINK_VIPS[0]]).stdout.split()
+        for address in (NETLINK_VIPS[0], EXEC_VIP):
+            leader_host.run(["ip", "addr", "del", f"{address}/24", "dev", lab.interface])
+            other_host.run(["ip", "addr", "add", f"{address}/24", "dev", lab.interface])
+        leader_host.run(["ip", "route", "del", ROUTED_NETWORK])
+        log = lab.network.directory / f"{leader}.log"
+        leader = eventually(lab.leader, 60, "manual changes are corrected")
+        assert f"vip {EXEC_VIP}: present -> absent" in log.read_text(), "the loss is logged (keepalived may fix its VIP before a poll)"
+        lab.hosts[leader].stop_unit("agent", signal.SIGKILL)
+        new_leader = lab.other(leader)
+        eventually(lambda: lab.all_are_on(new_leader), 60, "all VIPs move, keepalived's through its second condition")

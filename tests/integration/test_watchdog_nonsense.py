@@ -16,10 +16,10 @@ from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.host import read_clocks
 from agent.watchdog.protocol import Adopt, GroupReport, HandOver, Register, Request, Suspend, UseDevice, decode_reply, encode
 from tests.polling import limit_s
-from tests.servers.watchdog_process import BUDGET_S, OWN_DELAY_S, UID, Running, in_production, sleeper
+from tests.servers.watchdog_process import BUDGET_S, OBSERVATION_MARGIN_S, UID, WatchdogProcess, mark_as_primary, sleeper
 
-MOST = 1000
-ABSURD = (
+MAX_MESSAGES = 1000
+INVALID_VALUES = (
     0,
     1,
     -1,
@@ -42,12 +42,12 @@ ABSURD = (
 )
 
 
-def nonsense(draw: random.Random, now_ns: int) -> bytes:
+def invalid_message(rng: random.Random, now_ns: int) -> bytes:
     """Return a message that must not move the deadline of group g in epoch 1: truncated, invalid, or with a wrong epoch or time."""
-    kind = draw.randrange(5)
+    kind = rng.randrange(5)
     if kind == 0:
-        return draw.randbytes(draw.randrange(1, 300))
-    verbs: list[Request] = [
+        return rng.randbytes(rng.randrange(1, 300))
+    requests: list[Request] = [
         HandOver("g", 1, now_ns, now_ns, "n"),
         Suspend("g", 1),
         protocol.Release("g"),
@@ -55,48 +55,54 @@ def nonsense(draw: random.Random, now_ns: int) -> bytes:
         Adopt("g"),
         UseDevice("/nowhere/watchdog", 4),
     ]
-    message = json.loads(encode(draw.choice(verbs)))
+    message = json.loads(encode(rng.choice(requests)))
     if kind == 1:  # a wrong epoch, or a time that is past, earlier or too far ahead
-        far = draw.choice([0, 1, now_ns - 1, now_ns + 10**6, now_ns + 700 * NANOSECONDS, 2**63 - 1])
-        other = HandOver("g", draw.choice([0, 2, 99]), now_ns + 5 * NANOSECONDS, now_ns + 5 * NANOSECONDS, "n")
-        return encode(draw.choice([HandOver("g", 1, far, far, "n"), HandOver("g", 1, far, now_ns, "n"), other, Suspend("g", 2)]))
+        bad_time_ns = rng.choice([0, 1, now_ns - 1, now_ns + 10**6, now_ns + 700 * NANOSECONDS, 2**63 - 1])
+        other = HandOver("g", rng.choice([0, 2, 99]), now_ns + 5 * NANOSECONDS, now_ns + 5 * NANOSECONDS, "n")
+        return encode(
+            rng.choice(
+                [HandOver("g", 1, bad_time_ns, bad_time_ns, "n"), HandOver("g", 1, bad_time_ns, now_ns, "n"), other, Suspend("g", 2)]
+            )
+        )
     if kind == 2:
-        whole = encode(draw.choice(verbs))
-        return whole[: draw.randrange(1, len(whole))]
-    key = draw.choice(sorted(message))
-    value = draw.choice([wrong for wrong in ABSURD if not (key == "nonce" and isinstance(wrong, str)) and wrong != message[key]])
-    broken = {**message, key: value} if kind == 3 else {name: what for name, what in message.items() if name != key}
+        encoded = encode(rng.choice(requests))
+        return encoded[: rng.randrange(1, len(encoded))]
+    key = rng.choice(sorted(message))
+    value = rng.choice(
+        [candidate for candidate in INVALID_VALUES if not (key == "nonce" and isinstance(candidate, str)) and candidate != message[key]]
+    )
+    broken = {**message, key: value} if kind == 3 else {name: field_value for name, field_value in message.items() if name != key}
     return json.dumps(broken).encode()
 
 
 @pytest.mark.timed
-def test_nonsense_neither_moves_nor_ends_a_deadline(tmp_path: Path) -> None:
+def test_invalid_messages_neither_move_nor_cancel_a_deadline(tmp_path: Path) -> None:
     """Every message gets a reply, mostly a refusal. The original deadline fires on time, and no other process is killed."""
-    draw = random.Random(5)  # noqa: S311 - a fixed seed for repeatable messages
+    rng = random.Random(5)  # noqa: S311 - a fixed seed for repeatable messages
     state, data, bystander = (tmp_path / name for name in ("state", "data", "bystander"))
-    for folder in (state, data, bystander):
-        folder.mkdir()
+    for directory in (state, data, bystander):
+        directory.mkdir()
     with ExitStack() as stack:
-        running = Running(state, stack)
-        running.ask(Register("g", str(data), UID, BUDGET_S))
-        acknowledged = running.arm(4.0)
+        watchdog = WatchdogProcess(state, stack)
+        watchdog.ask(Register("g", str(data), UID, BUDGET_S))
+        acknowledged = watchdog.arm(4.0)
         assert isinstance(acknowledged, protocol.Acknowledged)
         deadline = acknowledged.boot_ns / NANOSECONDS
         service = stack.enter_context(sleeper(data))
         other = stack.enter_context(sleeper(bystander))
-        in_production(data, service.pid)
-        said = 0
-        while said < MOST and time.clock_gettime(time.CLOCK_BOOTTIME) < deadline - 1:
-            message = nonsense(draw, read_clocks().boot_ns)
-            running.client.send(message)
-            answer = decode_reply(running.client.recv(protocol.MAX_REPLY_BYTES))
-            assert not isinstance(answer, protocol.Acknowledged), message
-            said += 1
-        assert said > MOST / 10
-        report = running.ask(Adopt("g"))
+        mark_as_primary(data, service.pid)
+        sent = 0
+        while sent < MAX_MESSAGES and time.clock_gettime(time.CLOCK_BOOTTIME) < deadline - 1:
+            message = invalid_message(rng, read_clocks().boot_ns)
+            watchdog.client.send(message)
+            reply = decode_reply(watchdog.client.recv(protocol.MAX_REPLY_BYTES))
+            assert not isinstance(reply, protocol.Acknowledged), message
+            sent += 1
+        assert sent > MAX_MESSAGES / 10
+        report = watchdog.ask(Adopt("g"))
         assert isinstance(report, GroupReport)
         assert (report.phase, report.epoch, report.boot_ns, report.raw_ns) == ("armed", 1, acknowledged.boot_ns, acknowledged.raw_ns)
         assert service.poll() is None
         assert service.wait(10) == -signal.SIGKILL
-        assert 0 <= time.clock_gettime(time.CLOCK_BOOTTIME) - deadline < limit_s(BUDGET_S + OWN_DELAY_S)
+        assert 0 <= time.clock_gettime(time.CLOCK_BOOTTIME) - deadline < limit_s(BUDGET_S + OBSERVATION_MARGIN_S)
         assert other.poll() is None

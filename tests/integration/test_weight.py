@@ -21,16 +21,16 @@ from agent.demo.cluster import GROUP, MEMBERS, Cluster
 from agent.web.api import METRICS_CACHE_S
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 
 WATCHDOG_MB = 15
 RENEW_S = 0.4
 PERIODS = 20
 CHECKS = 10
 """The number of extra Postgres checks on each node."""
-EVERY_S = 5
-WAKINGS_A_SECOND = 80
-REQUESTS_A_PERIOD = {"session": 1.2, "transact": 2.6, "read": 1.2}
+CHECK_INTERVAL_S = 5
+MAX_WAKEUPS_PER_S = 80
+MAX_REQUESTS_PER_PERIOD = {"session": 1.2, "transact": 2.6, "read": 1.2}
 """One session check; a heartbeat, a renewal and health reports; and hardly any reads besides the blocking queries."""
 ROUNDS = 12
 
@@ -46,7 +46,7 @@ async def cluster(postgres_bin: Path) -> AsyncIterator[Cluster]:
             await cluster.prepare()
             add_consul_and_checks(cluster, consul.urls, CHECKS)
             cluster.start()
-            await client.wait_for_group(cluster.api, PATIENCE_S)
+            await client.wait_for_group(cluster.api, WAIT_LIMIT_S)
             yield cluster
         finally:
             await cluster.close_uninterruptibly()
@@ -60,21 +60,21 @@ def add_consul_and_checks(cluster: Cluster, urls: tuple[str, ...], count: int) -
     key.chmod(0o600)
     tree |= {"coordination": {"consul": {"url": list(urls)}}, "api": {"peer_key_file": str(key)}}
     checks = cast("dict[str, Tree]", tree["checks"])
-    some = list(checks.values())
+    templates = list(checks.values())
     for number in range(count):
-        for check in some:
-            checks[f"{cast('list[str]', check['on'])[0]}-{number}"] = {**check, "every": f"{EVERY_S}s"}
+        for check in templates:
+            checks[f"{cast('list[str]', check['on'])[0]}-{number}"] = {**check, "every": f"{CHECK_INTERVAL_S}s"}
     cast("dict[str, Tree]", tree["groups"])[GROUP]["fence"] = ["seal", "watchdog"]
     cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
 
 
-def status_of(pid: int) -> Mapping[str, int]:
+def proc_status(pid: int) -> Mapping[str, int]:
     """Return the numeric fields of /proc/PID/status. Memory is in kB."""
     lines = (line.split() for line in Path(f"/proc/{pid}/status").read_text(encoding="ascii").splitlines())
-    return {words[0].rstrip(":"): int(words[1]) for words in lines if len(words) > 1 and words[1].isdecimal()}
+    return {fields[0].rstrip(":"): int(fields[1]) for fields in lines if len(fields) > 1 and fields[1].isdecimal()}
 
 
-async def asked(address: str) -> dict[str, float]:
+async def request_counts(address: str) -> dict[str, float]:
     """Return the number of requests that an agent has sent to Consul, by request type."""
     async with aiohttp.ClientSession(trust_env=False) as session, session.get(f"http://{address}/metrics") as response:
         text = await response.text()
@@ -90,20 +90,20 @@ async def asked(address: str) -> dict[str, float]:
 async def request_rates(address: str) -> dict[str, float]:
     """Return an agent's requests per renewal period, over at least PERIODS writes. The time includes both scrapes, which can be slow."""
     await asyncio.sleep(METRICS_CACHE_S)  # so that the first counts do not come from the agent's cache
-    began_s = time.monotonic()
-    before = await asked(address)
+    started_s = time.monotonic()
+    before = await request_counts(address)
     await asyncio.sleep(PERIODS * RENEW_S)
 
     async def has_written() -> dict[str, float] | None:
-        counts = await asked(address)
+        counts = await request_counts(address)
         return counts if counts["transact"] >= before["transact"] + PERIODS else None
 
     after = await eventually_async(has_written, 60, "the agent has written its heartbeats")
-    periods = (time.monotonic() - began_s) / RENEW_S
+    periods = (time.monotonic() - started_s) / RENEW_S
     return {kind: round((count - before.get(kind, 0)) / periods, 2) for kind, count in after.items()}
 
 
-async def calmest_request_rates(api: Mapping[str, str]) -> dict[str, dict[str, float]]:
+async def lowest_request_rates(api: Mapping[str, str]) -> dict[str, dict[str, float]]:
     """Return each agent's `request_rates` from the first round in which all are within the limits, or else from the last round.
 
     The agents' baseline traffic is in every round. A busy machine only adds to it: checks time out or the leader is late, and each such
@@ -111,42 +111,45 @@ async def calmest_request_rates(api: Mapping[str, str]) -> dict[str, dict[str, f
     """
     for _ in range(ROUNDS):
         rates = await asyncio.gather(*map(request_rates, api.values()))
-        if all(each[kind] <= limit for each in rates for kind, limit in REQUESTS_A_PERIOD.items()):
+        if all(agent_rates[kind] <= limit for agent_rates in rates for kind, limit in MAX_REQUESTS_PER_PERIOD.items()):
             break
     return dict(zip(api, rates, strict=True))
 
 
-async def fewest_wakings(pid: int) -> float:
+async def lowest_wakeup_rate(pid: int) -> float:
     """Return the main thread's wake-ups per second in its quietest round of checks.
 
     No requests may be sent to the agent meanwhile, because they wake it. Its baseline activity is in every round. A busy machine only adds
     to it, because the thread then also wakes for the GIL.
     """
-    fewest = float("inf")
+    lowest = float("inf")
     for _ in range(ROUNDS):
-        before = status_of(pid)["voluntary_ctxt_switches"]
-        began_s = time.monotonic()
-        await asyncio.sleep(EVERY_S)
-        fewest = min(fewest, (status_of(pid)["voluntary_ctxt_switches"] - before) / (time.monotonic() - began_s))
-        if fewest < WAKINGS_A_SECOND:
+        before = proc_status(pid)["voluntary_ctxt_switches"]
+        started_s = time.monotonic()
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        lowest = min(lowest, (proc_status(pid)["voluntary_ctxt_switches"] - before) / (time.monotonic() - started_s))
+        if lowest < MAX_WAKEUPS_PER_S:
             break
-    return fewest
+    return lowest
 
 
-async def test_an_agent_is_light(cluster: Cluster) -> None:
+async def test_agent_stays_within_its_wakeup_request_and_memory_limits(cluster: Cluster) -> None:
     pids = {name: program.pid for name, program in cluster.supervisor.programs.items()}
 
     async def every_check_ran() -> bool:
-        seen = [await client.fetch_status(address) for address in cluster.api.values()]
-        return all(one is not None and len(one.checks) > CHECKS and all(c.status == "healthy" for c in one.checks) for one in seen)
+        statuses = [await client.fetch_status(address) for address in cluster.api.values()]
+        return all(
+            status is not None and len(status.checks) > CHECKS and all(check.status == "healthy" for check in status.checks)
+            for status in statuses
+        )
 
     await eventually_async(every_check_ran, 30, "every check is healthy")
-    woken = await asyncio.gather(*(fewest_wakings(cast("int", pids[f"agent {name}"])) for name in MEMBERS))
-    for name, wakings in zip(MEMBERS, woken, strict=True):
-        assert wakings < WAKINGS_A_SECOND, f"the main thread of {name} wakes up {wakings:.0f} times a second"
+    wakeup_rates = await asyncio.gather(*(lowest_wakeup_rate(cast("int", pids[f"agent {name}"])) for name in MEMBERS))
+    for name, wakeups in zip(MEMBERS, wakeup_rates, strict=True):
+        assert wakeups < MAX_WAKEUPS_PER_S, f"the main thread of {name} wakes up {wakeups:.0f} times a second"
 
-    for name, rates in (await calmest_request_rates(cluster.api)).items():
-        for kind, limit in REQUESTS_A_PERIOD.items():
+    for name, rates in (await lowest_request_rates(cluster.api)).items():
+        for kind, limit in MAX_REQUESTS_PER_PERIOD.items():
             assert rates[kind] <= limit, f"{name} sends more than {limit} {kind} requests in a renew period: {rates}"
-        watchdog = status_of(cast("int", pids[f"watchdog {name}"]))
+        watchdog = proc_status(cast("int", pids[f"watchdog {name}"]))
         assert watchdog["VmRSS"] < WATCHDOG_MB * 1024, f"the watchdog of {name} takes {watchdog['VmRSS'] / 1024:.1f} MB"

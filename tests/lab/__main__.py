@@ -26,7 +26,7 @@ from typing import NoReturn
 from tests.install import needs
 from tests.lab import fences, running, scenario, soak
 from tests.lab.network import LabFailed
-from tests.lab.priority import share_of_the_processor
+from tests.lab.priority import high_cpu_share
 
 EX_OK = 0
 EX_FAILED = 1
@@ -43,36 +43,36 @@ class _Parser(argparse.ArgumentParser):
 
 def main() -> int:
     parser = _Parser(prog="python -m tests.lab", description=__doc__.splitlines()[0] if __doc__ else None)
-    words = parser.add_subparsers(dest="command", required=True)
-    once = words.add_parser("run", help="run one scenario")
-    once.add_argument("file", type=Path)
-    once.add_argument("--output", choices=("text", "json"), default="text")
-    once.add_argument("--untimed", action="store_true", help="check no duration except that of a split brain")
-    once.add_argument("--keep", action="store_true", help="leave the lab up afterwards until Ctrl-C")
-    once.add_argument("--logs", type=Path, help="copy all logs to this directory at the end")
-    often = words.add_parser("repeat", help="run scenarios several times, and report each run and the medians")
-    often.add_argument("times", type=int)
-    often.add_argument("files", type=Path, nargs="+")
-    often.add_argument("--output", choices=("text", "json"), default="text")
-    long = words.add_parser("soak", help="inject random faults under a write load")
-    long.add_argument("--minutes", type=float, required=True)
-    long.add_argument("--seed", type=int, default=1)
-    long.add_argument("--output", choices=("text", "json"), default="text")
-    long.add_argument("--logs", type=Path, help="keep every log here, even if the test passes")
-    long.add_argument(
+    commands = parser.add_subparsers(dest="command", required=True)
+    run_parser = commands.add_parser("run", help="run one scenario")
+    run_parser.add_argument("file", type=Path)
+    run_parser.add_argument("--output", choices=("text", "json"), default="text")
+    run_parser.add_argument("--untimed", action="store_true", help="check no duration except that of a split brain")
+    run_parser.add_argument("--keep", action="store_true", help="leave the lab up afterwards until Ctrl-C")
+    run_parser.add_argument("--logs", type=Path, help="copy all logs to this directory at the end")
+    repeat_parser = commands.add_parser("repeat", help="run scenarios several times, and report each run and the medians")
+    repeat_parser.add_argument("times", type=int)
+    repeat_parser.add_argument("files", type=Path, nargs="+")
+    repeat_parser.add_argument("--output", choices=("text", "json"), default="text")
+    soak_parser = commands.add_parser("soak", help="inject random faults under a write load")
+    soak_parser.add_argument("--minutes", type=float, required=True)
+    soak_parser.add_argument("--seed", type=int, default=1)
+    soak_parser.add_argument("--output", choices=("text", "json"), default="text")
+    soak_parser.add_argument("--logs", type=Path, help="keep every log here, even if the test passes")
+    soak_parser.add_argument(
         "--with-frozen-hosts", action="store_true", help="in half of the rounds, freeze a whole host for longer than its lease"
     )
-    blows = words.add_parser("fences", help="measure the watchdog's fencing latency on a busy host")
-    blows.add_argument("--runs", type=int, default=20)
-    blows.add_argument("--output", choices=("text", "json"), default="text")
+    fences_parser = commands.add_parser("fences", help="measure the watchdog's fencing latency on a busy host")
+    fences_parser.add_argument("--runs", type=int, default=20)
+    fences_parser.add_argument("--output", choices=("text", "json"), default="text")
     arguments = parser.parse_args()
     needs.use_cache()
-    for number in (signal.SIGTERM, signal.SIGINT):  # a shell starts background jobs with SIGINT ignored
-        signal.signal(number, _interrupt)
+    for signal_number in (signal.SIGTERM, signal.SIGINT):  # a shell starts background jobs with SIGINT ignored
+        signal.signal(signal_number, _interrupt)
     try:
-        with share_of_the_processor():
+        with high_cpu_share():
             return {"run": run_once, "repeat": repeat, "soak": run_soak, "fences": run_fences}[arguments.command](arguments)
-    except scenario.BadScenario as error:
+    except scenario.InvalidScenario as error:
         print(error, file=sys.stderr)
         return EX_USAGE
     except LabFailed as error:
@@ -89,21 +89,21 @@ def _interrupt(*_: object) -> NoReturn:
     raise KeyboardInterrupt
 
 
-def progress(line: str) -> None:
+def print_progress(line: str) -> None:
     print(line, file=sys.stderr, flush=True)
 
 
 def run_once(arguments: argparse.Namespace) -> int:
     """Run one scenario and return the exit code."""
-    read = scenario.load(arguments.file)
+    loaded = scenario.load(arguments.file)
     keep = threading.Event() if arguments.keep else None
-    outcome = running.run(read, arguments.file.stem, progress, keep, arguments.logs, untimed=arguments.untimed)
+    outcome = running.run(loaded, arguments.file.stem, print_progress, keep, arguments.logs, untimed=arguments.untimed)
     with contextlib.suppress(BrokenPipeError):
-        print(json.dumps(outcome.as_json()) if arguments.output == "json" else in_words(outcome), flush=True)
+        print(json.dumps(outcome.as_json()) if arguments.output == "json" else format_outcome(outcome), flush=True)
     return EX_OK if outcome.ok else EX_FAILED
 
 
-def in_words(outcome: running.Outcome) -> str:
+def format_outcome(outcome: running.Outcome) -> str:
     """Format the timeline and then the figures as text."""
     lines = [f"{entry['at_s']:9.3f}  {entry['what']}" for entry in outcome.timeline]
     figures = {key: value for key, value in outcome.as_json().items() if key not in {"timeline", "failed", "outages_s"}}
@@ -116,40 +116,40 @@ def in_words(outcome: running.Outcome) -> str:
 def repeat(arguments: argparse.Namespace) -> int:
     """Run each scenario several times. Print a line for each run, the details of a failed run, and the medians of each scenario."""
     rows: list[dict[str, object]] = []
-    worst = EX_OK
+    exit_code = EX_OK
     for file in arguments.files:
-        read = scenario.load(file)
+        loaded = scenario.load(file)
         outcomes: list[running.Outcome] = []
         for number in range(1, arguments.times + 1):
-            said: list[str] = []
-            outcome = running.run(read, file.stem, said.append)
+            progress_lines: list[str] = []
+            outcome = running.run(loaded, file.stem, progress_lines.append)
             outcomes.append(outcome)
             if not outcome.ok:
-                worst = EX_FAILED
-                progress("\n".join((*said, in_words(outcome))))
-            progress(_row(f"{file.stem} {number}", outcome))
-        rows.append(_summary(file.stem, outcomes))
-    print(json.dumps(rows) if arguments.output == "json" else "\n".join(_line(row) for row in rows), flush=True)
-    return worst
+                exit_code = EX_FAILED
+                print_progress("\n".join((*progress_lines, format_outcome(outcome))))
+            print_progress(_format_run(f"{file.stem} {number}", outcome))
+        rows.append(_summarise(file.stem, outcomes))
+    print(json.dumps(rows) if arguments.output == "json" else "\n".join(_format_summary(row) for row in rows), flush=True)
+    return exit_code
 
 
 def run_soak(arguments: argparse.Namespace) -> int:
     """Run the soak test. Return 1 if it found a violation."""
-    report = soak.run(arguments.minutes * 60, arguments.seed, progress, arguments.logs, frozen_hosts=arguments.with_frozen_hosts)
+    report = soak.run(arguments.minutes * 60, arguments.seed, print_progress, arguments.logs, frozen_hosts=arguments.with_frozen_hosts)
     with contextlib.suppress(BrokenPipeError):
-        print(json.dumps(asdict(report)) if arguments.output == "json" else soak.in_words(report), flush=True)
+        print(json.dumps(asdict(report)) if arguments.output == "json" else soak.format_report(report), flush=True)
     return EX_OK if report.ok else EX_FAILED
 
 
 def run_fences(arguments: argparse.Namespace) -> int:
     """Measure the fencing latency on a busy host. Return 1 if a fence was late."""
-    done = fences.run(arguments.runs, progress)
+    latencies = fences.run(arguments.runs, print_progress)
     with contextlib.suppress(BrokenPipeError):
-        print(json.dumps(asdict(done)) if arguments.output == "json" else fences.in_words(done), flush=True)
-    return EX_OK if done.ok else EX_FAILED
+        print(json.dumps(asdict(latencies)) if arguments.output == "json" else fences.format_latencies(latencies), flush=True)
+    return EX_OK if latencies.ok else EX_FAILED
 
 
-def _row(name: str, outcome: running.Outcome) -> str:
+def _format_run(name: str, outcome: running.Outcome) -> str:
     verdict = "ok" if outcome.ok else f"FAILED: {'; '.join(outcome.failed)}"
     figures = f"outage {outcome.outage_s:7.3f} s  overlap {outcome.writable_overlap_s:g}  lost {outcome.acknowledged_lost}"
     figures += f"  vip {outcome.vip_lag_s:.3f} s" if outcome.vip_lag_s is not None else ""
@@ -157,7 +157,7 @@ def _row(name: str, outcome: running.Outcome) -> str:
     return f"{name:<40}{figures}  Consul {outcome.consul_outage_s:6.3f} s  changes {outcome.leader_changes}  {verdict}"
 
 
-def _summary(name: str, outcomes: list[running.Outcome]) -> dict[str, object]:
+def _summarise(name: str, outcomes: list[running.Outcome]) -> dict[str, object]:
     outages = [outcome.outage_s for outcome in outcomes]
     return {
         "scenario": name,
@@ -174,7 +174,7 @@ def _summary(name: str, outcomes: list[running.Outcome]) -> dict[str, object]:
     }
 
 
-def _line(row: dict[str, object]) -> str:
+def _format_summary(row: dict[str, object]) -> str:
     outages = f"outage median {row['outage_s_median']} s, worst {row['outage_s_max']} s, ok {row['ok']}  {row['outage_s']}"
     return f"{row['scenario']:<40}{outages}  name {row['dns_lag_s']}"
 

@@ -13,23 +13,23 @@ from tests.lab.watching import Observer
 from tests.lab.wire import now_ns
 
 PART = "Prometheus"
-PERIOD = "5s"
+SCRAPE_INTERVAL = "5s"
 """The scrape interval and the rule evaluation interval."""
-LOOK_S = 0.5
+POLL_INTERVAL_S = 0.5
 URL = "http://127.0.0.1:9090/api/v1/alerts"
 RULES = ROOT / "alerts" / "quorate.rules.yml"
 
 
-class Alerting:
+class AlertRecorder:
     """Records the alerts that Prometheus fires. `targets` are the agents' addresses, with ports."""
 
-    def __init__(self, host: Host, folder: Path, observer: Observer, targets: Sequence[str]) -> None:
+    def __init__(self, host: Host, directory: Path, observer: Observer, targets: Sequence[str]) -> None:
         self._host = host
-        self._folder = folder
+        self._directory = directory
         self._observer = observer
         self._targets = targets
-        self._over = threading.Event()
-        self._thread = threading.Thread(target=self._listen, daemon=True, name="Prometheus poller")
+        self._stopped = threading.Event()
+        self._thread = threading.Thread(target=self._poll, daemon=True, name="Prometheus poller")
         self.fired: dict[str, int] = {}
         """The time at which each critical alert was first seen firing, by alert name."""
 
@@ -37,34 +37,34 @@ class Alerting:
         """Start Prometheus and begin polling its alerts."""
         part = needs.PARTS[PART]
         if (binary := part.find()) is None:
-            raise LabFailed(f"{part.left_out}; {part.how}")
-        self._folder.mkdir()
+            raise LabFailed(f"{part.left_out}; {part.hint}")
+        self._directory.mkdir()
         config = {
-            "global": {"scrape_interval": PERIOD, "evaluation_interval": PERIOD},
+            "global": {"scrape_interval": SCRAPE_INTERVAL, "evaluation_interval": SCRAPE_INTERVAL},
             "rule_files": [str(RULES)],
             "scrape_configs": [{"job_name": "quorate", "static_configs": [{"targets": list(self._targets)}]}],
         }
-        (self._folder / "prometheus.yml").write_text(json.dumps(config), encoding="utf-8")  # JSON is YAML, too
-        places = {"config.file": self._folder / "prometheus.yml", "storage.tsdb.path": self._folder / "data"}
-        command = [str(binary), "--web.listen-address=127.0.0.1:9090", *(f"--{option}={place}" for option, place in places.items())]
-        self._host.keep("prometheus", command, self._folder / "log")
+        (self._directory / "prometheus.yml").write_text(json.dumps(config), encoding="utf-8")  # JSON is YAML, too
+        paths = {"config.file": self._directory / "prometheus.yml", "storage.tsdb.path": self._directory / "data"}
+        command = [str(binary), "--web.listen-address=127.0.0.1:9090", *(f"--{option}={path}" for option, path in paths.items())]
+        self._host.start_unit("prometheus", command, self._directory / "log")
         self._thread.start()
 
     def stop(self) -> None:
         """Stop polling."""
-        self._over.set()
+        self._stopped.set()
         if self._thread.is_alive():
             self._thread.join(10.0)
 
-    def _listen(self) -> None:
-        while not self._over.wait(LOOK_S):
-            status, text = self._observer.ask(URL)
+    def _poll(self) -> None:
+        while not self._stopped.wait(POLL_INTERVAL_S):
+            status, text = self._observer.request(URL)
             if status == 200:
                 for name in critical_alerts(json.loads(text)):
                     self.fired.setdefault(name, now_ns())
 
 
-def critical_alerts(said: Mapping[str, Mapping[str, Sequence[Mapping[str, object]]]]) -> list[str]:
+def critical_alerts(reply: Mapping[str, Mapping[str, Sequence[Mapping[str, object]]]]) -> list[str]:
     """Return the names of the firing critical alerts in a response from Prometheus."""
-    labels = [alert["labels"] for alert in said["data"]["alerts"] if alert["state"] == "firing"]
-    return [str(each["alertname"]) for each in labels if isinstance(each, dict) and each.get("severity") == "critical"]
+    labels = [alert["labels"] for alert in reply["data"]["alerts"] if alert["state"] == "firing"]
+    return [str(label_set["alertname"]) for label_set in labels if isinstance(label_set, dict) and label_set.get("severity") == "critical"]

@@ -13,14 +13,14 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 PREFIX = "q-lab-"
-SETTLE_S = 2.0
-ROUNDS = 20
+FREEZE_TIMEOUT_S = 2.0
+MAX_PASSES = 20
 """A process that is forked while the process list is read only appears in the next pass."""
 
-KINDS = (("cgroup2", ""), ("cgroup", "memory"), ("cgroup", "cpu"))
+HIERARCHIES = (("cgroup2", ""), ("cgroup", "memory"), ("cgroup", "cpu"))
 """Pairs of file system type and controller."""
 
-Processes = Callable[[], Iterable[int]]
+ListProcesses = Callable[[], Iterable[int]]
 
 
 class Freezer:
@@ -30,16 +30,16 @@ class Freezer:
         self._group = group
 
     @classmethod
-    def of(cls, host: str) -> Freezer | None:
+    def for_host(cls, host: str) -> Freezer | None:
         """Create the freezer for `host`, or return None if this machine does not support or permit one."""
-        group = _make("cgroup2", "", host)
+        group = _create("cgroup2", "", host)
         return cls(group) if group is not None and (group / "cgroup.freeze").exists() else None
 
-    def freeze(self, processes: Processes) -> None:
+    def freeze(self, processes: ListProcesses) -> None:
         """Freeze the processes, and wait until all of them have stopped."""
-        _fill(self._group, processes)
+        _move_processes(self._group, processes)
         (self._group / "cgroup.freeze").write_text("1", encoding="ascii")
-        deadline_s = time.monotonic() + SETTLE_S
+        deadline_s = time.monotonic() + FREEZE_TIMEOUT_S
         while "frozen 1" not in (self._group / "cgroup.events").read_text(encoding="ascii") and time.monotonic() < deadline_s:
             time.sleep(0.001)
 
@@ -48,7 +48,7 @@ class Freezer:
         (self._group / "cgroup.freeze").write_text("0", encoding="ascii")
 
 
-class Memory:
+class MemoryCgroup:
     """A cgroup that accounts for and limits the memory of all processes of a host. It uses version 1, which needs no delegation.
 
     Memory that a process allocated before it joined is not counted, so a host must join before anything runs on it.
@@ -58,9 +58,9 @@ class Memory:
         self._group = group
 
     @classmethod
-    def of(cls, host: str) -> Memory | None:
+    def for_host(cls, host: str) -> MemoryCgroup | None:
         """Create the memory cgroup for `host`, or return None if this machine does not support or permit one."""
-        group = _make("cgroup", "memory", host)
+        group = _create("cgroup", "memory", host)
         return None if group is None else cls(group)
 
     @property
@@ -72,48 +72,48 @@ class Memory:
     def used_bytes(self) -> int:
         return int(self.usage_file.read_text(encoding="ascii"))
 
-    def take_in(self, processes: Processes) -> None:
+    def add_processes(self, processes: ListProcesses) -> None:
         """Move the processes into this cgroup. Their future children inherit it."""
-        _fill(self._group, processes)
+        _move_processes(self._group, processes)
 
-    def limit(self, limit_bytes: int | None) -> None:
+    def set_limit(self, limit_bytes: int | None) -> None:
         """Set the host's memory limit, or remove it if `limit_bytes` is None."""
         (self._group / "memory.limit_in_bytes").write_text(str(-1 if limit_bytes is None else limit_bytes), encoding="ascii")
 
 
-class Share:
+class CpuCgroup:
     """A version 1 cgroup for a host's CPU share, so that a busy host starves itself instead of the other hosts."""
 
     def __init__(self, group: Path) -> None:
         self._group = group
 
     @classmethod
-    def of(cls, host: str) -> Share | None:
+    def for_host(cls, host: str) -> CpuCgroup | None:
         """Create the CPU cgroup for `host`, or return None if this machine does not support or permit one."""
-        group = _make("cgroup", "cpu", host)
+        group = _create("cgroup", "cpu", host)
         return None if group is None else cls(group)
 
-    def take_in(self, processes: Processes) -> None:
+    def add_processes(self, processes: ListProcesses) -> None:
         """Move the processes into this cgroup. Their future children inherit it."""
-        _fill(self._group, processes)
+        _move_processes(self._group, processes)
 
 
 def for_systemd(name: str) -> Path | None:
     """Create a version 2 cgroup in which a host's systemd can build its own tree. Return None if this machine does not permit one."""
-    return _make("cgroup2", "", name)
+    return _create("cgroup2", "", name)
 
 
 def remove(pid: int) -> None:
     """Remove the cgroups of the lab with this pid, except those that still contain processes."""
-    for place in _places():
-        for group in place.glob(f"{PREFIX}{pid}-*"):
+    for parent in _own_cgroups():
+        for group in parent.glob(f"{PREFIX}{pid}-*"):
             _remove_tree(group)
 
 
-def sweep() -> None:
+def remove_stale() -> None:
     """Remove the cgroups that killed labs left behind, including those nested in the cgroups that priority.py creates."""
-    for place in _places():
-        for group in (*place.glob(f"{PREFIX}*/{PREFIX}*-*"), *place.glob(f"{PREFIX}*-*")):
+    for parent in _own_cgroups():
+        for group in (*parent.glob(f"{PREFIX}*/{PREFIX}*-*"), *parent.glob(f"{PREFIX}*-*")):
             pid = group.name.removeprefix(PREFIX).split("-")[0]
             if pid.isdigit() and not Path(f"/proc/{pid}").exists():
                 _remove_tree(group)
@@ -125,15 +125,15 @@ def _remove_tree(group: Path) -> None:
             Path(directory).rmdir()
 
 
-def _places() -> list[Path]:
-    return [place for kind in KINDS if (place := _place(*kind)) is not None]
+def _own_cgroups() -> list[Path]:
+    return [parent for kind in HIERARCHIES if (parent := _own_cgroup(*kind)) is not None]
 
 
-def _make(kind: str, controller: str, host: str) -> Path | None:
-    place = _place(kind, controller)
-    if place is None:
+def _create(kind: str, controller: str, host: str) -> Path | None:
+    parent = _own_cgroup(kind, controller)
+    if parent is None:
         return None
-    group = place / f"{PREFIX}{os.getpid()}-{host}"
+    group = parent / f"{PREFIX}{os.getpid()}-{host}"
     try:
         group.mkdir(exist_ok=True)
     except OSError:
@@ -141,9 +141,9 @@ def _make(kind: str, controller: str, host: str) -> Path | None:
     return group
 
 
-def _place(kind: str, controller: str) -> Path | None:
+def _own_cgroup(kind: str, controller: str) -> Path | None:
     """Return the cgroup of this process in the given hierarchy, or None if the hierarchy does not exist."""
-    mount = _mount(kind, controller)
+    mount = _mount_point(kind, controller)
     if mount is None:
         return None
     for line in Path("/proc/self/cgroup").read_text(encoding="ascii").splitlines():
@@ -153,23 +153,23 @@ def _place(kind: str, controller: str) -> Path | None:
     return None
 
 
-def _mount(kind: str, controller: str) -> Path | None:
+def _mount_point(kind: str, controller: str) -> Path | None:
     for line in Path("/proc/self/mountinfo").read_text(encoding="utf-8").splitlines():
         before, _, after = line.partition(" - ")
-        found, _, options = after.split(" ", 2)
-        if found == kind and (not controller or controller in options.split(",")):
+        fs_type, _, options = after.split(" ", 2)
+        if fs_type == kind and (not controller or controller in options.split(",")):
             return Path(before.split()[4])
     return None
 
 
-def _fill(group: Path, processes: Processes) -> None:
+def _move_processes(group: Path, processes: ListProcesses) -> None:
     """Move all processes of the host into `group`, and repeat until no new process appears."""
-    inside: set[int] = set()
-    for _ in range(ROUNDS):
-        fresh = set(processes()) - inside
-        if not fresh:
+    moved: set[int] = set()
+    for _ in range(MAX_PASSES):
+        new_pids = set(processes()) - moved
+        if not new_pids:
             return
-        for pid in fresh:
+        for pid in new_pids:
             with contextlib.suppress(OSError):  # the process has just exited
                 (group / "cgroup.procs").write_text(str(pid), encoding="ascii")
-        inside |= fresh
+        moved |= new_pids

@@ -27,11 +27,11 @@ from pathlib import Path
 from types import FrameType
 from typing import TextIO
 
-from tests.lab.priority import be_punctual
-from tests.lab.wire import Stage, Wire, now_ns
+from tests.lab.priority import use_realtime_priority
+from tests.lab.wire import PollingConnection, Stage, now_ns
 
 SAMPLE_SQL = "SELECT lab_take()"
-TOOK = b"t"
+WRITE_ACCEPTED = b"t"
 LATE_NS = 20_000_000
 """A longer delay is recorded. measures.py decides which delays count."""
 ACKNOWLEDGED = "acknowledged"
@@ -59,64 +59,64 @@ class Writer:
     """Inserts rows, one attempt at a time."""
 
     def __init__(self, plan: Plan, ledger: TextIO, notes: TextIO) -> None:
-        self.wire = Wire()
+        self.connection = PollingConnection()
         self._plan = plan
         self._ledger = ledger
         self._notes = notes
-        self._target = 0
-        self._id = 0
+        self._target_index = 0
+        self._row_id = 0
         self._next_ns = now_ns()
-        self._said: set[str] = set()
+        self._noted: set[str] = set()
 
     @property
     def due_ns(self) -> int:
-        return self.wire.deadline_ns if self.wire.is_busy else self._next_ns
+        return self.connection.deadline_ns if self.connection.is_busy else self._next_ns
 
     def tick(self) -> None:
         """Start the next attempt if it is due."""
-        if self.wire.is_busy or now_ns() < self._next_ns:
+        if self.connection.is_busy or now_ns() < self._next_ns:
             return
         began_ns = now_ns()
         self._next_ns = began_ns + int(self._plan.every_s * 1e9)
-        self._id += 1
-        self.wire.ask(self._plan.targets[self._target], f"INSERT INTO lab_ledger (id) VALUES ({self._id})")  # noqa: S608 (a number)
-        if not self.wire.is_busy:
-            self.ended()
+        self._row_id += 1
+        self.connection.start_query(self._plan.targets[self._target_index], f"INSERT INTO lab_ledger (id) VALUES ({self._row_id})")  # noqa: S608 (a number)
+        if not self.connection.is_busy:
+            self.record_result()
 
-    def ended(self) -> None:
+    def record_result(self) -> None:
         """Record the result of the attempt."""
-        if self.wire.failure:
-            self._target = (self._target + 1) % len(self._plan.targets)
-            self._note(self.wire.failure)
+        if self.connection.failure:
+            self._target_index = (self._target_index + 1) % len(self._plan.targets)
+            self._note(self.connection.failure)
         else:
-            self._ledger.write(f"{self._id} {self.wire.sent_ns} {now_ns()}\n")
+            self._ledger.write(f"{self._row_id} {self.connection.sent_ns} {now_ns()}\n")
             self._note(ACKNOWLEDGED)
 
     def _note(self, sentence: str) -> None:
         """Record each distinct message once per outage, even if several messages alternate."""
-        if sentence == ACKNOWLEDGED and ACKNOWLEDGED not in self._said:
-            self._said.clear()
+        if sentence == ACKNOWLEDGED and ACKNOWLEDGED not in self._noted:
+            self._noted.clear()
         elif sentence != ACKNOWLEDGED:
-            self._said.discard(ACKNOWLEDGED)
-        if sentence not in self._said:
-            self._notes.write(json.dumps({"at_ns": now_ns(), "id": self._id, "writer": sentence}) + "\n")
-            self._said.add(sentence)
+            self._noted.discard(ACKNOWLEDGED)
+        if sentence not in self._noted:
+            self._notes.write(json.dumps({"at_ns": now_ns(), "id": self._row_id, "writer": sentence}) + "\n")
+            self._noted.add(sentence)
 
 
 class Sampler:
     """Probes all members at a fixed interval. A member is skipped while its previous probe is pending."""
 
     def __init__(self, plan: Plan, samples: TextIO) -> None:
-        self.wires = {name: Wire() for name in plan.members}
+        self.connections = {name: PollingConnection() for name in plan.members}
         self._plan = plan
         self._samples = samples
-        self._takes = dict.fromkeys(plan.members, False)
+        self._is_writable = dict.fromkeys(plan.members, False)
         samples.writelines(f"ended {name} {now_ns()}\n" for name in plan.members)  # close the spans that were open when the host lost power
         self._next_ns = now_ns()
 
     @property
     def due_ns(self) -> int:
-        return min([self._next_ns, *(wire.deadline_ns for wire in self.wires.values() if wire.is_busy)])
+        return min([self._next_ns, *(connection.deadline_ns for connection in self.connections.values() if connection.is_busy)])
 
     def tick(self) -> None:
         """Start a round of probes if one is due."""
@@ -126,20 +126,20 @@ class Sampler:
         if (late_ns := now - self._next_ns) > LATE_NS:
             self._samples.write(f"late {late_ns} {now}\n")
         self._next_ns = max(self._next_ns + int(self._plan.sample_s * 1e9), now)
-        for name, wire in self.wires.items():
-            if not wire.is_busy:
-                wire.ask(self._plan.members[name], SAMPLE_SQL)
-                if not wire.is_busy:
-                    self.ended(name)
+        for name, connection in self.connections.items():
+            if not connection.is_busy:
+                connection.start_query(self._plan.members[name], SAMPLE_SQL)
+                if not connection.is_busy:
+                    self.record_result(name)
 
-    def ended(self, name: str) -> None:
+    def record_result(self, name: str) -> None:
         """Record the result of a member's probe."""
-        wire = self.wires[name]
-        if wire.answer == TOOK:
-            self._takes[name] = True
-            self._samples.write(f"took {name} {wire.sent_ns} {now_ns()}\n")
-        elif self._takes[name]:
-            self._takes[name] = False
+        connection = self.connections[name]
+        if connection.result == WRITE_ACCEPTED:
+            self._is_writable[name] = True
+            self._samples.write(f"took {name} {connection.sent_ns} {now_ns()}\n")
+        elif self._is_writable[name]:
+            self._is_writable[name] = False
             self._samples.write(f"ended {name} {now_ns()}\n")
 
 
@@ -147,22 +147,22 @@ class Client:
     """The event loop that drives the writer and the sampler."""
 
     def __init__(self, plan: Plan) -> None:
-        folder = Path(plan.folder)
-        self._files = [(folder / name).open("a", encoding="utf-8") for name in ("ledger", "samples", "notes")]
+        directory = Path(plan.folder)
+        self._files = [(directory / name).open("a", encoding="utf-8") for name in ("ledger", "samples", "notes")]
         ledger, samples, notes = self._files
         self.writer = Writer(plan, ledger, notes) if plan.targets else None
         self.sampler = Sampler(plan, samples)
-        self.is_over = False
+        self.is_stopped = False
 
-    def stop(self, _number: int, _frame: FrameType | None) -> None:
-        self.is_over = True
+    def stop(self, _signal_number: int, _frame: FrameType | None) -> None:
+        self.is_stopped = True
 
-    def run(self, hand: int | None) -> None:
+    def run(self, control_fd: int | None) -> None:
         """Run until `control_fd` reaches end of file or SIGTERM arrives."""
-        while not self.is_over:
+        while not self.is_stopped:
             self._tick()
-            ready = self._wait(hand)
-            if hand in ready and not os.read(hand, 4096):  # type: ignore[arg-type]
+            ready = self._wait(control_fd)
+            if control_fd in ready and not os.read(control_fd, 4096):  # type: ignore[arg-type]
                 return
             self._step(ready)
             for file in self._files:
@@ -173,41 +173,41 @@ class Client:
         if self.writer is not None:
             self.writer.tick()
 
-    def _wait(self, hand: int | None) -> set[int]:
+    def _wait(self, control_fd: int | None) -> set[int]:
         poll = select.poll()
-        if hand is not None:
-            poll.register(hand, select.POLLIN)
-        for wire in self._wires():
-            if (interest := wire.interest()) is not None:
+        if control_fd is not None:
+            poll.register(control_fd, select.POLLIN)
+        for connection in self._connections():
+            if (interest := connection.poll_interest()) is not None:
                 poll.register(*interest)
         due_ns = min(self.sampler.due_ns, self.writer.due_ns) if self.writer is not None else self.sampler.due_ns
         return {descriptor for descriptor, _ in poll.poll(max(0, -(-(due_ns - now_ns()) // 1_000_000)))}
 
-    def _wires(self) -> list[Wire]:
-        return [*self.sampler.wires.values(), *([self.writer.wire] if self.writer is not None else [])]
+    def _connections(self) -> list[PollingConnection]:
+        return [*self.sampler.connections.values(), *([self.writer.connection] if self.writer is not None else [])]
 
     def _step(self, ready: set[int]) -> None:
-        for name, wire in self.sampler.wires.items():
-            if wire.step(is_due=_is_due(wire, ready)):
-                self.sampler.ended(name)
-        if self.writer is not None and self.writer.wire.step(is_due=_is_due(self.writer.wire, ready)):
-            self.writer.ended()
+        for name, connection in self.sampler.connections.items():
+            if connection.step(is_ready=_is_ready(connection, ready)):
+                self.sampler.record_result(name)
+        if self.writer is not None and self.writer.connection.step(is_ready=_is_ready(self.writer.connection, ready)):
+            self.writer.record_result()
 
 
-def _is_due(wire: Wire, ready: set[int]) -> bool:
-    interest = wire.interest()
-    return wire.stage in {Stage.CONNECTING, Stage.ASKING} and interest is not None and interest[0] in ready
+def _is_ready(connection: PollingConnection, ready: set[int]) -> bool:
+    interest = connection.poll_interest()
+    return connection.stage in {Stage.CONNECTING, Stage.QUERYING} and interest is not None and interest[0] in ready
 
 
 def main() -> int:
     plan = Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))
     os.nice(NICE)
     if plan.targets:  # a local sampler on a member gets no real-time priority
-        be_punctual()
+        use_realtime_priority()
     client = Client(plan)
     signal.signal(signal.SIGTERM, client.stop)
-    hand = None if os.readlink("/proc/self/fd/0") == "/dev/null" else 0  # noqa: PTH115 (may be a pipe's name)
-    client.run(hand)
+    control_fd = None if os.readlink("/proc/self/fd/0") == "/dev/null" else 0  # noqa: PTH115 (may be a pipe's name)
+    client.run(control_fd)
     return 0
 
 

@@ -15,7 +15,7 @@ from typing import ClassVar
 
 from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 
-HOARD: list[bytes] = []
+LEAKED_MEMORY: list[bytes] = []
 
 
 def hold_the_gil() -> None:
@@ -29,7 +29,7 @@ def spin() -> None:
 
 def exhaust_memory() -> None:
     while True:
-        HOARD.append(bytes(64 << 20))
+        LEAKED_MEMORY.append(bytes(64 << 20))
 
 
 def abort_with_a_child() -> None:
@@ -49,7 +49,7 @@ FAULTS: dict[str, Callable[[], object]] = {
     "segfault": lambda: ctypes.string_at(0),
     "exit": lambda: sys.exit(3),
     "memory": exhaust_memory,
-    "leak": lambda: HOARD.append(b"x" * (140 << 20)),
+    "leak": lambda: LEAKED_MEMORY.append(b"x" * (140 << 20)),
     "raise": lambda: {}["missing"],
     "print": lambda: sys.stdout.write("noise\n" * 50_000),
 }

@@ -18,7 +18,7 @@ from pathlib import Path
 from agent.demo.throwaway_postgres import processes_in
 from agent.watchdog.protocol import SOCKET_FILE, GroupReport, Report, Status, decode_reply, encode
 from tests.lab.host import LabHost
-from tests.lab.lab import Lab, Say
+from tests.lab.lab import Lab, ProgressCallback
 from tests.lab.network import LabFailed
 from tests.lab.scenario import parse
 from tests.lab.wire import now_ns
@@ -32,17 +32,17 @@ steps:
   - {at: 0s, fault: memory_hog, host: h1, share: 90%}
 """
 LIMIT_MS = 500.0
-SHARE = 0.9
-FULL_SHARE = 0.86
+MEMORY_SHARE = 0.9
+MIN_MEMORY_SHARE = 0.86
 """The memory usage to reach before the first fence. It is below MEMORY_SHARE, because the hog yields a little to other processes."""
-PER_CORE = 2
-WHOLE_S = 90.0
-LATEST_S = 20.0
-LARGEST_ANSWER = 1 << 16
+LOOPS_PER_CORE = 2
+RECOVERY_TIMEOUT_S = 90.0
+STEP_TIMEOUT_S = 20.0
+MAX_REPLY_BYTES = 1 << 16
 
 
 @dataclass
-class Fences:
+class FenceLatencies:
     """The measurements of each fence.
 
     `after_ms` runs from the deadline until the last process is gone. `took_ms` is the duration of the kill as the watchdog reports it.
@@ -54,115 +54,115 @@ class Fences:
     memory_used: list[float] = field(default_factory=list)
 
     @property
-    def in_time(self) -> int:
-        return sum(0 <= each <= LIMIT_MS for each in self.after_ms)
+    def in_time_count(self) -> int:
+        return sum(0 <= latency_ms <= LIMIT_MS for latency_ms in self.after_ms)
 
     @property
     def ok(self) -> bool:
-        return bool(self.after_ms) and self.in_time == len(self.after_ms)
+        return bool(self.after_ms) and self.in_time_count == len(self.after_ms)
 
 
-def run(times: int, say: Say) -> Fences:
+def run(times: int, on_progress: ProgressCallback) -> FenceLatencies:
     """Measure `times` fences. Raise LabFailed if the lab itself fails."""
-    fences = Fences()
-    with Lab(parse(SCENARIO, "the fences' own scenario"), say) as lab:
+    fences = FenceLatencies()
+    with Lab(parse(SCENARIO, "the fences' own scenario"), on_progress) as lab:
         lab.start()
         host = lab.hosts["h1"]
-        fences.load = f"{host.misery.burn(PER_CORE)}, {host.misery.fill_memory(SHARE)}"
+        fences.load = f"{host.faults.start_cpu_hog(LOOPS_PER_CORE)}, {host.faults.start_memory_hog(MEMORY_SHARE)}"
         lab.progress(fences.load)
-        _wait(lambda: (host.misery.memory_used() or 1.0) >= FULL_SHARE, WHOLE_S, "the memory is used")
+        _wait(lambda: (host.faults.memory_used() or 1.0) >= MIN_MEMORY_SHARE, RECOVERY_TIMEOUT_S, "the memory is used")
         for number in range(1, times + 1):
-            _wait(lambda: lab.is_whole() and _armed(host) is not None, WHOLE_S, "the group is healthy again")
+            _wait(lambda: lab.is_healthy() and _report_if_armed(host) is not None, RECOVERY_TIMEOUT_S, "the group is healthy again")
             try:
-                _one(host, fences)
+                _measure_once(host, fences)
             except LabFailed as error:
-                raise LabFailed(f"{error}\n{lab.last_words()}") from None
+                raise LabFailed(f"{error}\n{lab.log_tails()}") from None
             lab.progress(f"fence {number}: {fences.after_ms[-1]:.1f} ms after the deadline, memory {fences.memory_used[-1]:.0%}")
             host.thaw()
     return fences
 
 
-def _one(host: LabHost, fences: Fences) -> None:
+def _measure_once(host: LabHost, fences: FenceLatencies) -> None:
     host.freeze("agent")
-    _wait(lambda: _state(host) == "T", LATEST_S, "the agent is frozen")
-    armed = _armed(host)
+    _wait(lambda: _agent_process_state(host) == "T", STEP_TIMEOUT_S, "the agent is frozen")
+    armed = _report_if_armed(host)
     if armed is None:
         raise LabFailed("the watchdog had no deadline when the agent was frozen")
-    fences.memory_used.append(round(host.misery.memory_used() or 0.0, 3))
-    gone_ns = _gone_ns(host, armed.boot_ns)
+    fences.memory_used.append(round(host.faults.memory_used() or 0.0, 3))
+    gone_ns = _wait_for_postgres_exit(host, armed.boot_ns)
     fences.after_ms.append(round((gone_ns - armed.boot_ns) / 1e6, 1))
-    _wait(lambda: _report(host).fences > armed.fences, LATEST_S, "the watchdog counts its fence")
-    fences.took_ms.append(_report(host).last_fence_ms)
+    _wait(lambda: _watchdog_report(host).fences > armed.fences, STEP_TIMEOUT_S, "the watchdog counts its fence")
+    fences.took_ms.append(_watchdog_report(host).last_fence_ms)
 
 
-def _state(host: LabHost) -> str:
+def _agent_process_state(host: LabHost) -> str:
     """Return the agent's process state from /proc, such as "T" for stopped."""
     for pid in host.host.processes():
-        words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-        if words[1:4] == [b"-m", b"agent", b"agent"]:
+        args = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        if args[1:4] == [b"-m", b"agent", b"agent"]:
             return Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[0]
     return ""
 
 
-def _gone_ns(host: LabHost, deadline_ns: int) -> int:
+def _wait_for_postgres_exit(host: LabHost, deadline_ns: int) -> int:
     """Wait until no Postgres process is left, and return that time."""
     assert host.server is not None
-    while now_ns() < deadline_ns + int(LATEST_S * 1e9):
+    while now_ns() < deadline_ns + int(STEP_TIMEOUT_S * 1e9):
         pids = processes_in(host.server.data_dir)
         if not pids:
             return now_ns()
         with ExitStack() as stack:
-            handles = [handle for pid in pids if (handle := _handle(pid)) is not None]
+            pidfds = [pidfd for pid in pids if (pidfd := _open_pidfd(pid)) is not None]
             poll = select.poll()
-            for handle in handles:
-                stack.callback(os.close, handle)
-                poll.register(handle, select.POLLIN)
-            if handles:  # otherwise all of them exited since they were listed
-                poll.poll(LATEST_S * 1000)
-    raise LabFailed(f"Postgres still runs {LATEST_S:g} s after the deadline")
+            for pidfd in pidfds:
+                stack.callback(os.close, pidfd)
+                poll.register(pidfd, select.POLLIN)
+            if pidfds:  # otherwise all of them exited since they were listed
+                poll.poll(STEP_TIMEOUT_S * 1000)
+    raise LabFailed(f"Postgres still runs {STEP_TIMEOUT_S:g} s after the deadline")
 
 
-def _handle(pid: int) -> int | None:
+def _open_pidfd(pid: int) -> int | None:
     try:
         return os.pidfd_open(pid)
     except ProcessLookupError:
         return None
 
 
-def _armed(host: LabHost) -> GroupReport | None:
-    report = _report(host)
+def _report_if_armed(host: LabHost) -> GroupReport | None:
+    report = _watchdog_report(host)
     return report if report.phase == "armed" else None
 
 
-def _report(host: LabHost) -> GroupReport:
+def _watchdog_report(host: LabHost) -> GroupReport:
     """Return the watchdog's report on its only group."""
-    folder = os.open(host.state_dir / host.name, os.O_PATH | os.O_DIRECTORY)
+    directory_fd = os.open(host.state_dir / host.name, os.O_PATH | os.O_DIRECTORY)
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
-            connection.settimeout(LATEST_S)
-            connection.connect(f"/proc/self/fd/{folder}/{SOCKET_FILE}")
+            connection.settimeout(STEP_TIMEOUT_S)
+            connection.connect(f"/proc/self/fd/{directory_fd}/{SOCKET_FILE}")
             connection.send(encode(Status()))
-            answer = decode_reply(connection.recv(LARGEST_ANSWER))
+            reply = decode_reply(connection.recv(MAX_REPLY_BYTES))
     finally:
-        os.close(folder)
-    if not isinstance(answer, Report) or len(answer.groups) != 1:
-        raise LabFailed(f"unexpected reply from the watchdog: {answer}")
-    return answer.groups[0]
+        os.close(directory_fd)
+    if not isinstance(reply, Report) or len(reply.groups) != 1:
+        raise LabFailed(f"unexpected reply from the watchdog: {reply}")
+    return reply.groups[0]
 
 
-def _wait(condition: Callable[[], object], within_s: float, what: str) -> None:
-    deadline_s = time.monotonic() + within_s
+def _wait(condition: Callable[[], object], timeout_s: float, description: str) -> None:
+    deadline_s = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline_s:
-            raise LabFailed(f"not within {within_s:g} s: {what}")
+            raise LabFailed(f"not within {timeout_s:g} s: {description}")
         time.sleep(0.02)
 
 
-def in_words(fences: Fences) -> str:
+def format_latencies(fences: FenceLatencies) -> str:
     """Format all measurements as text."""
     lines = [f"{fences.load}; at least {min(fences.memory_used, default=0):.0%} of it used"]
-    both = zip(fences.after_ms, fences.took_ms, strict=True)
+    pairs = zip(fences.after_ms, fences.took_ms, strict=True)
     lines += [
-        f"fence {number:>3}{after:9.1f} ms after the deadline{took:9.1f} ms of killing" for number, (after, took) in enumerate(both, 1)
+        f"fence {number:>3}{after:9.1f} ms after the deadline{took:9.1f} ms of killing" for number, (after, took) in enumerate(pairs, 1)
     ]
-    return "\n".join([*lines, f"{fences.in_time} of {len(fences.after_ms)} within {LIMIT_MS:g} ms"])
+    return "\n".join([*lines, f"{fences.in_time_count} of {len(fences.after_ms)} within {LIMIT_MS:g} ms"])

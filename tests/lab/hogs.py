@@ -12,18 +12,18 @@ import os
 import sys
 import time
 
-CHUNK = 4 << 20
-LOOK_S = 0.05
-SLACK = 1.04
+CHUNK_BYTES = 4 << 20
+POLL_INTERVAL_S = 0.05
+MAX_OVERSHOOT = 1.04
 
 
-def burn(number: int, until_s: float) -> None:
+def burn_cpu(number: int, until_s: float) -> None:
     """Run `number` busy child processes until `until_s`, or until this process dies."""
-    own = os.getpid()
+    parent_pid = os.getpid()
     for _ in range(number):
         if os.fork() == 0:
             os.setsid()  # otherwise the kernel's autogroup would schedule all of them as one
-            while time.monotonic() < until_s and os.getppid() == own:
+            while time.monotonic() < until_s and os.getppid() == parent_pid:
                 for _ in range(100_000):
                     pass
             os._exit(0)
@@ -31,31 +31,31 @@ def burn(number: int, until_s: float) -> None:
         os.wait()
 
 
-def fill(wanted: int, until_s: float, usage_file: str | None) -> None:
+def fill_memory(target_bytes: int, until_s: float, usage_file: str | None) -> None:
     """Hold enough memory to keep `target_bytes` in use. The memory is written to, so that it is really allocated."""
-    held: list[bytearray] = []
+    chunks: list[bytearray] = []
     while time.monotonic() < until_s:
-        used = _used(usage_file) if usage_file is not None else len(held) * CHUNK
-        if used + CHUNK <= wanted:
-            held.append(bytearray(b"\x01") * CHUNK)
+        used_bytes = _read_usage_bytes(usage_file) if usage_file is not None else len(chunks) * CHUNK_BYTES
+        if used_bytes + CHUNK_BYTES <= target_bytes:
+            chunks.append(bytearray(b"\x01") * CHUNK_BYTES)
             continue
-        if used > wanted * SLACK and held:
-            held.pop()
-        time.sleep(LOOK_S)
+        if used_bytes > target_bytes * MAX_OVERSHOOT and chunks:
+            chunks.pop()
+        time.sleep(POLL_INTERVAL_S)
 
 
-def _used(usage_file: str) -> int:
+def _read_usage_bytes(usage_file: str) -> int:
     with open(usage_file, encoding="ascii") as file:  # noqa: PTH123 (no pathlib here: a hog is started while memory is short)
         return int(file.read())
 
 
 def main() -> int:
-    what, number, seconds, *rest = sys.argv[1:]
+    resource, number, seconds, *rest = sys.argv[1:]
     until_s = time.monotonic() + float(seconds)
-    if what == "cpu":
-        burn(int(number), until_s)
+    if resource == "cpu":
+        burn_cpu(int(number), until_s)
     else:
-        fill(int(number), until_s, rest[0] if rest else None)
+        fill_memory(int(number), until_s, rest[0] if rest else None)
     return 0
 
 

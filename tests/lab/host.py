@@ -23,7 +23,7 @@ from agent.group.disk.state_folder import GroupState
 from agent.toolkit.codec import CodecError, loads
 from tests.lab import disks, misery
 from tests.lab.engines.base import LabEngine
-from tests.lab.group_file import changed
+from tests.lab.group_file import with_changes
 from tests.lab.network import ROOT, Host, LabFailed, tail
 from tests.lab.scenario import GROUP
 from tests.lab.servers.consul.consul import ServerPlan
@@ -34,8 +34,8 @@ PORT = 5432
 SERVICE = "service"
 BACKEND = "backend"
 """The unit to which a service forwards requests. The engine starts it on the same host."""
-FILLS = 10
-CONNECT_S = 3
+MAX_FILL_ATTEMPTS = 10
+CONNECT_TIMEOUT_S = 3
 
 
 @dataclass
@@ -43,19 +43,19 @@ class LabHost:
     """One host with its services. `consul` describes its Consul server, and `config_file` is its quorate.yaml."""
 
     host: Host
-    folder: Path
+    directory: Path
     consul: ServerPlan
     config_file: Path
     engine: LabEngine
     is_witness: bool = False
     server: PostgresServer | None = None
     """Set only on members with the engine `postgres`."""
-    frozen: set[str] = field(default_factory=set)
-    dead: set[str] = field(default_factory=set)
+    frozen_units: set[str] = field(default_factory=set)
+    dead_units: set[str] = field(default_factory=set)
     consul_is_down: bool = False
     crashes: int = 0
     """How often its agent died at a configured crash point."""
-    clock: misery.Clock | None = None
+    clock: misery.FakeWallClock | None = None
     """The wall clock that its agent sees, or None for the machine's real clock."""
     other_groups: list[LabHost] = field(default_factory=list)
     """This host as a member of each group beside `main`."""
@@ -63,9 +63,9 @@ class LabHost:
     """The address that `start_vip_sampler` samples."""
 
     def __post_init__(self) -> None:
-        self.misery = misery.Misery(self.host)
-        self._armed = False
-        self._config: str | None = None
+        self.faults = misery.HostFaults(self.host)
+        self._is_crash_armed = False
+        self._original_config: str | None = None
 
     @property
     def name(self) -> str:
@@ -77,16 +77,16 @@ class LabHost:
 
     @property
     def state_dir(self) -> Path:
-        return place_of(self.folder, Disk.STATE)
+        return disk_path(self.directory, Disk.STATE)
 
     @property
     def is_up(self) -> bool:
         return self.host.is_up
 
     @property
-    def can_act(self) -> bool:
+    def is_running(self) -> bool:
         """Whether the host is up and not frozen as a whole."""
-        return self.host.is_up and not self.misery.is_frozen
+        return self.host.is_up and not self.faults.is_frozen
 
     @property
     def is_trusted(self) -> bool:
@@ -102,7 +102,7 @@ class LabHost:
     @property
     def crash_point(self) -> Path:
         """The file that names the step at which the agent will crash."""
-        return self.folder / "crash_point"
+        return self.directory / "crash_point"
 
     def prepare(self, settings: Mapping[str, str | int]) -> None:
         """Create the service's files, unless the host is a witness."""
@@ -114,44 +114,44 @@ class LabHost:
     def start_consul(self) -> None:
         """Start the Consul server, with its existing data if there is any."""
         self.consul_is_down = False
-        self.consul.folder.mkdir(parents=True, exist_ok=True)
-        file = self.consul.folder / "consul.json"
+        self.consul.directory.mkdir(parents=True, exist_ok=True)
+        file = self.consul.directory / "consul.json"
         file.write_text(json.dumps(self.consul.configuration()), encoding="utf-8")
         command = [str(self.consul.binary), "agent", f"-config-file={file}"]
-        self.host.keep("consul", command, self.folder / "consul.log", {"GOMAXPROCS": "2"}, restart=False)
+        self.host.start_unit("consul", command, self.directory / "consul.log", {"GOMAXPROCS": "2"}, restart=False)
 
-    def stop_consul(self, number: signal.Signals = signal.SIGTERM) -> None:
+    def stop_consul(self, signal_number: signal.Signals = signal.SIGTERM) -> None:
         """Stop the Consul server with the given signal. The default is a clean shutdown."""
         self.consul_is_down = True
-        self.host.hold("consul", number)
+        self.host.stop_unit("consul", signal_number)
 
     def start_quorate(self) -> None:
         """Start the watchdog and the agent and, on a member, the engine's companion processes."""
         self.state_dir.mkdir(exist_ok=True, mode=0o700)
         (self.state_dir / self.name).mkdir(exist_ok=True, mode=0o700)
         for unit in ("watchdog", "agent"):
-            self.dead.discard(unit)
+            self.dead_units.discard(unit)
             self.start_unit(unit)
         for member in () if self.is_witness else (self, *self.other_groups):
-            member.engine.start_beside(member, self._environment)
+            member.engine.start_companions(member, self._environment)
 
     def stop_quorate(self) -> None:
         """Stop the agent and the watchdog as systemd would. They are not restarted."""
         for unit in ("agent", "watchdog"):
-            self.dead.add(unit)
-            self.host.hold(unit, signal.SIGTERM)
+            self.dead_units.add(unit)
+            self.host.stop_unit(unit, signal.SIGTERM)
 
     def start_unit(self, unit: str) -> None:
         """Start the watchdog, the agent or the backend, and restart it whenever it exits."""
         if unit == BACKEND:
-            self.engine.start_beside(self, self._environment)
+            self.engine.start_companions(self, self._environment)
             return
-        words = {
+        unit_args = {
             "watchdog": ("--state-dir", str(self.state_dir / self.name)),
             "agent": ("--config", str(self.config_file), "--node", self.name),
         }
-        command = [sys.executable, "-m", "agent", unit, *words[unit]]
-        self.host.keep(unit, command, self.folder / f"{unit}.log", self._environment)
+        command = [sys.executable, "-m", "agent", unit, *unit_args[unit]]
+        self.host.start_unit(unit, command, self.directory / f"{unit}.log", self._environment)
 
     @property
     def _environment(self) -> dict[str, str]:
@@ -159,20 +159,20 @@ class LabHost:
 
         A version of quorate that a script has put into `installed` takes precedence over the checkout.
         """
-        code = f"{self.folder / 'installed'}:{ROOT}"
-        fixed = {
-            "PYTHONPATH": code,
+        python_path = f"{self.directory / 'installed'}:{ROOT}"
+        variables = {
+            "PYTHONPATH": python_path,
             "QUORATE_NODE": self.name,
             "QUORATE_WATCHDOG": "unit",
             ENVIRONMENT_VARIABLE: f"{FILE_PREFIX}{self.crash_point}",
         }
-        return fixed | (self.clock.environment if self.clock is not None else {})
+        return variables | (self.clock.environment if self.clock is not None else {})
 
-    def watch_address(self, address: str) -> None:
+    def start_vip_sampler(self, address: str) -> None:
         """Start recording when this host has the address."""
         self.vip = address
-        command = [sys.executable, "-m", "tests.lab.vip_sampler", self.name, address, str(self.folder / "vip.samples")]
-        self.host.keep(f"vip {address}", command, self.folder / "vip.log", self._environment)
+        command = [sys.executable, "-m", "tests.lab.vip_sampler", self.name, address, str(self.directory / "vip.samples")]
+        self.host.start_unit(f"vip {address}", command, self.directory / "vip.log", self._environment)
 
     # ------------------------------------------------------------------ faults
 
@@ -180,108 +180,108 @@ class LabHost:
         """Send SIGKILL to every process of the service, the main process first."""
         self._signal_service(signal.SIGKILL)
 
-    def end_service(self) -> None:
+    def terminate_service(self) -> None:
         """Send SIGTERM to the service's main process, as an operator or systemd would."""
         for pid in self.engine.processes(self)[:1]:
             os.kill(pid, signal.SIGTERM)
 
-    def _signal_service(self, number: signal.Signals) -> None:
+    def _signal_service(self, signal_number: signal.Signals) -> None:
         for _ in range(3):  # repeat to catch processes that were forked meanwhile
             for pid in self.engine.processes(self):
                 with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, number)
+                    os.kill(pid, signal_number)
 
     def kill_unit(self, unit: str, *, stay_dead: bool) -> None:
         """Send SIGKILL to the agent, the watchdog or the backend. The supervisor restarts it unless `stay_dead` is set."""
         if stay_dead:
-            self.dead.add(unit)
-            self.host.hold(unit)
+            self.dead_units.add(unit)
+            self.host.stop_unit(unit)
         else:
             self.host.signal(unit, signal.SIGKILL)
 
     def freeze(self, *units: str) -> None:
         """Send SIGSTOP to the units in immediate succession."""
         for unit in units:
-            self.frozen.add(unit)
+            self.frozen_units.add(unit)
             self.host.signal(unit, signal.SIGSTOP)
 
     def freeze_service(self) -> None:
         """Send SIGSTOP to every process of the service, the main process first."""
         self._signal_service(signal.SIGSTOP)
-        self.frozen.add(SERVICE)
+        self.frozen_units.add(SERVICE)
 
     def thaw(self) -> None:
         """Resume everything that is frozen."""
-        self.misery.thaw()
+        self.faults.thaw()
         if self.is_up:
-            for unit in sorted(self.frozen - {SERVICE}):
+            for unit in sorted(self.frozen_units - {SERVICE}):
                 self.host.signal(unit, signal.SIGCONT)
-            if SERVICE in self.frozen:
+            if SERVICE in self.frozen_units:
                 self._signal_service(signal.SIGCONT)
-        self.frozen.clear()
+        self.frozen_units.clear()
 
     def arm_crash(self, point: str) -> None:
         """Make the agent crash once, at the given step."""
         self.disarm_crash()
         self.crash_point.write_text(point, encoding="ascii")
-        self._armed = True
+        self._is_crash_armed = True
 
     def disarm_crash(self) -> None:
         """Remove the crash point, and count the crash if it has happened."""
-        if self._armed:
+        if self._is_crash_armed:
             self.crashes += 0 if self.crash_point.exists() else 1
-            self._armed = False
+            self._is_crash_armed = False
         self.crash_point.unlink(missing_ok=True)
 
     def fill_disk(self, disk: Disk) -> int:
         """Fill the disk until the host sees no free block, and return the number of bytes written."""
-        place = place_of(self.folder, disk)
-        taken = 0
-        left = ""
-        for _ in range(FILLS):  # the service may free space meanwhile
-            taken += disks.fill(place)
-            left = self.host.run(["stat", "-f", "-c", "%a", str(place)]).stdout.strip()
-            if left == "0":
-                return taken
-        raise LabFailed(f"{self.name}: {place} is not full: {left} blocks are left")
+        path = disk_path(self.directory, disk)
+        written_bytes = 0
+        free_blocks = ""
+        for _ in range(MAX_FILL_ATTEMPTS):  # the service may free space meanwhile
+            written_bytes += disks.fill(path)
+            free_blocks = self.host.run(["stat", "-f", "-c", "%a", str(path)]).stdout.strip()
+            if free_blocks == "0":
+                return written_bytes
+        raise LabFailed(f"{self.name}: {path} is not full: {free_blocks} blocks are left")
 
     def change_config(self, changes: Mapping[str, JsonValue]) -> None:
         """Change keys in the host's quorate.yaml, and make the agent reload it."""
         text = self.config_file.read_text(encoding="utf-8")
-        self._config = self._config or text
-        self.config_file.write_text(changed(text, changes), encoding="utf-8")
+        self._original_config = self._original_config or text
+        self.config_file.write_text(with_changes(text, changes), encoding="utf-8")
         self.host.signal("agent", signal.SIGHUP)
 
     def restore_config(self) -> None:
         """Undo `change_config`."""
-        if self._config is not None:
-            self.config_file.write_text(self._config, encoding="utf-8")
+        if self._original_config is not None:
+            self.config_file.write_text(self._original_config, encoding="utf-8")
             self.host.signal("agent", signal.SIGHUP)
-            self._config = None
+            self._original_config = None
 
     def crash(self) -> None:
         """Kill everything on the host at once, as in a power cut."""
-        self.frozen.clear()
-        self.dead.clear()
+        self.frozen_units.clear()
+        self.dead_units.clear()
         self.disarm_crash()
         self.host.crash()
-        self.misery.gone()
+        self.faults.on_crash()
 
     def boot(self) -> None:
         """Boot the host with a new boot ID, and start all its units."""
         self.host.boot()
-        self.misery.booted()
+        self.faults.on_boot()
         self.start_consul()
         self.start_quorate()
         for member in self.other_groups:
             if member.vip is not None:
-                member.watch_address(member.vip)
+                member.start_vip_sampler(member.vip)
 
     def heal(self) -> None:
         """Undo all faults on this host that can be undone."""
         self.disarm_crash()
         for disk in Disk:
-            disks.empty(place_of(self.folder, disk))
+            disks.remove_filler(disk_path(self.directory, disk))
         if self.clock is not None:
             self.clock.step(0.0)
         if not self.is_up:
@@ -289,27 +289,27 @@ class LabHost:
             self.restore_config()
             return
         self.thaw()
-        self.misery.relieve()
+        self.faults.stop_hogs()
         self.restore_config()
         if self.consul_is_down:
             self.start_consul()
-        for unit in sorted(self.dead, reverse=True):  # the watchdog first
+        for unit in sorted(self.dead_units, reverse=True):  # the watchdog first
             self.start_unit(unit)
-        self.dead.clear()
+        self.dead_units.clear()
 
     # ------------------------------------------------------------------ queries
 
     def psql(self, sql: str, timeout_s: float = 10.0) -> str | None:
         """Run SQL over the local socket. Return the output, or None if the query fails or times out."""
         assert self.server is not None
-        if not self.can_act:
+        if not self.is_running:
             return None
         command = [str(self.server.bin_dir / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql, self.server.socket_dsn()]
         try:
-            done = self.host.run(["env", f"PGCONNECT_TIMEOUT={CONNECT_S}", *command], timeout_s)
+            result = self.host.run(["env", f"PGCONNECT_TIMEOUT={CONNECT_TIMEOUT_S}", *command], timeout_s)
         except subprocess.TimeoutExpired:  # the server is frozen
             return None
-        return done.stdout.strip() if done.returncode == 0 else None
+        return result.stdout.strip() if result.returncode == 0 else None
 
     def conninfo(self, address: str | None = None, options: str = "") -> str:
         """Return a connection string for the client. It has no password and no encryption, which would only cost time."""
@@ -318,35 +318,35 @@ class LabHost:
 
     def consul_elections(self) -> int:
         """Return how many elections this host's Consul server has won so far."""
-        return self._log("consul.log").count("entering leader state")
+        return self._read_log("consul.log").count("entering leader state")
 
     def failsafe_periods(self) -> int:
         """Return how often the agent has entered failsafe mode so far, in any group."""
-        return self._log("agent.log").count("-> failsafe")
+        return self._read_log("agent.log").count("-> failsafe")
 
-    def _log(self, name: str) -> str:
-        file = self.folder / name
+    def _read_log(self, name: str) -> str:
+        file = self.directory / name
         return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
 
-    def last_words(self, lines: int = 25) -> str:
+    def log_tails(self, lines: int = 25) -> str:
         """Return the last lines of the host's logs, for an error message."""
         logs = [
-            self.folder / "agent.log",
-            self.folder / "watchdog.log",
+            self.directory / "agent.log",
+            self.directory / "watchdog.log",
             *(() if self.is_witness else self.engine.logs(self)),
-            self.folder / "consul.log",
+            self.directory / "consul.log",
         ]
         return "\n".join(f"---- {self.name}/{log.name}\n{tail(log, lines)}" for log in logs if log.exists())
 
 
-def place_of(folder: Path, disk: Disk) -> Path:
+def disk_path(directory: Path, disk: Disk) -> Path:
     """Return the path of `disk` within a host's directory."""
-    return folder / ("pg" if disk is Disk.DATA else "state")
+    return directory / ("pg" if disk is Disk.DATA else "state")
 
 
-def write_secrets(folder: Path) -> Path:
+def write_secrets(directory: Path) -> Path:
     """Write the role passwords, the peer key and the operator's token, and return their directory."""
-    secrets = folder / "secrets"
+    secrets = directory / "secrets"
     secrets.mkdir(mode=0o700)
     entries = {**PASSWORDS, "operator": os.urandom(16).hex(), "peer": os.urandom(32).hex()}
     for name, secret in entries.items():

@@ -16,33 +16,33 @@ from pathlib import Path
 from typing import TextIO
 
 from tests.lab.client import ACKNOWLEDGED, LATE_NS, NICE, Plan
-from tests.lab.priority import be_punctual
+from tests.lab.priority import use_realtime_priority
 from tests.lab.wire import now_ns
 
 TIMEOUT_S = 0.2
 
 
-def ask(target: str) -> str:
+def send_request(target: str) -> str:
     """Send one request. Return an empty string for status 200, and otherwise a description of the failure."""
     host, _, port = target.rpartition(":")
     try:
         with socket.create_connection((host, int(port)), TIMEOUT_S) as connection:
             connection.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
-            words = connection.recv(4096).split(b" ", 2)
+            status_fields = connection.recv(4096).split(b" ", 2)
     except OSError as error:
         return error.strerror or "no answer in time"
-    status = words[1].decode("ascii", "replace") if len(words) > 1 else "nothing"
+    status = status_fields[1].decode("ascii", "replace") if len(status_fields) > 1 else "nothing"
     return "" if status == "200" else f"answered {status}"
 
 
-class Visitor:
+class HttpClient:
     """Sends requests and records their results."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
         self._files = {name: (Path(plan.folder) / name).open("a", encoding="utf-8") for name in ("ledger", "samples", "notes")}
-        self._said = ""
-        self._target = 0
+        self._last_outcome = ""
+        self._target_index = 0
 
     def run(self) -> None:
         """Send requests at a fixed interval until standard input is closed."""
@@ -53,14 +53,14 @@ class Visitor:
             if (late_ns := sent_ns - next_ns) > LATE_NS:
                 self._write("samples", f"late {late_ns} {sent_ns}")
             number += 1
-            said = ask(self._plan.targets[self._target]) or ACKNOWLEDGED
-            if said == ACKNOWLEDGED:
+            outcome = send_request(self._plan.targets[self._target_index]) or ACKNOWLEDGED
+            if outcome == ACKNOWLEDGED:
                 self._write("ledger", f"{number} {sent_ns} {now_ns()}")
             else:
-                self._target = (self._target + 1) % len(self._plan.targets)
-            if said != self._said:
-                self._said = said
-                self._write("notes", json.dumps({"at_ns": now_ns(), "id": number, "writer": said}))
+                self._target_index = (self._target_index + 1) % len(self._plan.targets)
+            if outcome != self._last_outcome:
+                self._last_outcome = outcome
+                self._write("notes", json.dumps({"at_ns": now_ns(), "id": number, "writer": outcome}))
             next_ns = max(sent_ns + int(self._plan.every_s * 1e9), now_ns())
 
     def _write(self, name: str, line: str) -> None:
@@ -71,8 +71,8 @@ class Visitor:
 
 def main() -> int:
     os.nice(NICE)
-    be_punctual()
-    Visitor(Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))).run()
+    use_realtime_priority()
+    HttpClient(Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))).run()
     return 0
 
 

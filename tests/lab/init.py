@@ -31,7 +31,7 @@ MS_PRIVATE = 1 << 18
 NEW_NAMESPACES = 0x40000000 | 0x20000000 | 0x08000000 | 0x04000000 | 0x00020000
 """The network, PID, IPC, UTS and mount namespaces."""
 LIBC = ctypes.CDLL(None, use_errno=True)
-SIGNALS_TAKEN = (signal.SIGCHLD, signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+HANDLED_SIGNALS = (signal.SIGCHLD, signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 @dataclass
@@ -42,9 +42,9 @@ class Unit:
     command: list[str]
     log: str
     environment: dict[str, str] = field(default_factory=dict)
-    wanted: bool = True
+    should_restart: bool = True
     pid: int | None = None
-    due_s: float | None = None
+    restart_at_s: float | None = None
 
 
 class Init:
@@ -52,70 +52,70 @@ class Init:
 
     def __init__(self) -> None:
         self.units: dict[str, Unit] = {}
-        self._wake, wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
-        for number in SIGNALS_TAKEN:
-            signal.signal(number, lambda *_: None)
-        signal.set_wakeup_fd(wake)
+        self._wakeup_fd, write_fd = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        for signal_number in HANDLED_SIGNALS:
+            signal.signal(signal_number, lambda *_: None)
+        signal.set_wakeup_fd(write_fd)
         self._input = b""
 
     def run(self) -> None:
         while True:
             now_s = time.monotonic()
-            due = [unit.due_s for unit in self.units.values() if unit.due_s is not None]
-            timeout_s = max(0.0, min(due) - now_s) if due else None
-            readable, _, _ = select.select([0, self._wake], [], [], timeout_s)
-            if self._wake in readable:
-                os.read(self._wake, 4096)
+            restart_times = [unit.restart_at_s for unit in self.units.values() if unit.restart_at_s is not None]
+            timeout_s = max(0.0, min(restart_times) - now_s) if restart_times else None
+            readable, _, _ = select.select([0, self._wakeup_fd], [], [], timeout_s)
+            if self._wakeup_fd in readable:
+                os.read(self._wakeup_fd, 4096)
             self._reap()
-            if 0 in readable and not self._read_orders():
+            if 0 in readable and not self._read_requests():
                 return
             self._restart_due()
 
-    def _read_orders(self) -> bool:
+    def _read_requests(self) -> bool:
         data = os.read(0, 65536)
         self._input += data
         *lines, self._input = self._input.split(b"\n")
         for line in lines:
-            self._obey(json.loads(line))
+            self._handle_request(json.loads(line))
         return bool(data)
 
-    def _obey(self, order: dict[str, object]) -> None:
-        name = str(order.get("name", ""))
-        if order["do"] == "keep":
-            self._hold(name, signal.SIGKILL)
-            self.units[name] = Unit(name, order["command"], order["log"], order["environment"], order["restart"])  # type: ignore[arg-type]
+    def _handle_request(self, request: dict[str, object]) -> None:
+        name = str(request.get("name", ""))
+        if request["do"] == "keep":
+            self._stop(name, signal.SIGKILL)
+            self.units[name] = Unit(name, request["command"], request["log"], request["environment"], request["restart"])  # type: ignore[arg-type]
             self._start(self.units[name])
-        elif order["do"] == "hold":
-            self._hold(name, int(order["signal"]))  # type: ignore[call-overload]
-        elif order["do"] == "signal":
-            self._signal(name, int(order["signal"]))  # type: ignore[call-overload]
+        elif request["do"] == "hold":
+            self._stop(name, int(request["signal"]))  # type: ignore[call-overload]
+        elif request["do"] == "signal":
+            self._signal(name, int(request["signal"]))  # type: ignore[call-overload]
         unit = self.units.get(name)
-        say({"did": order["do"], "name": name, "pid": unit.pid if unit else None, "token": order.get("token")})
+        emit({"did": request["do"], "name": name, "pid": unit.pid if unit else None, "token": request.get("token")})
 
     def _start(self, unit: Unit) -> None:
-        unit.due_s = None
+        unit.restart_at_s = None
         actions = [
             (os.POSIX_SPAWN_OPEN, 0, "/dev/null", os.O_RDONLY, 0),
             (os.POSIX_SPAWN_OPEN, 1, unit.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644),
             (os.POSIX_SPAWN_DUP2, 1, 2),
         ]
         environment = {**os.environ, **unit.environment}
-        unit.pid = os.posix_spawnp(unit.command[0], unit.command, environment, file_actions=actions, setsid=True, setsigdef=SIGNALS_TAKEN)
-        say({"started": unit.name, "pid": unit.pid, "at_ns": time.clock_gettime_ns(time.CLOCK_BOOTTIME)})
+        unit.pid = os.posix_spawnp(unit.command[0], unit.command, environment, file_actions=actions, setsid=True, setsigdef=HANDLED_SIGNALS)
+        emit({"started": unit.name, "pid": unit.pid, "at_ns": time.clock_gettime_ns(time.CLOCK_BOOTTIME)})
 
-    def _hold(self, name: str, number: int) -> None:
+    def _stop(self, name: str, signal_number: int) -> None:
         unit = self.units.get(name)
         if unit is None:
             return
-        unit.wanted = False
-        unit.due_s = None
+        unit.should_restart = False
+        unit.restart_at_s = None
         self._signal(name, signal.SIGCONT)
-        self._signal(name, number)
+        self._signal(name, signal_number)
 
-    def _signal(self, name: str, number: int) -> None:
+    def _signal(self, name: str, signal_number: int) -> None:
         unit = self.units.get(name)
         if unit is not None and unit.pid is not None:
-            os.kill(unit.pid, number)
+            os.kill(unit.pid, signal_number)
 
     def _reap(self) -> None:
         while True:
@@ -127,20 +127,20 @@ class Init:
                 return
             for unit in self.units.values():
                 if unit.pid == pid:
-                    self._ended(unit, status)
+                    self._on_exit(unit, status)
 
-    def _ended(self, unit: Unit, status: int) -> None:
-        say({"ended": unit.name, "status": os.waitstatus_to_exitcode(status), "at_ns": time.clock_gettime_ns(time.CLOCK_BOOTTIME)})
+    def _on_exit(self, unit: Unit, status: int) -> None:
+        emit({"ended": unit.name, "status": os.waitstatus_to_exitcode(status), "at_ns": time.clock_gettime_ns(time.CLOCK_BOOTTIME)})
         unit.pid = None
-        unit.due_s = time.monotonic() + RESTART_PAUSE_S if unit.wanted else None
+        unit.restart_at_s = time.monotonic() + RESTART_PAUSE_S if unit.should_restart else None
 
     def _restart_due(self) -> None:
         for unit in self.units.values():
-            if unit.due_s is not None and unit.due_s <= time.monotonic():
+            if unit.restart_at_s is not None and unit.restart_at_s <= time.monotonic():
                 self._start(unit)
 
 
-def say(message: dict[str, object]) -> None:
+def emit(message: dict[str, object]) -> None:
     """Send one message to the lab."""
     os.write(1, json.dumps(message).encode() + b"\n")
 
@@ -165,17 +165,19 @@ def main() -> int:
     """Run process 1 until standard input is closed. Its parent reports its pid as seen from outside, and waits for it."""
     _, host_name, boot_id_file = sys.argv
     if pid := enter_new_namespaces():
-        say({"inside": host_name, "pid": pid})
+        emit({"inside": host_name, "pid": pid})
         os.waitpid(pid, 0)
         return 0
-    with contextlib.suppress(OSError), open("/proc/sys/kernel/ns_last_pid", "w", encoding="ascii") as last:  # noqa: PTH123 (no pathlib here)
+    with contextlib.suppress(OSError), open("/proc/sys/kernel/ns_last_pid", "w", encoding="ascii") as last_pid:  # noqa: PTH123 (no pathlib here)
         # Use other pids after each boot, so that a stale lock file names no running process.
-        last.write(str(1000 + int.from_bytes(os.urandom(2), "big") // 3))
-    with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="ascii") as forwards:  # noqa: PTH123 (no pathlib here)
-        forwards.write("0")  # a new namespace inherits the machine's setting, which Docker enables, but a lab host must not forward packets
+        last_pid.write(str(1000 + int.from_bytes(os.urandom(2), "big") // 3))
+    with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="ascii") as ip_forward:  # noqa: PTH123 (no pathlib here)
+        ip_forward.write(
+            "0"
+        )  # a new namespace inherits the machine's setting, which Docker enables, but a lab host must not forward packets
     LIBC.sethostname(host_name.encode(), len(host_name))
     _mount(boot_id_file.encode(), b"/proc/sys/kernel/random/boot_id", None, MS_BIND)
-    say({"ready": host_name})
+    emit({"ready": host_name})
     Init().run()
     return 0
 

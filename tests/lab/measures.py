@@ -21,10 +21,10 @@ LOCAL_SLACK_NS = 150_000_000
 
 
 @dataclass(frozen=True)
-class Acknowledged:
+class AcknowledgedRow:
     """A row whose commit returned without an error or warning."""
 
-    identity: int
+    row_id: int
     sent_ns: int
     at_ns: int
 
@@ -39,7 +39,7 @@ class Span:
     last_answered_ns: int
 
     @property
-    def proven(self) -> tuple[int, int]:
+    def proven_interval(self) -> tuple[int, int]:
         """The interval in which the member was certainly writable. For a single write, the interval in which that write happened."""
         if self.last_sent_ns > self.first_answered_ns:
             return self.first_answered_ns, self.last_sent_ns
@@ -65,11 +65,11 @@ class Holder:
 
 
 @dataclass
-class _Run:
+class _SpanBuilder:
     spans: list[Span] = field(default_factory=list)
     is_open: bool = False
 
-    def took(self, sent_ns: int, answered_ns: int) -> None:
+    def add_sample(self, sent_ns: int, answered_ns: int) -> None:
         if self.is_open:
             first = self.spans[-1]
             self.spans[-1] = Span(first.first_sent_ns, first.first_answered_ns, sent_ns, answered_ns)
@@ -78,25 +78,25 @@ class _Run:
             self.is_open = True
 
 
-def read_ledger(text: str) -> list[Acknowledged]:
+def read_ledger(text: str) -> list[AcknowledgedRow]:
     """Parse the ledger. An incomplete last line is ignored."""
-    rows = [line.split() for line in _whole_lines(text)]
-    return [Acknowledged(int(identity), int(sent), int(at)) for identity, sent, at in rows]
+    rows = [line.split() for line in _complete_lines(text)]
+    return [AcknowledgedRow(int(row_id), int(sent), int(at)) for row_id, sent, at in rows]
 
 
 def read_samples(text: str) -> Samples:
     """Parse the output of a sampler."""
-    runs: dict[str, _Run] = {}
+    builders: dict[str, _SpanBuilder] = {}
     late: list[tuple[int, int]] = []
-    for line in _whole_lines(text):
+    for line in _complete_lines(text):
         match line.split():
             case ["took", name, sent, answered]:
-                runs.setdefault(name, _Run()).took(int(sent), int(answered))
-            case ["ended", name, _] if name in runs:
-                runs[name].is_open = False
-            case ["late", by_ns, at_ns]:
-                late.append((int(by_ns), int(at_ns)))
-    return Samples({name: run.spans for name, run in runs.items()}, late)
+                builders.setdefault(name, _SpanBuilder()).add_sample(int(sent), int(answered))
+            case ["ended", name, _] if name in builders:
+                builders[name].is_open = False
+            case ["late", delay_ns, at_ns]:
+                late.append((int(delay_ns), int(at_ns)))
+    return Samples({name: builder.spans for name, builder in builders.items()}, late)
 
 
 def read_sample_files(files: Iterable[Path]) -> Samples:
@@ -105,26 +105,26 @@ def read_sample_files(files: Iterable[Path]) -> Samples:
     return read_samples("".join(text[: text.rfind("\n") + 1] for text in texts))
 
 
-def _whole_lines(text: str) -> list[str]:
+def _complete_lines(text: str) -> list[str]:
     return text[: text.rfind("\n") + 1].splitlines()
 
 
-def outage_s(ledger: Sequence[Acknowledged], first_fault_ns: int, end_ns: int) -> float:
+def outage_s(ledger: Sequence[AcknowledgedRow], first_fault_ns: int, end_ns: int) -> float:
     """Return the longest gap between acknowledged writes after the first fault. A gap that is open at the end counts up to `end_ns`."""
     times = [row.at_ns for row in ledger]
     before = max((at for at in times if at <= first_fault_ns), default=first_fault_ns)
     after = sorted(at for at in times if first_fault_ns < at <= end_ns)
-    marks = [before, *after, end_ns]
-    return max(later - earlier for earlier, later in pairwise(marks)) / 1e9
+    boundaries = [before, *after, end_ns]
+    return max(later - earlier for earlier, later in pairwise(boundaries)) / 1e9
 
 
-def outages_s(ledger: Sequence[Acknowledged], phases: Sequence[tuple[str, int]], end_ns: int) -> dict[str, float]:
+def outages_s(ledger: Sequence[AcknowledgedRow], phases: Sequence[tuple[str, int]], end_ns: int) -> dict[str, float]:
     """Return the longest outage of each phase. A phase lasts until the next one starts, and an outage that spans both counts in both."""
-    marks = [*phases, ("", end_ns)]
-    return {name: round(outage_s(ledger, began_ns, until_ns), 3) for (name, began_ns), (_, until_ns) in pairwise(marks)}
+    boundaries = [*phases, ("", end_ns)]
+    return {name: round(outage_s(ledger, began_ns, until_ns), 3) for (name, began_ns), (_, until_ns) in pairwise(boundaries)}
 
 
-def alerted_after_s(ledger: Sequence[Acknowledged], fired_ns: Iterable[int]) -> float | None:
+def alerted_after_s(ledger: Sequence[AcknowledgedRow], fired_ns: Iterable[int]) -> float | None:
     """Return the time from the last acknowledged write before the first alert to that alert, or None if there was no alert."""
     first_ns = min(fired_ns, default=None)
     if first_ns is None:
@@ -132,30 +132,30 @@ def alerted_after_s(ledger: Sequence[Acknowledged], fired_ns: Iterable[int]) -> 
     return round((first_ns - max((row.at_ns for row in ledger if row.at_ns <= first_ns), default=first_ns)) / 1e9, 3)
 
 
-def closed_ns(ledger: Sequence[Acknowledged], end_ns: int, last_ns: int) -> int:
+def outage_end_ns(ledger: Sequence[AcknowledgedRow], end_ns: int, last_ns: int) -> int:
     """Return the end of an outage that is open at `end_ns`: the time of the next acknowledged write, or `last_ns` if there is none."""
     return min((row.at_ns for row in ledger if row.at_ns > end_ns), default=last_ns)
 
 
-def gaps_s(ledger: Sequence[Acknowledged], from_ns: int, end_ns: int, least_s: float) -> list[float]:
+def gaps_s(ledger: Sequence[AcknowledgedRow], from_ns: int, end_ns: int, min_gap_s: float) -> list[float]:
     """Return all gaps of at least `min_gap_s` between acknowledged writes. The first starts at the last write before `from_ns`."""
     times = sorted(row.at_ns for row in ledger)
     before = max((at for at in times if at <= from_ns), default=from_ns)
-    marks = [before, *(at for at in times if from_ns < at <= end_ns), end_ns]
-    return [gap for earlier, later in pairwise(marks) if (gap := (later - earlier) / 1e9) >= least_s]
+    boundaries = [before, *(at for at in times if from_ns < at <= end_ns), end_ns]
+    return [gap for earlier, later in pairwise(boundaries) if (gap := (later - earlier) / 1e9) >= min_gap_s]
 
 
-def rank(values: Sequence[float], share: float) -> float:
+def percentile(values: Sequence[float], share: float) -> float:
     """Return the smallest value that at least this share of the values do not exceed, or 0 if there are no values."""
     return sorted(values)[max(0, math.ceil(share * len(values)) - 1)] if values else 0.0
 
 
-def lost(ledger: Iterable[Acknowledged], present: frozenset[int]) -> list[int]:
+def lost_rows(ledger: Iterable[AcknowledgedRow], present_ids: frozenset[int]) -> list[int]:
     """Return the IDs of the acknowledged rows that the final primary lacks."""
-    return sorted(row.identity for row in ledger if row.identity not in present)
+    return sorted(row.row_id for row in ledger if row.row_id not in present_ids)
 
 
-def lost_by_phase(ledger: Sequence[Acknowledged], present: frozenset[int], phases: Sequence[tuple[str, int]]) -> dict[str, int]:
+def lost_by_phase(ledger: Sequence[AcknowledgedRow], present_ids: frozenset[int], phases: Sequence[tuple[str, int]]) -> dict[str, int]:
     """Count the lost rows of each phase.
 
     A lost row was written before the fault that lost it, so it counts for the phase in which the next surviving row was written.
@@ -164,7 +164,7 @@ def lost_by_phase(ledger: Sequence[Acknowledged], present: frozenset[int], phase
     beginnings = [began_ns for _, began_ns in phases]
     phase = len(phases) - 1
     for row in reversed(ledger if phases else ()):
-        if row.identity in present:
+        if row.row_id in present_ids:
             phase = max(0, bisect_right(beginnings, row.at_ns) - 1)
         else:
             counts[phases[phase][0]] += 1
@@ -182,7 +182,12 @@ def overlap_after_s(samples: Samples, from_ns: int) -> float:
 
 
 def _overlaps(samples: Samples) -> list[tuple[int, int]]:
-    pairs = ((a.proven, b.proven) for one, other in combinations(samples.spans.values(), 2) for a in one for b in other)
+    pairs = (
+        (a.proven_interval, b.proven_interval)
+        for first_spans, second_spans in combinations(samples.spans.values(), 2)
+        for a in first_spans
+        for b in second_spans
+    )
     common = ((max(a_from, b_from), min(a_to, b_to)) for (a_from, a_to), (b_from, b_to) in pairs)
     return [(begin, end) for begin, end in common if end > begin]
 
@@ -191,9 +196,9 @@ def blind_s(samples: Samples) -> float:
     """Return the total time by which sampling rounds were late. Overlapping delays of several samplers count once."""
     total_ns = 0
     seen_ns = 0
-    for by_ns, at_ns in sorted(samples.late, key=lambda late: late[1]):
-        if by_ns > LATE_NS:
-            total_ns += at_ns - max(at_ns - by_ns, seen_ns)
+    for delay_ns, at_ns in sorted(samples.late, key=lambda late: late[1]):
+        if delay_ns > LATE_NS:
+            total_ns += at_ns - max(at_ns - delay_ns, seen_ns)
             seen_ns = at_ns
     return total_ns / 1e9
 
@@ -202,17 +207,17 @@ def writable_locally_s(network: Samples, local: Samples, from_ns: int, end_ns: i
     """Return for how long, within the given period, a member accepted writes over its local socket but not over the network."""
     total_ns = 0
     for name, spans in local.spans.items():
-        seen = [(a - LOCAL_SLACK_NS, b + LOCAL_SLACK_NS) for a, b in (span.proven for span in network.spans.get(name, ()))]
-        for begin, end in (span.proven for span in spans):
-            total_ns += sum(b - a for a, b in _without([(max(begin, from_ns), min(end, end_ns))], seen))
+        seen = [(a - LOCAL_SLACK_NS, b + LOCAL_SLACK_NS) for a, b in (span.proven_interval for span in network.spans.get(name, ()))]
+        for begin, end in (span.proven_interval for span in spans):
+            total_ns += sum(b - a for a, b in _subtract_intervals([(max(begin, from_ns), min(end, end_ns))], seen))
     return total_ns / 1e9
 
 
-def _without(parts: list[tuple[int, int]], holes: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+def _subtract_intervals(intervals: list[tuple[int, int]], holes: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     for low, high in holes:
-        cut = [(a, min(b, low)) for a, b in parts] + [(max(a, high), b) for a, b in parts]
-        parts = [(a, b) for a, b in cut if b > a]
-    return [(a, b) for a, b in parts if b > a]
+        cut = [(a, min(b, low)) for a, b in intervals] + [(max(a, high), b) for a, b in intervals]
+        intervals = [(a, b) for a, b in cut if b > a]
+    return [(a, b) for a, b in intervals if b > a]
 
 
 def fenced_after_s(samples: Samples, member: str, from_ns: int, end_ns: int) -> float | None:
@@ -225,12 +230,12 @@ def fenced_after_s(samples: Samples, member: str, from_ns: int, end_ns: int) -> 
 
 def new_primary_after_s(samples: Samples, member: str, from_ns: int) -> float | None:
     """Return the time from `from_ns` until another member first accepted a write over the network, or None if none did."""
-    firsts = [span.first_answered_ns for name, spans in samples.spans.items() if name != member for span in spans]
-    after = [at_ns for at_ns in firsts if at_ns > from_ns]
+    first_writes_ns = [span.first_answered_ns for name, spans in samples.spans.items() if name != member for span in spans]
+    after = [at_ns for at_ns in first_writes_ns if at_ns > from_ns]
     return (min(after) - from_ns) / 1e9 if after else None
 
 
-def name_lag_s(writable: Samples, names: Samples, from_ns: int, back_ns: int) -> float | None:
+def dns_lag_s(writable: Samples, names: Samples, from_ns: int, server_back_ns: int) -> float | None:
     """Return the longest time from a new primary's first write after `from_ns` until the DNS record pointed to it.
 
     Return None if the record never did, or if there is no new primary. Time before `server_back_ns`, when the name server became available
@@ -239,25 +244,31 @@ def name_lag_s(writable: Samples, names: Samples, from_ns: int, back_ns: int) ->
     worst_ns = -1
     for member, spans in writable.spans.items():
         for span in spans:
-            since_ns = max(span.first_sent_ns, back_ns)
+            since_ns = max(span.first_sent_ns, server_back_ns)
             if span.first_sent_ns <= from_ns or span.last_answered_ns < since_ns:
                 continue
-            pointed = [each.first_answered_ns for each in names.spans.get(member, ()) if each.last_answered_ns >= since_ns]
-            if not pointed:
+            pointed_at_ns = [
+                dns_span.first_answered_ns for dns_span in names.spans.get(member, ()) if dns_span.last_answered_ns >= since_ns
+            ]
+            if not pointed_at_ns:
                 return None
-            worst_ns = max(worst_ns, pointed[0] - since_ns, 0)
+            worst_ns = max(worst_ns, pointed_at_ns[0] - since_ns, 0)
     return worst_ns / 1e9 if worst_ns >= 0 else None
 
 
-def vip_lag_s(holders: Sequence[Holder], ledger: Sequence[Acknowledged], from_ns: int) -> float | None:
+def vip_lag_s(holders: Sequence[Holder], ledger: Sequence[AcknowledgedRow], from_ns: int) -> float | None:
     """Return the longest time from an election until a write through the VIP was acknowledged.
 
     Return None if no such write followed an election, or if there is no new leader.
     """
     history = holders_since(holders, from_ns)
-    named = [later.at_ns for earlier, later in pairwise(history) if later.name != earlier.name]
-    firsts = [min((row.at_ns for row in ledger if row.at_ns > at_ns), default=None) for at_ns in named]
-    return None if not firsts or None in firsts else max(first - at_ns for first, at_ns in zip(firsts, named, strict=True) if first) / 1e9
+    elections_ns = [later.at_ns for earlier, later in pairwise(history) if later.name != earlier.name]
+    first_writes_ns = [min((row.at_ns for row in ledger if row.at_ns > at_ns), default=None) for at_ns in elections_ns]
+    return (
+        None
+        if not first_writes_ns or None in first_writes_ns
+        else max(first - at_ns for first, at_ns in zip(first_writes_ns, elections_ns, strict=True) if first) / 1e9
+    )
 
 
 def holders_since(history: Sequence[Holder], from_ns: int) -> Sequence[Holder]:
@@ -272,16 +283,16 @@ def leader_changes(history: Sequence[Holder]) -> int:
     return sum(1 for earlier, later in pairwise(names) if earlier != later)
 
 
-def longest_without_s(changes: Sequence[tuple[int, bool]], from_ns: int, end_ns: int) -> float:
+def longest_false_s(changes: Sequence[tuple[int, bool]], from_ns: int, end_ns: int) -> float:
     """Return the longest time within the given period for which a condition was false. `changes` has its transitions, in order."""
     worst_ns = 0
-    since = from_ns if not _was(changes, from_ns) else None
-    for at_ns, is_so in changes:
+    since = from_ns if not _value_at(changes, from_ns) else None
+    for at_ns, is_true in changes:
         if not from_ns < at_ns <= end_ns:
             continue
-        if not is_so and since is None:
+        if not is_true and since is None:
             since = at_ns
-        elif is_so and since is not None:
+        elif is_true and since is not None:
             worst_ns = max(worst_ns, at_ns - since)
             since = None
     if since is not None:
@@ -289,6 +300,6 @@ def longest_without_s(changes: Sequence[tuple[int, bool]], from_ns: int, end_ns:
     return worst_ns / 1e9
 
 
-def _was(changes: Sequence[tuple[int, bool]], at_ns: int) -> bool:
-    before = [is_so for when, is_so in changes if when <= at_ns]
+def _value_at(changes: Sequence[tuple[int, bool]], at_ns: int) -> bool:
+    before = [is_true for when, is_true in changes if when <= at_ns]
     return bool(before) and before[-1]

@@ -11,37 +11,37 @@ from pathlib import Path
 from tests.install import needs
 from tests.lab import cgroups, hogs
 from tests.lab.network import ROOT, Host, LabFailed
-from tests.lab.priority import be_modest
+from tests.lab.priority import set_cpu_share
 
 MEMORY_BYTES = 1 << 30
 """The memory limit of a host with a memory hog. Consul, Postgres, the agent and the watchdog use about 0.3 GB of it."""
-LONGEST_S = 1800
+HOG_LIFETIME_S = 1800
 """A hog exits by itself after this time."""
 CPU_UNIT = "cpu_hog"
 MEMORY_UNIT = "memory_hog"
-STOPS = 3
+SIGSTOP_PASSES = 3
 
 
-class Misery:
+class HostFaults:
     """Injects and removes the faults of one host."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self._freezer: cgroups.Freezer | None = None
-        self._memory: cgroups.Memory | None = None
-        self._share: cgroups.Share | None = None
+        self._memory: cgroups.MemoryCgroup | None = None
+        self._cpu: cgroups.CpuCgroup | None = None
         self._hogs: set[str] = set()
         self._limit_bytes = MEMORY_BYTES
         self.is_frozen = False
 
     def freeze(self) -> str:
         """Freeze every process on the host, and return a description of the method used."""
-        self._freezer = cgroups.Freezer.of(self._host.name)
+        self._freezer = cgroups.Freezer.for_host(self._host.name)
         self.is_frozen = True
         if self._freezer is not None:
             self._freezer.freeze(self._host.processes)
             return "by a cgroup, in one step"
-        for _ in range(STOPS):
+        for _ in range(SIGSTOP_PASSES):
             self._signal_all(signal.SIGSTOP)
         return "by SIGSTOP, one process after another"
 
@@ -55,82 +55,82 @@ class Misery:
         elif self._host.is_up:
             self._signal_all(signal.SIGCONT)
 
-    def _signal_all(self, number: signal.Signals) -> None:
+    def _signal_all(self, signal_number: signal.Signals) -> None:
         for pid in self._host.processes():
             with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, number)
+                os.kill(pid, signal_number)
 
-    def burn(self, per_core: int) -> str:
+    def start_cpu_hog(self, per_core: int) -> str:
         """Start `per_core` busy loops for each CPU core, and return a description."""
-        number = per_core * (os.cpu_count() or 1)
-        be_modest(modest=True)
-        self._start(CPU_UNIT, ["cpu", str(number), str(LONGEST_S)])
-        return f"{number} busy loops{'' if self._share is not None else ', which take from the other hosts, too'}"
+        loop_count = per_core * (os.cpu_count() or 1)
+        set_cpu_share(reduced=True)
+        self._start_hog(CPU_UNIT, ["cpu", str(loop_count), str(HOG_LIFETIME_S)])
+        return f"{loop_count} busy loops{'' if self._cpu is not None else ', which take from the other hosts, too'}"
 
-    def enclose(self) -> None:
+    def create_cgroups(self) -> None:
         """Give the host its own CPU and memory cgroups, if this machine permits. They apply to everything that starts on it later."""
-        self._memory = cgroups.Memory.of(self._host.name)
-        self._share = cgroups.Share.of(self._host.name)
-        self._take_in()
+        self._memory = cgroups.MemoryCgroup.for_host(self._host.name)
+        self._cpu = cgroups.CpuCgroup.for_host(self._host.name)
+        self._move_into_cgroups()
 
-    def _take_in(self) -> None:
-        for group in (self._memory, self._share):
+    def _move_into_cgroups(self) -> None:
+        for group in (self._memory, self._cpu):
             if group is not None:
-                group.take_in(self._host.processes)
+                group.add_processes(self._host.processes)
 
-    def fill_memory(self, share: float) -> str:
+    def start_memory_hog(self, share: float) -> str:
         """Use up this share of the host's memory limit, and return a description. Without a cgroup, allocate that share of MEMORY_BYTES."""
         if self._memory is None:
-            wanted = int(share * MEMORY_BYTES)
-            self._start(MEMORY_UNIT, ["memory", str(wanted), str(LONGEST_S)])
-            return f"{wanted >> 20} MiB taken, without a limit: there is no memory cgroup to be had"
+            target_bytes = int(share * MEMORY_BYTES)
+            self._start_hog(MEMORY_UNIT, ["memory", str(target_bytes), str(HOG_LIFETIME_S)])
+            return f"{target_bytes >> 20} MiB taken, without a limit: there is no memory cgroup to be had"
         # The kernel refuses a limit below the current usage. After a long soak test a host uses more than usual, mostly for WAL on its
         # tmpfs.
         self._limit_bytes = max(MEMORY_BYTES, int(self._memory.used_bytes / share))
-        self._memory.limit(self._limit_bytes)
-        self._start(MEMORY_UNIT, ["memory", str(int(share * self._limit_bytes)), str(LONGEST_S), str(self._memory.usage_file)])
+        self._memory.set_limit(self._limit_bytes)
+        self._start_hog(MEMORY_UNIT, ["memory", str(int(share * self._limit_bytes)), str(HOG_LIFETIME_S), str(self._memory.usage_file)])
         return f"{share:.0%} of a cgroup of {self._limit_bytes >> 20} MiB"
 
     def memory_used(self) -> float | None:
         """Return the share of the memory limit that is in use, or None if the host has no memory cgroup."""
         return None if self._memory is None else self._memory.used_bytes / self._limit_bytes
 
-    def _start(self, unit: str, words: list[str]) -> None:
+    def _start_hog(self, unit: str, args: list[str]) -> None:
         self._hogs.add(unit)
-        command = [sys.executable, "-I", "-S", str(Path(hogs.__file__)), *words]
-        self._host.keep(unit, command, Path("/dev/null"))
+        command = [sys.executable, "-I", "-S", str(Path(hogs.__file__)), *args]
+        self._host.start_unit(unit, command, Path("/dev/null"))
 
-    def relieve(self) -> None:
+    def stop_hogs(self) -> None:
         """Stop the hogs and remove the memory limit."""
         if CPU_UNIT in self._hogs:
-            be_modest(modest=False)
+            set_cpu_share(reduced=False)
         for unit in sorted(self._hogs):
-            self._host.hold(unit)
+            self._host.stop_unit(unit)
         self._hogs.clear()
         if self._memory is not None:
-            self._memory.limit(None)
+            self._memory.set_limit(None)
 
-    def gone(self) -> None:
+    def on_crash(self) -> None:
         """Reset the state after the host has crashed, which also killed its hogs."""
         self.thaw()
         if CPU_UNIT in self._hogs:
-            be_modest(modest=False)
+            set_cpu_share(reduced=False)
         self._hogs.clear()
 
-    def booted(self) -> None:
+    def on_boot(self) -> None:
         """Remove the memory limit, and move the rebooted host into its cgroups."""
         if self._memory is not None:
-            self._memory.limit(None)
-        self._take_in()
+            self._memory.set_limit(None)
+        self._move_into_cgroups()
 
 
-class Clock:
+class FakeWallClock:
     """The wall clock that one host's agent and watchdog see: the machine's clock plus an offset. The other clocks are unaffected."""
 
     def __init__(self, file: Path) -> None:
         library = needs.find(needs.FAKETIME)
         if library is None:
-            raise LabFailed(f"{needs.PARTS[needs.FAKETIME].left_out} ({needs.PARTS[needs.FAKETIME].how})")
+            raise LabFailed(f"{needs.PARTS[needs.FAKETIME].left_out} ({needs.PARTS[needs.FAKETIME].hint})")
         self._file = file
         self.environment = {
             "LD_PRELOAD": str(library),
@@ -144,6 +144,6 @@ class Clock:
 
     def step(self, by_s: float) -> None:
         """Set the offset from the machine's clock."""
-        fresh = self._file.with_suffix(".new")
-        fresh.write_text(f"{by_s:+.0f}\n", encoding="ascii")
-        fresh.replace(self._file)
+        temporary = self._file.with_suffix(".new")
+        temporary.write_text(f"{by_s:+.0f}\n", encoding="ascii")
+        temporary.replace(self._file)

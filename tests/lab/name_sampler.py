@@ -18,30 +18,30 @@ import dns.exception
 from tests.lab.wire import now_ns
 from tests.servers.name_servers import answers
 
-EVERY_S = 0.02
+INTERVAL_S = 0.02
 TIMEOUT_S = 0.2
 
 
 def main() -> int:
     _, file, name, port, servers, *members = sys.argv
-    member_at = {address: member for member, _, address in (each.partition("=") for each in members)}
-    asked = deque(servers.split(","))
-    before: str | None = None
+    member_by_address = {address: member for member, _, address in (pair.partition("=") for pair in members)}
+    server_queue = deque(servers.split(","))
+    previous: str | None = None
     with Path(file).open("a", encoding="utf-8", buffering=1) as samples:
         while True:
-            asked_ns = now_ns()
+            sent_ns = now_ns()
             try:
-                said = answers(asked[0], int(port), name, "A", TIMEOUT_S)
+                records = answers(server_queue[0], int(port), name, "A", TIMEOUT_S)
             except (dns.exception.DNSException, OSError):
-                said = {}
-                asked.rotate(-1)
-            member = member_at.get(next(iter(said))) if len(said) == 1 else None
-            if before not in {None, member}:
-                samples.write(f"ended {before} {now_ns()}\n")
+                records = {}
+                server_queue.rotate(-1)
+            member = member_by_address.get(next(iter(records))) if len(records) == 1 else None
+            if previous not in {None, member}:
+                samples.write(f"ended {previous} {now_ns()}\n")
             if member is not None:
-                samples.write(f"took {member} {asked_ns} {now_ns()}\n")
-            before = member
-            time.sleep(EVERY_S)
+                samples.write(f"took {member} {sent_ns} {now_ns()}\n")
+            previous = member
+            time.sleep(INTERVAL_S)
 
 
 if __name__ == "__main__":

@@ -31,19 +31,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-LOOK_S = 0.1
-PROBE_S = 0.05
+LEASE_POLL_S = 0.1
+PROBE_INTERVAL_S = 0.05
 TIMEOUT_S = 0.3
 SENTINEL_PORT = 26379
 SENTINEL_MASTER = "mymaster"
-SENTINEL_LOOK_S = 0.01
+SENTINEL_POLL_S = 0.01
 LEASE_PATH = "/v1/kv/quorate/main/lease?stale"
 LEADER_PATH = "/v1/status/leader"
 PROBE_PATH = "/v1/kv/lab/probe"
 SERVER_PORT = ":8300"
 
-_voice = threading.Lock()
-Errors = (OSError, http.client.HTTPException, ValueError)
+_stdout_lock = threading.Lock()
+REQUEST_ERRORS = (OSError, http.client.HTTPException, ValueError)
 
 
 @dataclass(frozen=True)
@@ -58,32 +58,32 @@ class Plan:
     sentinels: bool = False
 
 
-def say(**message: object) -> None:
+def emit(**message: object) -> None:
     """Print one message as a JSON line, without interleaving it with those of other threads."""
     line = json.dumps({"at_ns": time.clock_gettime_ns(time.CLOCK_BOOTTIME), **message})
-    with _voice:
+    with _stdout_lock:
         sys.stdout.write(line + "\n")
         sys.stdout.flush()
 
 
-class Door:
+class ConsulConnection:
     """A keep-alive connection to one Consul server."""
 
     def __init__(self, address: str) -> None:
         self._address = address
-        self._open: http.client.HTTPConnection | None = None
+        self._connection: http.client.HTTPConnection | None = None
 
-    def ask(self, path: str, method: str = "GET", body: bytes | None = None) -> tuple[int, bytes]:
+    def request(self, path: str, method: str = "GET", body: bytes | None = None) -> tuple[int, bytes]:
         """Return the status and body of the response. On failure, raise one of REQUEST_ERRORS and reconnect for the next request."""
-        if self._open is None:
-            self._open = http.client.HTTPConnection(self._address, 8500, timeout=TIMEOUT_S)
+        if self._connection is None:
+            self._connection = http.client.HTTPConnection(self._address, 8500, timeout=TIMEOUT_S)
         try:
-            self._open.request(method, path, body)
-            answer = self._open.getresponse()
-            return answer.status, answer.read()
-        except Errors:
-            self._open.close()
-            self._open = None
+            self._connection.request(method, path, body)
+            response = self._connection.getresponse()
+            return response.status, response.read()
+        except REQUEST_ERRORS:
+            self._connection.close()
+            self._connection = None
             raise
 
 
@@ -91,19 +91,19 @@ class LeaseWatch:
     """Reports changes of the lease."""
 
     def __init__(self, addresses: Sequence[str]) -> None:
-        self._doors = [Door(address) for address in addresses]
+        self._connections = [ConsulConnection(address) for address in addresses]
         self._newest = (-1, -1)
-        self._said: tuple[object, ...] = ()
+        self._reported: tuple[object, ...] = ()
 
     def run(self) -> None:
         while True:
-            for door in self._doors:
-                with suppress(*Errors, KeyError):
-                    self._look(door)
-                time.sleep(LOOK_S)
+            for connection in self._connections:
+                with suppress(*REQUEST_ERRORS, KeyError):
+                    self._poll(connection)
+                time.sleep(LEASE_POLL_S)
 
-    def _look(self, door: Door) -> None:
-        status, text = door.ask(LEASE_PATH)
+    def _poll(self, connection: ConsulConnection) -> None:
+        status, text = connection.request(LEASE_PATH)
         if status != http.client.OK:
             return
         entry = json.loads(text)[0]
@@ -113,9 +113,9 @@ class LeaseWatch:
             return
         self._newest = newest
         seen = (record["epoch"], record["state"], record["holder"], record["sync_set"])
-        if seen != self._said:
-            self._said = seen
-            say(lease={"epoch": seen[0], "state": seen[1], "holder": seen[2], "sync_set": seen[3], "cause": record["cause"]})
+        if seen != self._reported:
+            self._reported = seen
+            emit(lease={"epoch": seen[0], "state": seen[1], "holder": seen[2], "sync_set": seen[3], "cause": record["cause"]})
 
 
 class SentinelWatch:
@@ -123,30 +123,30 @@ class SentinelWatch:
 
     def __init__(self, servers: dict[str, str]) -> None:
         self._names = {address: name for name, address in servers.items()}
-        self._named: set[tuple[int, str]] = set()
+        self._reported_masters: set[tuple[int, str]] = set()
 
     def run(self) -> None:
         while True:
             for address in self._names:
                 with suppress(OSError, ValueError, KeyError):
-                    self._look(address)
-                time.sleep(SENTINEL_LOOK_S)
+                    self._poll(address)
+                time.sleep(SENTINEL_POLL_S)
 
-    def _look(self, address: str) -> None:
-        with socket.create_connection((address, SENTINEL_PORT), TIMEOUT_S) as line:
-            line.sendall(f"SENTINEL MASTER {SENTINEL_MASTER}\r\n".encode())
-            answer = line.makefile(encoding="utf-8")
-            lines = [answer.readline().rstrip() for _ in range(2 * int(answer.readline()[1:]))]
-        words = lines[1::2]  # each value is preceded by a line with its length
-        said = dict(zip(words[::2], words[1::2], strict=False))
-        epoch = int(said["config-epoch"])
-        leader = said["ip"]
-        newest = max((each for each, _ in self._named), default=0)
+    def _poll(self, address: str) -> None:
+        with socket.create_connection((address, SENTINEL_PORT), TIMEOUT_S) as connection:
+            connection.sendall(f"SENTINEL MASTER {SENTINEL_MASTER}\r\n".encode())
+            reply = connection.makefile(encoding="utf-8")
+            lines = [reply.readline().rstrip() for _ in range(2 * int(reply.readline()[1:]))]
+        values = lines[1::2]  # each value is preceded by a line with its length
+        fields = dict(zip(values[::2], values[1::2], strict=False))
+        epoch = int(fields["config-epoch"])
+        leader = fields["ip"]
+        newest = max((seen_epoch for seen_epoch, _ in self._reported_masters), default=0)
         # During a failover, some Sentinels report the new epoch with the old address.
-        if epoch >= newest and (epoch, leader) not in self._named:
-            self._named.add((epoch, leader))
+        if epoch >= newest and (epoch, leader) not in self._reported_masters:
+            self._reported_masters.add((epoch, leader))
             lease = {"epoch": epoch, "state": "held", "holder": self._names[leader], "sync_set": None, "cause": "the Sentinels name it"}
-            say(lease=lease)
+            emit(lease=lease)
 
 
 class ConsulWatch:
@@ -154,60 +154,60 @@ class ConsulWatch:
 
     def __init__(self, servers: dict[str, str]) -> None:
         self._names = {address: name for name, address in servers.items()}
-        self._doors = {address: Door(address) for address in servers.values()}
-        self._through = next(iter(self._doors))
+        self._connections = {address: ConsulConnection(address) for address in servers.values()}
+        self._current_address = next(iter(self._connections))
         self._leader: str | None = None
-        self._takes = False
-        self._number = 0
+        self._accepts_writes = False
+        self._probe_count = 0
 
     def run(self) -> None:
         while True:
             began_s = time.monotonic()
-            self.look()
-            time.sleep(max(0.0, PROBE_S - (time.monotonic() - began_s)))
+            self.poll()
+            time.sleep(max(0.0, PROBE_INTERVAL_S - (time.monotonic() - began_s)))
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Try one write. An outage is dated from when the first failed write was sent, not from when it timed out."""
         sent_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
-        takes = self._probe()
-        if takes != self._takes:
-            self._takes = takes
-            say(consul_takes_writes=takes, **({} if takes else {"at_ns": sent_ns}))
-        if self._number % 4 == 0 or not takes:
-            self._ask_leader()
+        accepts_writes = self._probe()
+        if accepts_writes != self._accepts_writes:
+            self._accepts_writes = accepts_writes
+            emit(consul_takes_writes=accepts_writes, **({} if accepts_writes else {"at_ns": sent_ns}))
+        if self._probe_count % 4 == 0 or not accepts_writes:
+            self._poll_leader()
 
     def _probe(self) -> bool:
         """Write through the current server, and return whether that succeeded. After a failure, switch to the next server."""
-        self._number += 1
-        with suppress(*Errors):
-            status, _ = self._doors[self._through].ask(PROBE_PATH, "PUT", str(self._number).encode())
+        self._probe_count += 1
+        with suppress(*REQUEST_ERRORS):
+            status, _ = self._connections[self._current_address].request(PROBE_PATH, "PUT", str(self._probe_count).encode())
             if status == http.client.OK:
                 return True
-        addresses = list(self._doors)
-        self._through = addresses[(addresses.index(self._through) + 1) % len(addresses)]
+        addresses = list(self._connections)
+        self._current_address = addresses[(addresses.index(self._current_address) + 1) % len(addresses)]
         return False
 
-    def _ask_leader(self) -> None:
-        with suppress(*Errors):
-            _, text = self._doors[self._through].ask(LEADER_PATH)
+    def _poll_leader(self) -> None:
+        with suppress(*REQUEST_ERRORS):
+            _, text = self._connections[self._current_address].request(LEADER_PATH)
             leader = self._names.get(json.loads(text).removesuffix(SERVER_PORT))
             if leader is not None and leader != self._leader:
                 self._leader = leader
-                say(consul_leader=leader)
+                emit(consul_leader=leader)
 
 
-def answer(question: dict[str, object]) -> None:
+def forward_request(request: dict[str, object]) -> None:
     """Send an HTTP request for the lab, and print the response."""
-    url = urlsplit(str(question["url"]))
-    connection = http.client.HTTPConnection(str(url.hostname), url.port, timeout=float(str(question["timeout_s"])))
+    url = urlsplit(str(request["url"]))
+    connection = http.client.HTTPConnection(str(url.hostname), url.port, timeout=float(str(request["timeout_s"])))
     try:
-        body = str(question.get("body") or "").encode() or None
-        headers = {"Authorization": f"Bearer {question['bearer']}"} if question.get("bearer") else {}
-        connection.request(str(question["method"]), url.path + (f"?{url.query}" if url.query else ""), body, headers)
-        got = connection.getresponse()
-        say(token=question["token"], status=got.status, text=got.read().decode(errors="replace"))
-    except Errors as error:
-        say(token=question["token"], status=0, text=str(error))
+        body = str(request.get("body") or "").encode() or None
+        headers = {"Authorization": f"Bearer {request['bearer']}"} if request.get("bearer") else {}
+        connection.request(str(request["method"]), url.path + (f"?{url.query}" if url.query else ""), body, headers)
+        response = connection.getresponse()
+        emit(token=request["token"], status=response.status, text=response.read().decode(errors="replace"))
+    except REQUEST_ERRORS as error:
+        emit(token=request["token"], status=0, text=str(error))
     finally:
         connection.close()
 
@@ -219,7 +219,7 @@ def main() -> int:
         threading.Thread(target=target, daemon=True).start()
     pool = ThreadPoolExecutor(8)
     for line in sys.stdin:
-        pool.submit(answer, json.loads(line))
+        pool.submit(forward_request, json.loads(line))
     pool.shutdown(wait=False, cancel_futures=True)
     return 0
 

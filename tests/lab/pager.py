@@ -15,7 +15,7 @@ from pathlib import Path
 from tests.lab.wire import now_ns
 
 PORT = 9099
-OUTAGES = ("group.no_writes", "group.site_lost")
+OUTAGE_EVENTS = ("group.no_writes", "group.site_lost")
 
 
 @dataclass(frozen=True)
@@ -27,7 +27,7 @@ class Notification:
     """Whether it reports the beginning of a write outage, or the loss of the active site, as critical."""
 
 
-def received(file: Path) -> list[Notification]:
+def read_notifications(file: Path) -> list[Notification]:
     text = file.read_text(encoding="utf-8") if file.exists() else ""
     return [Notification(**json.loads(line)) for line in text[: text.rfind("\n") + 1].splitlines()]
 
@@ -35,7 +35,9 @@ def received(file: Path) -> list[Notification]:
 class Receiver(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        is_outage = any(each["event"] in OUTAGES and (each["stage"], each["level"]) == ("began", "bad") for each in body["notices"])
+        is_outage = any(
+            notice["event"] in OUTAGE_EVENTS and (notice["stage"], notice["level"]) == ("began", "bad") for notice in body["notices"]
+        )
         with Path(sys.argv[2]).open("a", encoding="utf-8") as file:
             file.write(json.dumps({"at_ns": now_ns(), "node": body["node"], "text": body["text"], "is_outage": is_outage}) + "\n")
         self.send_response(HTTPStatus.NO_CONTENT)

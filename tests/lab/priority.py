@@ -23,29 +23,29 @@ SHARES_WHILE_BUSY = 4096
 
 
 @contextlib.contextmanager
-def share_of_the_processor() -> Iterator[bool]:
+def high_cpu_share() -> Iterator[bool]:
     """Give this process and its children a large CPU share within the context. Yield whether that succeeded."""
-    cgroups.sweep()
-    _sweep()
-    own = CONTROLLER / f"{PREFIX}{os.getpid()}"
-    before = _current()
+    cgroups.remove_stale()
+    _remove_stale()
+    lab_cgroup = CONTROLLER / f"{PREFIX}{os.getpid()}"
+    previous = _current_cgroup()
     try:
-        own.mkdir()
-        (own / "cpu.shares").write_text(str(SHARES), encoding="ascii")
-        _move(own)
+        lab_cgroup.mkdir()
+        (lab_cgroup / "cpu.shares").write_text(str(SHARES), encoding="ascii")
+        _move(lab_cgroup)
     except OSError:  # no such controller, no permission, or cgroup version 2
-        _remove(own)
+        _remove(lab_cgroup)
         yield False
         return
     try:
         yield True
     finally:
         with contextlib.suppress(OSError):
-            _move(CONTROLLER / before)
-        _remove(own)
+            _move(CONTROLLER / previous)
+        _remove(lab_cgroup)
 
 
-def group_for_containers() -> str:
+def container_cgroup() -> str:
     """Return a cgroup with the same CPU share for Docker's containers, which do not inherit the lab's cgroup."""
     group = CONTROLLER / "q-containers"
     with contextlib.suppress(OSError):
@@ -54,26 +54,26 @@ def group_for_containers() -> str:
     return f"/{group.name}"
 
 
-def be_modest(*, modest: bool) -> None:
+def set_cpu_share(*, reduced: bool) -> None:
     """Reduce the lab's CPU share while it runs a CPU hog, or restore it. Do nothing if the lab has no cgroup."""
-    own = CONTROLLER / f"{PREFIX}{os.getpid()}"
+    lab_cgroup = CONTROLLER / f"{PREFIX}{os.getpid()}"
     with contextlib.suppress(OSError):
-        (own / "cpu.shares").write_text(str(SHARES_WHILE_BUSY if modest else SHARES), encoding="ascii")
+        (lab_cgroup / "cpu.shares").write_text(str(SHARES_WHILE_BUSY if reduced else SHARES), encoding="ascii")
 
 
-def be_punctual() -> None:
+def use_realtime_priority() -> None:
     """Give this process real-time priority if the machine permits. A busy machine may delay quorate, but not the measurement."""
-    before = _current()
+    previous = _current_cgroup()
     with contextlib.suppress(OSError):
         _move(CONTROLLER)  # the lab's cgroup has no real-time budget
     try:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
     except OSError:
         with contextlib.suppress(OSError):
-            _move(CONTROLLER / before)
+            _move(CONTROLLER / previous)
 
 
-def _current() -> str:
+def _current_cgroup() -> str:
     """Return the cgroup of this process, relative to the CPU controller."""
     with contextlib.suppress(OSError):
         for line in Path("/proc/self/cgroup").read_text(encoding="ascii").splitlines():
@@ -93,7 +93,7 @@ def _remove(group: Path) -> None:
         group.rmdir()
 
 
-def _sweep() -> None:
+def _remove_stale() -> None:
     """Remove the cgroups that killed labs left behind."""
     for group in CONTROLLER.glob(f"{PREFIX}*"):
         pid = group.name.removeprefix(PREFIX)

@@ -14,7 +14,7 @@ import sys
 import time
 from collections import deque
 
-from tests.lab.priority import be_punctual
+from tests.lab.priority import use_realtime_priority
 
 TUNSETIFF = 0x400454CA
 IFF_TAP = 0x0002
@@ -30,12 +30,12 @@ def attach(name: str) -> int:
     return tap
 
 
-def relay(one: int, other: int, delay_s: float) -> None:
-    opposite = {one: other, other: one}
+def relay(first_tap: int, second_tap: int, delay_s: float) -> None:
+    opposite = {first_tap: second_tap, second_tap: first_tap}
     in_transit: deque[tuple[float, int, bytes]] = deque()
     while True:
         timeout_s = max(0.0, in_transit[0][0] - time.monotonic()) if in_transit else None
-        for tap in select.select([one, other], [], [], timeout_s)[0]:
+        for tap in select.select([first_tap, second_tap], [], [], timeout_s)[0]:
             frame = os.read(tap, FRAME_BYTES)
             if len(in_transit) < MAX_FRAMES:
                 in_transit.append((time.monotonic() + delay_s, opposite[tap], frame))
@@ -46,9 +46,9 @@ def relay(one: int, other: int, delay_s: float) -> None:
 
 
 def main() -> None:
-    _, one, other, round_trip_s = sys.argv
-    be_punctual()
-    relay(attach(one), attach(other), float(round_trip_s) / 2)
+    _, first_tap, second_tap, round_trip_s = sys.argv
+    use_realtime_priority()
+    relay(attach(first_tap), attach(second_tap), float(round_trip_s) / 2)
 
 
 if __name__ == "__main__":

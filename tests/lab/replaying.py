@@ -15,7 +15,7 @@ LAB_RECORDS = "*/state/*/records/*.json"
 
 
 @dataclass(frozen=True, slots=True)
-class ReplayedAll:
+class ReplaySummary:
     """The number of records, their rules and nodes, and a message for each record that is unreadable or replays differently."""
 
     records: int
@@ -24,13 +24,13 @@ class ReplayedAll:
     problems: tuple[str, ...]
 
 
-def replay_all(files: Iterable[Path]) -> ReplayedAll:
+def replay_all(files: Iterable[Path]) -> ReplaySummary:
     """Replay every record. Agents may keep recording meanwhile, as long as their ring buffers are not full."""
     rules: set[str] = set()
     nodes: set[str] = set()
     problems: list[str] = []
-    found = sorted(files)
-    for file in found:
+    paths = sorted(files)
+    for file in paths:
         try:
             replayed = replay(load_record(file))
         except UsageError as error:
@@ -39,4 +39,4 @@ def replay_all(files: Iterable[Path]) -> ReplayedAll:
         rules |= set(replayed.record.rules)
         nodes.add(replayed.record.view.node)
         problems += [f"{file}: {difference}" for difference in replayed.differences]
-    return ReplayedAll(len(found), frozenset(rules), frozenset(nodes), tuple(problems))
+    return ReplaySummary(len(paths), frozenset(rules), frozenset(nodes), tuple(problems))

@@ -19,18 +19,32 @@ from agent.configuration.validation import Section as Place
 from agent.configuration.validation import validate
 from agent.toolkit.units import format_duration, parse_duration_s
 from tests.lab.engines import ENGINES
-from tests.lab.steps import ROLES, SELECTORS, Disk, End, Fault, Moment, Part, Role, Selector, Step, judge, names_of, written
+from tests.lab.steps import (
+    ROLES,
+    SELECTORS,
+    Disk,
+    End,
+    Fault,
+    Role,
+    Seconds,
+    Selector,
+    Step,
+    StrictModel,
+    names_of,
+    validate_step,
+    yaml_key,
+)
 
 GROUP = "main"
-FOLLOWERS = "follows_leader"
-MOST_HOSTS = 9
+ROUTING_KEY = "follows_leader"
+MAX_HOSTS = 9
 TAIL_S = 10.0
 """How long a run continues after the last step, unless the file sets `until`."""
-PATIENT_TTL_S = 5.0
+UNTIMED_TTL_S = 5.0
 """quorate's default TTL. On a busy machine an agent sometimes stalls for two seconds, and a shorter lease would correctly expire."""
 
 
-class BadScenario(Exception):
+class InvalidScenario(Exception):
     """The scenario file is invalid. `problems` has one line for each mistake."""
 
     def __init__(self, problems: tuple[str, ...]) -> None:
@@ -38,21 +52,21 @@ class BadScenario(Exception):
         self.problems = problems
 
 
-class HostPart(Part):
+class HostSpec(StrictModel):
     """One host."""
 
     witness: bool = False
     site: Name | None = None
 
 
-class Link(Part):
+class Link(StrictModel):
     """The link between two sites."""
 
     between: tuple[Name, Name]
-    round_trip: Moment
+    round_trip: Seconds
 
 
-class OtherGroup(Part):
+class OtherGroup(StrictModel):
     """A group beside `main`, with the same members and witnesses."""
 
     engine: Literal["postgres", "redis", "service"]
@@ -62,7 +76,7 @@ class OtherGroup(Part):
     """The VIP of each site. The client tries each in turn."""
 
 
-class Start(Part):
+class Start(StrictModel):
     """The initial state."""
 
     leader: Name | None = None
@@ -71,7 +85,7 @@ class Start(Part):
     """If false, a `before` script starts the service, and a later step starts quorate while the client is already writing."""
 
 
-class Followers(Part):
+class Routing(StrictModel):
     """Client routing (`follows_leader`), in the lab's short form."""
 
     vip: str | None = None
@@ -79,22 +93,22 @@ class Followers(Part):
     consul_service: Name | None = None
 
 
-class Workload(Part):
+class Workload(StrictModel):
     """The settings of the client's writer."""
 
-    every: Moment = 0.02
+    every: Seconds = 0.02
     through: Literal["vip", "leader"] | None = None
     wait_for: int = 0
 
 
-class PhaseLimits(Part):
+class PhaseLimits(StrictModel):
     """Limits for one phase, in every group."""
 
     outage_s_max: float | None = None
     acknowledged_lost_max: int | None = None
 
 
-class Expect(Part):
+class Expect(StrictModel):
     """The conditions for a run to pass. A key that is omitted is not checked."""
 
     outage_s_max: float | None = None
@@ -127,24 +141,24 @@ class Expect(Part):
     def untimed(self) -> Expect:
         """These expectations without time limits. Required events must still happen, and limits of zero still apply."""
         limits = {name: value for name, value in self if name.endswith("_s_max") and value}
-        phases = {name: each.model_copy(update={"outage_s_max": None}) for name, each in self.phases.items()}
+        phases = {name: phase_limits.model_copy(update={"outage_s_max": None}) for name, phase_limits in self.phases.items()}
         return self.model_copy(update={**dict.fromkeys(limits, math.inf), "phases": phases})
 
 
-class Script(Part):
+class Script(StrictModel):
     """A script that runs on a host before its agent starts."""
 
     host: Selector
     shell: str
 
 
-class Scenario(Part):
+class Scenario(StrictModel):
     """The whole file."""
 
     about: str = ""
     engine: Name = "postgres"
-    hosts: Annotated[dict[Name, HostPart], Field(min_length=1, max_length=MOST_HOSTS)] = Field(
-        default_factory=lambda: {name: HostPart() for name in ("h1", "h2", "h3")}
+    hosts: Annotated[dict[Name, HostSpec], Field(min_length=1, max_length=MAX_HOSTS)] = Field(
+        default_factory=lambda: {name: HostSpec() for name in ("h1", "h2", "h3")}
     )
     links: tuple[Link, ...] = ()
     consul: Literal["shared", "per_site"] = "shared"
@@ -188,13 +202,13 @@ class Scenario(Part):
         lease = lease if isinstance(lease, dict) else {}
         try:
             times_s = {key: parse_duration_s(lease[key]) for key in ("ttl", "renew", "fence_budget") if key in lease}
-            factor = max(1.0, PATIENT_TTL_S / times_s["ttl"])
+            factor = max(1.0, UNTIMED_TTL_S / times_s["ttl"])
         except (KeyError, ValueError, ZeroDivisionError):  # the default lease, or an invalid one that quorate will report
             return self.model_copy(update={"expect": self.expect.untimed})
-        longer = {key: format_duration(seconds * factor) for key, seconds in times_s.items()}
+        stretched = {key: format_duration(seconds * factor) for key, seconds in times_s.items()}
         steps = tuple(step.model_copy(update={"at": step.at * factor}) if step.at else step for step in self.steps)
         until = self.until * factor if isinstance(self.until, float) else self.until
-        group = self.group | {"lease": lease | longer}
+        group = self.group | {"lease": lease | stretched}
         return self.model_copy(update={"expect": self.expect.untimed, "group": group, "steps": steps, "until": until})
 
     @property
@@ -203,7 +217,7 @@ class Scenario(Part):
         return frozenset(step.of for step in self.steps if step.of is not None)
 
     @property
-    def steps_clocks(self) -> bool:
+    def has_clock_steps(self) -> bool:
         """Whether the agents run under libfaketime."""
         return any(step.fault is Fault.CLOCK_STEP for step in self.steps)
 
@@ -215,13 +229,13 @@ class Scenario(Part):
     @property
     def through(self) -> Literal["vip", "leader"]:
         """How the client connects. The default is the VIP if there is one."""
-        return self.workload.through or ("vip" if self.followers.vip else "leader")
+        return self.workload.through or ("vip" if self.routing.vip else "leader")
 
     @property
-    def followers(self) -> Followers:
+    def routing(self) -> Routing:
         """The client routing in the short form. It is empty if the file uses quorate's list form, which the lab passes on unchanged."""
-        given = self.group.get(FOLLOWERS, {"vip": self.group.get("vip")})
-        return Followers.model_validate(given if isinstance(given, dict) else {})
+        value = self.group.get(ROUTING_KEY, {"vip": self.group.get("vip")})
+        return Routing.model_validate(value if isinstance(value, dict) else {})
 
 
 def load(path: Path) -> Scenario:
@@ -229,7 +243,7 @@ def load(path: Path) -> Scenario:
     try:
         text = path.read_text(encoding="utf-8")
     except (OSError, UnicodeDecodeError) as error:
-        raise BadScenario((f"{path}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8 text'}",)) from None
+        raise InvalidScenario((f"{path}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8 text'}",)) from None
     return parse(text, str(path))
 
 
@@ -238,96 +252,98 @@ def parse(text: str, source: str) -> Scenario:
     try:
         document = read_document(text, {})
     except UnreadableDocument as error:
-        raise BadScenario((f"{source}:{error.line}: {error.sentence}",)) from None
-    valid = validate(Scenario, document.values, Place(document.locations))
-    problems: list[Problem] = [*document.problems, *valid.problems]
-    if valid.model is not None and isinstance(short := valid.model.group.get(FOLLOWERS), dict):
-        problems += validate(Followers, short, Place(document.locations, ("group", FOLLOWERS))).problems
-    if valid.model is not None and not problems:
-        problems = _judge(valid.model)
-    if valid.model is None or problems:
+        raise InvalidScenario((f"{source}:{error.line}: {error.sentence}",)) from None
+    validation = validate(Scenario, document.values, Place(document.locations))
+    problems: list[Problem] = [*document.problems, *validation.problems]
+    if validation.model is not None and isinstance(short_form := validation.model.group.get(ROUTING_KEY), dict):
+        problems += validate(Routing, short_form, Place(document.locations, ("group", ROUTING_KEY))).problems
+    if validation.model is not None and not problems:
+        problems = _validate(validation.model)
+    if validation.model is None or problems:
         lines = tuple(f"{source}:{p.line or document.line(p.path)}: {dotted_path(p.path)}: {p.sentence}" for p in problems)
-        raise BadScenario(lines or (f"{source}: holds no scenario",))
-    return valid.model
+        raise InvalidScenario(lines or (f"{source}: holds no scenario",))
+    return validation.model
 
 
-def _judge(scenario: Scenario) -> list[Problem]:
+def _validate(scenario: Scenario) -> list[Problem]:
     """Return the problems that involve more than one key."""
-    found: list[Problem] = []
+    problems: list[Problem] = []
     if not scenario.members:
-        found.append(Problem(("hosts",), "at least one host must run the service"))
+        problems.append(Problem(("hosts",), "at least one host must run the service"))
     if scenario.engine not in ENGINES:
-        found.append(Problem(("engine",), f"expected one of {', '.join(ENGINES)}"))
-    found += [Problem(("hosts", name), "this name is reserved") for name in scenario.hosts if name in ROLES]
+        problems.append(Problem(("engine",), f"expected one of {', '.join(ENGINES)}"))
+    problems += [Problem(("hosts", name), "this name is reserved") for name in scenario.hosts if name in ROLES]
     if scenario.start.leader is not None and scenario.start.leader not in scenario.members:
-        found.append(Problem(("start", "leader"), f"expected a host that runs the service: {', '.join(scenario.members)}"))
+        problems.append(Problem(("start", "leader"), f"expected a host that runs the service: {', '.join(scenario.members)}"))
     if scenario.start.consul_leader is not None and scenario.start.consul_leader not in scenario.hosts:
-        found.append(Problem(("start", "consul_leader"), f"expected a host: {', '.join(scenario.hosts)}"))
-    found += _judge_sites(scenario)
-    found += _judge_followers(scenario)
+        problems.append(Problem(("start", "consul_leader"), f"expected a host: {', '.join(scenario.hosts)}"))
+    problems += _validate_sites(scenario)
+    problems += _validate_routing(scenario)
     if GROUP in scenario.other_groups:
-        found.append(Problem(("other_groups", GROUP), "expected another name"))
+        problems.append(Problem(("other_groups", GROUP), "expected another name"))
     phases = {step.phase for step in scenario.steps}
-    found += [Problem(("expect", "phases", name), "no step has this `phase`") for name in scenario.expect.phases if name not in phases]
+    problems += [Problem(("expect", "phases", name), "no step has this `phase`") for name in scenario.expect.phases if name not in phases]
     if scenario.workload.every <= 0:
-        found.append(Problem(("workload", "every"), "expected more than 0s"))
+        problems.append(Problem(("workload", "every"), "expected more than 0s"))
     for number, script in enumerate(scenario.before):
-        found += [Problem(("before", number, "host"), sentence) for sentence in _judge_selector(script.host, scenario)]
+        problems += [Problem(("before", number, "host"), sentence) for sentence in _validate_selector(script.host, scenario)]
     for number, step in enumerate(scenario.steps):
-        found += [Problem(("steps", number, *path), sentence) for path, sentence in _judge_step(step, scenario)]
+        problems += [Problem(("steps", number, *path), sentence) for path, sentence in _validate_step(step, scenario)]
     if isinstance(scenario.until, float) and any(step.at >= scenario.until for step in scenario.steps):
-        found.append(Problem(("until",), "expected a time after the last step"))
-    return found
+        problems.append(Problem(("until",), "expected a time after the last step"))
+    return problems
 
 
-def _judge_sites(scenario: Scenario) -> list[Problem]:
+def _validate_sites(scenario: Scenario) -> list[Problem]:
     sites = scenario.sites
-    found = [Problem(("hosts", name), "expected a `site`") for name, host in scenario.hosts.items() if sites and host.site is None]
+    problems = [Problem(("hosts", name), "expected a `site`") for name, host in scenario.hosts.items() if sites and host.site is None]
     pairs = sorted(combinations(sorted(sites), 2))
     if len(sites) == 1:
-        found.append(Problem(("hosts",), "expected at least two sites, or none"))
+        problems.append(Problem(("hosts",), "expected at least two sites, or none"))
     elif sorted(tuple(sorted(link.between)) for link in scenario.links) != pairs:
-        found.append(Problem(("links",), f"expected one for each pair of sites: {', '.join(map(' and '.join, pairs)) or 'there is none'}"))
+        problems.append(
+            Problem(("links",), f"expected one for each pair of sites: {', '.join(map(' and '.join, pairs)) or 'there is none'}")
+        )
     if scenario.consul == "per_site" and len(pairs) != 1:
-        found.append(Problem(("consul",), "per_site needs exactly two sites"))
+        problems.append(Problem(("consul",), "per_site needs exactly two sites"))
     for name, other in scenario.other_groups.items():
         if other.vips and other.vips.keys() != {scenario.hosts[member].site for member in scenario.members}:
-            found.append(Problem(("other_groups", name, "vips"), "expected one for each site that has a member"))
-    return found
+            problems.append(Problem(("other_groups", name, "vips"), "expected one for each site that has a member"))
+    return problems
 
 
-def _judge_followers(scenario: Scenario) -> list[Problem]:
+def _validate_routing(scenario: Scenario) -> list[Problem]:
     """Return a problem for each setting that refers to a VIP or DNS record that the group does not have."""
-    found: list[Problem] = []
-    followers = scenario.followers
-    if "vip" in scenario.group and FOLLOWERS in scenario.group:
-        found.append(Problem(("group", "vip"), f"expected it in `{FOLLOWERS}`, which is given, too"))
-    if scenario.workload.through == "vip" and not followers.vip:
-        found.append(Problem(("workload", "through"), "there is no vip in `group`"))
-    if scenario.expect.vip_overlap_s_max is not None and not followers.vip:
-        found.append(Problem(("expect", "vip_overlap_s_max"), "there is no vip in `group`"))
+    problems: list[Problem] = []
+    routing = scenario.routing
+    if "vip" in scenario.group and ROUTING_KEY in scenario.group:
+        problems.append(Problem(("group", "vip"), f"expected it in `{ROUTING_KEY}`, which is given, too"))
+    if scenario.workload.through == "vip" and not routing.vip:
+        problems.append(Problem(("workload", "through"), "there is no vip in `group`"))
+    if scenario.expect.vip_overlap_s_max is not None and not routing.vip:
+        problems.append(Problem(("expect", "vip_overlap_s_max"), "there is no vip in `group`"))
     if scenario.expect.vip_lag_s_max is not None and scenario.through != "vip":
-        found.append(Problem(("expect", "vip_lag_s_max"), "the client does not write through a vip"))
-    if scenario.expect.dns_lag_s_max is not None and not (followers.dns or followers.consul_service):
-        found.append(Problem(("expect", "dns_lag_s_max"), f"there is no name in `group.{FOLLOWERS}`"))
-    return found
+        problems.append(Problem(("expect", "vip_lag_s_max"), "the client does not write through a vip"))
+    if scenario.expect.dns_lag_s_max is not None and not (routing.dns or routing.consul_service):
+        problems.append(Problem(("expect", "dns_lag_s_max"), f"there is no name in `group.{ROUTING_KEY}`"))
+    return problems
 
 
-def _judge_step(step: Step, scenario: Scenario) -> list[tuple[tuple[str, ...], str]]:
-    found = list(judge(step))
-    if step.fault in {Fault.DNS_DOWN, Fault.DNS_UP} and not scenario.followers.dns:
-        found.append((("fault",), f"there is no dns in `group.{FOLLOWERS}`"))
+def _validate_step(step: Step, scenario: Scenario) -> list[tuple[tuple[str, ...], str]]:
+    problems = list(validate_step(step))
+    if step.fault in {Fault.DNS_DOWN, Fault.DNS_UP} and not scenario.routing.dns:
+        problems.append((("fault",), f"there is no dns in `group.{ROUTING_KEY}`"))
     for key in ("site", "between"):
-        found += [((key,), f"{site}: no host is in this site") for site in names_of(getattr(step, key)) if site not in scenario.sites]
+        problems += [((key,), f"{site}: no host is in this site") for site in names_of(getattr(step, key)) if site not in scenario.sites]
     for key in SELECTORS:
-        found += [((written(key),), sentence) for sentence in _judge_selector(getattr(step, key), scenario)]
-    return found
+        problems += [((yaml_key(key),), sentence) for sentence in _validate_selector(getattr(step, key), scenario)]
+    return problems
 
 
-def _judge_selector(selector: Selector | None, scenario: Scenario) -> list[str]:
-    known = scenario.hosts.keys() | ROLES
-    wrong = [name for name in names_of(selector) if name not in known]
-    found = [f"{name}: no such host; expected one of {', '.join((*scenario.hosts, *sorted(ROLES)))}" for name in wrong]
+def _validate_selector(selector: Selector | None, scenario: Scenario) -> list[str]:
+    valid_names = scenario.hosts.keys() | ROLES
+    unknown = [name for name in names_of(selector) if name not in valid_names]
+    problems = [f"{name}: no such host; expected one of {', '.join((*scenario.hosts, *sorted(ROLES)))}" for name in unknown]
     if Role.WITNESS in names_of(selector) and not scenario.witnesses:
-        found.append("witness: this scenario has none")
-    return found
+        problems.append("witness: this scenario has none")
+    return problems

@@ -18,28 +18,28 @@ from pathlib import Path
 import yaml
 
 from tests.lab import faults, measures
-from tests.lab.drawing import Round, draw
-from tests.lab.lab import Lab, Say
+from tests.lab.drawing import Round, draw_round
+from tests.lab.lab import Lab, ProgressCallback
 from tests.lab.network import LabFailed
-from tests.lab.running import lost_of, timeline_of
+from tests.lab.running import build_timeline, read_lost_rows
 from tests.lab.scenario import Scenario, parse
 from tests.lab.steps import Disk, Fault, Step
-from tests.lab.watching import Said
+from tests.lab.watching import TimelineEntry
 from tests.lab.wire import now_ns
 
-GROUP = """
+BASE_SCENARIO = """
 about: The group of a soak.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 workload: {every: 20ms, through: leader}
 """
-OUTAGE_S = 0.5
+MIN_OUTAGE_S = 0.5
 """A shorter gap between acknowledged writes is not an outage, because a single commit can take that long in a loaded lab."""
-RECOVERY_S = 90.0
-CONSUL_S = 20.0
+RECOVERY_TIMEOUT_S = 90.0
+MAX_CONSUL_OUTAGE_S = 20.0
 """Consul normally elects a leader within seconds, and the group cannot recover without it."""
-READ_BACK_S = 20.0
-PAUSE_S = 0.5
+READ_BACK_TIMEOUT_S = 20.0
+POLL_INTERVAL_S = 0.5
 BLIND_SHARE = 0.2
 
 
@@ -82,197 +82,203 @@ class Soak:
     def __init__(self, lab: Lab, report: Report) -> None:
         self._lab = lab
         self._report = report
-        self._kinds: Counter[str] = Counter()
-        self._not_done: Counter[str] = Counter()
+        self._fault_counts: Counter[str] = Counter()
+        self._skipped_steps: Counter[str] = Counter()
         self._known_lost: set[int] = set()
         self._outages: list[float] = []
         self._began_ns = now_ns()
-        self._last: Round | None = None
+        self._last_round: Round | None = None
 
     def run(self, seconds: float, *, frozen_hosts: bool) -> None:
         """Run rounds until the time is up or a violation is found."""
         end_ns = self._began_ns + int(seconds * 1e9)
         while now_ns() < end_ns and self._report.ok:
-            drawn = draw(self._report.seed, self._report.rounds + 1, frozen_hosts=frozen_hosts)
-            self._round(drawn)
+            soak_round = draw_round(self._report.seed, self._report.rounds + 1, frozen_hosts=frozen_hosts)
+            self._run_round(soak_round)
             self._report.rounds += 1
-            self._sum_up()
-            self._last = drawn
+            self._update_report()
+            self._last_round = soak_round
 
-    def _round(self, drawn: Round) -> None:
+    def _run_round(self, soak_round: Round) -> None:
         lab = self._lab
         began_ns = now_ns()
-        mark = self._lab.client.mark()
-        lab.note(f"round {drawn.number}: {drawn.name}; healed after {drawn.hold_s:g} s")
-        for step in drawn.steps:
+        samples_offset = self._lab.client.samples_size()
+        lab.note(f"round {soak_round.number}: {soak_round.name}; healed after {soak_round.hold_s:g} s")
+        for step in soak_round.steps:
             _sleep_until(lab, began_ns + int(step.at * 1e9))
-            self._do(step)
-        _sleep_until(lab, began_ns + int(drawn.hold_s * 1e9))
+            self._execute_step(step)
+        _sleep_until(lab, began_ns + int(soak_round.hold_s * 1e9))
         healed_ns = now_ns()
-        self._do(Step(at=0.0, fault=Fault.HEAL))
-        self._kinds.update(drawn.kinds)
+        self._execute_step(Step(at=0.0, fault=Fault.HEAL))
+        self._fault_counts.update(soak_round.kinds)
         try:
-            self._recover(healed_ns)
+            self._wait_for_recovery(healed_ns)
         except _NotRecovered as error:
-            self._report.failed.append(f"round {drawn.number}: {error}")
-        self._judge(drawn, began_ns, mark)
-        lab.progress(self._line(drawn, began_ns))
+            self._report.failed.append(f"round {soak_round.number}: {error}")
+        self._check_round(soak_round, began_ns, samples_offset)
+        lab.progress(self._format_round(soak_round, began_ns))
 
-    def _do(self, step: Step) -> None:
+    def _execute_step(self, step: Step) -> None:
         """Execute a step. A step that has no target right now is skipped, and noted in the timeline."""
         began_ns = now_ns()
         try:
-            sentence = faults.do(self._lab, step)
-        except faults.CannotBeDone as error:
-            self._not_done[step.name] += 1
+            sentence = faults.execute(self._lab, step)
+        except faults.NoTarget as error:
+            self._skipped_steps[step.name] += 1
             sentence = f"not done: {step.name}: {error}"
-        self._lab.said.append(Said(began_ns, f"step: {sentence}"))
+        self._lab.timeline.append(TimelineEntry(began_ns, f"step: {sentence}"))
 
-    def _recover(self, healed_ns: int) -> None:
+    def _wait_for_recovery(self, healed_ns: int) -> None:
         """Wait until the group is healthy and accepts writes. Raise _NotRecovered on timeout."""
         lab = self._lab
-        deadline_ns = healed_ns + int(RECOVERY_S * 1e9)
+        deadline_ns = healed_ns + int(RECOVERY_TIMEOUT_S * 1e9)
         while now_ns() < deadline_ns:
-            lab.client.check()
-            if lab.is_whole_again(healed_ns):
+            lab.client.check_running()
+            if lab.has_recovered(healed_ns):
                 self._report.recovery_s_max = max(self._report.recovery_s_max, round((now_ns() - healed_ns) / 1e9, 3))
                 return
-            time.sleep(PAUSE_S)
-        without_s = measures.longest_without_s(lab.observer.consul_takes_writes, healed_ns, now_ns())
-        if without_s > CONSUL_S:
-            raise LabFailed(f"Consul took no writes for {without_s:.0f} s after all was healed: this machine is too busy for a lab")
-        raise _NotRecovered(f"the group is not whole {RECOVERY_S:g} s after all was healed")
+            time.sleep(POLL_INTERVAL_S)
+        consul_outage_s = measures.longest_false_s(lab.observer.consul_takes_writes, healed_ns, now_ns())
+        if consul_outage_s > MAX_CONSUL_OUTAGE_S:
+            raise LabFailed(f"Consul took no writes for {consul_outage_s:.0f} s after all was healed: this machine is too busy for a lab")
+        raise _NotRecovered(f"the group is not whole {RECOVERY_TIMEOUT_S:g} s after all was healed")
 
-    def _judge(self, drawn: Round, began_ns: int, mark: int) -> None:
+    def _check_round(self, soak_round: Round, began_ns: int, samples_offset: int) -> None:
         lab = self._lab
         report = self._report
-        overlap_s = measures.overlap_s(lab.client.samples(mark))
+        overlap_s = measures.overlap_s(lab.client.samples(samples_offset))
         ledger = lab.client.ledger()
-        lost = self._lost_of(ledger)
-        fresh = set(lost or ()) - self._known_lost
-        self._known_lost |= fresh
-        self._outages += measures.gaps_s(ledger, began_ns, now_ns(), OUTAGE_S)
+        lost = self._read_lost_rows(ledger)
+        newly_lost = set(lost or ()) - self._known_lost
+        self._known_lost |= newly_lost
+        self._outages += measures.gaps_s(ledger, began_ns, now_ns(), MIN_OUTAGE_S)
         report.acknowledged = len(ledger)
-        if drawn.is_excused:
+        if soak_round.is_excused:
             excused = report.excused
             excused["rounds"] = excused.get("rounds", 0) + 1
             excused["writable_overlap_s"] = round(excused.get("writable_overlap_s", 0.0) + overlap_s, 3)
-            excused["acknowledged_lost"] = excused.get("acknowledged_lost", 0) + len(fresh)
+            excused["acknowledged_lost"] = excused.get("acknowledged_lost", 0) + len(newly_lost)
             return
         report.writable_overlap_s = round(report.writable_overlap_s + overlap_s, 3)
-        report.acknowledged_lost += len(fresh)
+        report.acknowledged_lost += len(newly_lost)
         if overlap_s > 0:
-            report.failed.append(f"round {drawn.number}: two members took writes at once for {overlap_s:.3f} s")
-        if fresh:
-            report.failed.append(f"round {drawn.number}: {len(fresh)} acknowledged writes are gone, the first is {min(fresh)}")
+            report.failed.append(f"round {soak_round.number}: two members took writes at once for {overlap_s:.3f} s")
+        if newly_lost:
+            report.failed.append(
+                f"round {soak_round.number}: {len(newly_lost)} acknowledged writes are gone, the first is {min(newly_lost)}"
+            )
         if lost is None and report.ok:
-            report.failed.append(f"round {drawn.number}: there is no one primary to read the acknowledged writes from")
+            report.failed.append(f"round {soak_round.number}: there is no one primary to read the acknowledged writes from")
 
-    def _lost_of(self, ledger: list[measures.Acknowledged]) -> list[int] | None:
+    def _read_lost_rows(self, ledger: list[measures.AcknowledgedRow]) -> list[int] | None:
         """Return the lost rows. If there is no single primary, for example because a lease expired after healing, wait for recovery."""
-        lost = lost_of(self._lab, ledger, READ_BACK_S)
+        lost = read_lost_rows(self._lab, ledger, READ_BACK_TIMEOUT_S)
         if lost is not None:
             return lost
         with contextlib.suppress(_NotRecovered):
-            self._recover(now_ns())
-        return lost_of(self._lab, ledger, READ_BACK_S)
+            self._wait_for_recovery(now_ns())
+        return read_lost_rows(self._lab, ledger, READ_BACK_TIMEOUT_S)
 
-    def _sum_up(self) -> None:
+    def _update_report(self) -> None:
         lab = self._lab
         report = self._report
         report.seconds = round((now_ns() - self._began_ns) / 1e9, 1)
-        report.faults = dict(sorted(self._kinds.items()))
-        report.not_done = dict(sorted(self._not_done.items()))
+        report.faults = dict(sorted(self._fault_counts.items()))
+        report.not_done = dict(sorted(self._skipped_steps.items()))
         report.failovers = measures.leader_changes(lab.observer.holders)
         report.outages = len(self._outages)
-        report.outage_s_median = round(measures.rank(self._outages, 0.5), 3)
-        report.outage_s_p95 = round(measures.rank(self._outages, 0.95), 3)
-        report.outage_s_max = round(measures.rank(self._outages, 1), 3)
+        report.outage_s_median = round(measures.percentile(self._outages, 0.5), 3)
+        report.outage_s_p95 = round(measures.percentile(self._outages, 0.95), 3)
+        report.outage_s_max = round(measures.percentile(self._outages, 1), 3)
         report.crashes = lab.crashes()
 
-    def _line(self, drawn: Round, began_ns: int) -> str:
+    def _format_round(self, soak_round: Round, began_ns: int) -> str:
         worst_s = measures.outage_s(self._lab.client.ledger(), began_ns, now_ns())
         figures = f"outage {worst_s:.2f} s, overlap {self._report.writable_overlap_s:g}, lost {self._report.acknowledged_lost}"
-        return f"round {drawn.number}, {drawn.hold_s:g} s: {drawn.name}: {figures}{' (excused)' if drawn.is_excused else ''}"
+        return (
+            f"round {soak_round.number}, {soak_round.hold_s:g} s: {soak_round.name}: "
+            f"{figures}{' (excused)' if soak_round.is_excused else ''}"
+        )
 
-    def keep(self, logs: Path) -> None:
+    def save_logs(self, logs: Path) -> None:
         """Save everything that is needed to investigate a failure."""
         logs.mkdir(parents=True, exist_ok=True)
         self._lab.save_logs(logs)
-        timeline = timeline_of(self._lab, self._lab.client.samples(), self._began_ns)
+        timeline = build_timeline(self._lab, self._lab.client.samples(), self._began_ns)
         lines = (f"{entry['at_s']:9.3f}  {entry['what']}\n" for entry in timeline)
         (logs / "timeline.txt").write_text("".join(lines), encoding="utf-8")
-        (logs / "last_words.txt").write_text(self._lab.last_words(), encoding="utf-8")
-        if self._last is not None:
-            (logs / "last_round.yaml").write_text(as_scenario(self._last), encoding="utf-8")
+        (logs / "last_words.txt").write_text(self._lab.log_tails(), encoding="utf-8")
+        if self._last_round is not None:
+            (logs / "last_round.yaml").write_text(as_scenario(self._last_round), encoding="utf-8")
         self._report.logs = str(logs)
         (logs / "report.json").write_text(json.dumps(asdict(self._report), indent=1), encoding="utf-8")
 
 
-def run(seconds: float, seed: int, say: Say, logs: Path | None, *, frozen_hosts: bool = False) -> Report:
+def run(seconds: float, seed: int, on_progress: ProgressCallback, logs: Path | None, *, frozen_hosts: bool = False) -> Report:
     """Run a soak test and return its report. Raise LabFailed if the lab itself fails.
 
     The logs are saved in `logs`. If that is None, they are saved only after a failure, in a new directory.
     """
     report = Report(seed)
-    with Lab(group_of_a_soak(), say, in_memory=True) as lab:
+    with Lab(soak_scenario(), on_progress, in_memory=True) as lab:
         soak = Soak(lab, report)
         try:
             lab.start()
             soak.run(seconds, frozen_hosts=frozen_hosts)
             report.blind_s = round(measures.blind_s(lab.client.samples()), 3)
         except BaseException:
-            soak.keep(logs or _fresh_folder(seed))
-            say(f"kept: {report.logs}")
+            soak.save_logs(logs or _new_log_directory(seed))
+            on_progress(f"kept: {report.logs}")
             raise
         if logs is not None or not report.ok:
-            soak.keep(logs or _fresh_folder(seed))
+            soak.save_logs(logs or _new_log_directory(seed))
         if report.blind_s > BLIND_SHARE * report.seconds:
             raise LabFailed(f"the sampler was blind for {report.blind_s:g} s of {report.seconds:g} s: this machine is too busy for a lab")
     return report
 
 
-def _fresh_folder(seed: int) -> Path:
+def _new_log_directory(seed: int) -> Path:
     return Path(tempfile.mkdtemp(prefix=f"quorate-soak-{seed}-"))
 
 
-def group_of_a_soak() -> Scenario:
+def soak_scenario() -> Scenario:
     """Return a scenario whose lab supports every random fault. Its steps never run; they only request small disks and cgroups."""
     needed = [f"{{at: 0s, fault: disk_full, host: leader, of: {disk.value}}}" for disk in Disk]
     needed.append("{at: 0s, fault: memory_hog, host: leader, share: 90%}")
-    return parse(f"{GROUP}steps: [{', '.join(needed)}]\n", "the soak's own scenario")
+    return parse(f"{BASE_SCENARIO}steps: [{', '.join(needed)}]\n", "the soak's own scenario")
 
 
-def as_scenario(drawn: Round) -> str:
+def as_scenario(soak_round: Round) -> str:
     """Return the round as a scenario file for `python -m tests.lab run`."""
     steps = [
-        {key.removesuffix("_"): _plain(value) for key, value in step.model_dump(exclude_none=True).items() if value} for step in drawn.steps
+        {key.removesuffix("_"): _to_yaml_value(value) for key, value in step.model_dump(exclude_none=True).items() if value}
+        for step in soak_round.steps
     ]
-    for step, given in zip(steps, drawn.steps, strict=True):
-        step["at"] = f"{1 + given.at:.2f}s"
-        if given.share is not None:
-            step["share"] = f"{given.share:.0%}"
-        if given.by is not None:
-            step["by"] = f"{given.by:+.0f}s"
-    tree = yaml.safe_load(GROUP) | {"about": f"Round {drawn.number} of a soak."}
-    tree["steps"] = [*steps, {"at": f"{1 + drawn.hold_s:.2f}s", "fault": "heal"}]
-    tree["until"] = f"{drawn.hold_s + 20:.2f}s"
+    for step, original in zip(steps, soak_round.steps, strict=True):
+        step["at"] = f"{1 + original.at:.2f}s"
+        if original.share is not None:
+            step["share"] = f"{original.share:.0%}"
+        if original.by is not None:
+            step["by"] = f"{original.by:+.0f}s"
+    tree = yaml.safe_load(BASE_SCENARIO) | {"about": f"Round {soak_round.number} of a soak."}
+    tree["steps"] = [*steps, {"at": f"{1 + soak_round.hold_s:.2f}s", "fault": "heal"}]
+    tree["until"] = f"{soak_round.hold_s + 20:.2f}s"
     tree["expect"] = {"acknowledged_lost_max": 0, "writable_overlap_s_max": 0, "all_streaming": True}
     return yaml.safe_dump(tree, sort_keys=False)
 
 
-def _plain(value: object) -> object:
+def _to_yaml_value(value: object) -> object:
     return list(value) if isinstance(value, tuple) else str(value) if isinstance(value, str) else value
 
 
 def _sleep_until(lab: Lab, at_ns: int) -> None:
-    while (left_s := (at_ns - now_ns()) / 1e9) > 0:
-        lab.client.check()
-        time.sleep(min(left_s, PAUSE_S))
+    while (remaining_s := (at_ns - now_ns()) / 1e9) > 0:
+        lab.client.check_running()
+        time.sleep(min(remaining_s, POLL_INTERVAL_S))
 
 
-def in_words(report: Report) -> str:
+def format_report(report: Report) -> str:
     """Format the report as text."""
-    lines = [f"{kind:<24}{number:>5}" for kind, number in report.faults.items()]
+    lines = [f"{kind:<24}{count:>5}" for kind, count in report.faults.items()]
     lines += [f"{key:<24}{value}" for key, value in asdict(report).items() if key not in {"faults", "failed"} and value not in ({}, [], "")]
     return "\n".join([*lines, *(f"FAILED: {sentence}" for sentence in report.failed)])

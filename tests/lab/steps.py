@@ -87,7 +87,7 @@ class Disk(StrEnum):
 
 
 ROLES = frozenset(role.value for role in Role)
-FENCES = frozenset(
+FENCING_FAULTS = frozenset(
     (
         *(Fault.PARTITION, Fault.ONE_WAY, Fault.SITE_ISOLATED, Fault.LINK_CUT, Fault.KILL_AGENT, Fault.KILL_WATCHDOG),
         *(Fault.FREEZE_AGENT, Fault.FREEZE_WATCHDOG, Fault.FREEZE_SERVICE, Fault.FREEZE_HOST, Fault.DISK_FULL),
@@ -96,7 +96,7 @@ FENCES = frozenset(
 """The faults after which a surviving leader may have to be fenced. Figures such as `fenced_after_s` count from the last of them."""
 
 HOST = ("host",)
-NEEDS: Mapping[Fault, tuple[str, ...]] = {
+REQUIRED_KEYS: Mapping[Fault, tuple[str, ...]] = {
     **dict.fromkeys((Fault.KILL_SERVICE, Fault.KILL_BACKEND, Fault.KILL_AGENT, Fault.KILL_WATCHDOG, Fault.HOST_DOWN, Fault.HOST_UP), HOST),
     **dict.fromkeys((Fault.END_SERVICE, Fault.QUORATE_DOWN, Fault.QUORATE_UP), HOST),
     **dict.fromkeys((Fault.FREEZE_SERVICE, Fault.FREEZE_AGENT, Fault.FREEZE_WATCHDOG, Fault.FREEZE_HOST, Fault.CPU_HOG), HOST),
@@ -111,7 +111,7 @@ NEEDS: Mapping[Fault, tuple[str, ...]] = {
     Fault.CLOCK_STEP: ("host", "by"),
     Fault.CONFIG_CHANGE: ("host", "set"),
 }
-MAY_HAVE: Mapping[Fault, tuple[str, ...]] = {
+OPTIONAL_KEYS: Mapping[Fault, tuple[str, ...]] = {
     Fault.KILL_AGENT: ("stay",),
     Fault.KILL_WATCHDOG: ("stay",),
     Fault.FREEZE_AGENT: ("watchdog",),
@@ -120,59 +120,59 @@ MAY_HAVE: Mapping[Fault, tuple[str, ...]] = {
     Fault.CONSUL_UP: HOST,
     Fault.DNS_DOWN: ("stay",),
 }
-WHEN_AND_WHAT = frozenset({"at", "wait", "after", "phase", "fault", "command", "shell"})
+COMMON_KEYS = frozenset({"at", "wait", "after", "phase", "fault", "command", "shell"})
 SELECTORS = ("host", "a", "b", "from_", "to")
 
 _SHARE = re.compile(r"([0-9]{1,2}|100)%", re.ASCII)
-_POINT = re.compile(r"([A-Z][A-Za-z]+)/([a-z_]+)", re.ASCII)
+_CRASH_POINT = re.compile(r"([A-Z][A-Za-z]+)/([a-z_]+)", re.ASCII)
 _KEY = re.compile(r"[a-z0-9_-]+(\.[A-Za-z0-9_-]+)*", re.ASCII)
 
 
-def _parse_share(written: object) -> float:
-    found = _SHARE.fullmatch(written) if isinstance(written, str) else None
-    if found is None:
+def _parse_share(raw: object) -> float:
+    match = _SHARE.fullmatch(raw) if isinstance(raw, str) else None
+    if match is None:
         raise ValueError("expected a share such as 30%")
-    return int(found[1]) / 100
+    return int(match[1]) / 100
 
 
-def _parse_step_of_time(written: object) -> float:
-    if not isinstance(written, str) or written[:1] not in {"+", "-"}:
+def _parse_clock_offset(raw: object) -> float:
+    if not isinstance(raw, str) or raw[:1] not in {"+", "-"}:
         raise ValueError("expected a signed duration such as +1h")
-    return parse_duration_s(written[1:]) * (-1 if written[0] == "-" else 1)
+    return parse_duration_s(raw[1:]) * (-1 if raw[0] == "-" else 1)
 
 
-def _check_point(written: str) -> str:
-    found = _POINT.fullmatch(written)
-    if found is None or not isinstance(getattr(commands, found[1], None), type):
+def _check_crash_point(raw: str) -> str:
+    match = _CRASH_POINT.fullmatch(raw)
+    if match is None or not isinstance(getattr(commands, match[1], None), type):
         raise ValueError("expected COMMAND/STEP such as PromoteService/promote")
-    return written
+    return raw
 
 
-def _parse_end(written: object) -> float | Event:
-    return Event(written) if isinstance(written, str) and written in set(Event) else parse_duration_s(written)
+def _parse_end(raw: object) -> float | Event:
+    return Event(raw) if isinstance(raw, str) and raw in set(Event) else parse_duration_s(raw)
 
 
-Moment = Annotated[float, BeforeValidator(parse_duration_s), Field(ge=0)]
+Seconds = Annotated[float, BeforeValidator(parse_duration_s), Field(ge=0)]
 """A number of seconds, which the file gives with a unit. For `at`, they count from the start of the workload."""
 End = Annotated[float | Event, BeforeValidator(_parse_end)]
 """The end of a run: a time, or an event to wait for."""
 Share = Annotated[float, BeforeValidator(_parse_share), Field(gt=0)]
-StepOfTime = Annotated[float, BeforeValidator(_parse_step_of_time)]
-CrashPoint = Annotated[str, AfterValidator(_check_point)]
+ClockOffset = Annotated[float, BeforeValidator(_parse_clock_offset)]
+CrashPoint = Annotated[str, AfterValidator(_check_crash_point)]
 Selector = str | tuple[str, ...]
 
 
-class Part(BaseModel):
+class StrictModel(BaseModel):
     """An immutable model that rejects unknown keys."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, populate_by_name=False)
 
 
-class Step(Part):
+class Step(StrictModel):
     """One fault, command or script. It runs no earlier than `at`, and only once the event `after` has happened since the previous step."""
 
-    at: Moment = 0.0
-    wait: Moment = 0.0
+    at: Seconds = 0.0
+    wait: Seconds = 0.0
     """The minimum time since the previous step."""
     after: Event | None = None
     phase: Annotated[str, Field(min_length=1)] | None = None
@@ -193,13 +193,13 @@ class Step(Part):
     during: CrashPoint | None = None
     per_core: Annotated[int, Field(ge=1, le=8)] | None = None
     of: Disk | None = None
-    by: StepOfTime | None = None
+    by: ClockOffset | None = None
     set: Annotated[dict[str, JsonValue], Field(min_length=1)] | None = None
 
     @property
-    def given(self) -> tuple[str, ...]:
+    def option_keys(self) -> tuple[str, ...]:
         """The keys that are set, apart from those that every step may have."""
-        return tuple(key for key in type(self).model_fields if key not in WHEN_AND_WHAT and getattr(self, key))
+        return tuple(key for key in type(self).model_fields if key not in COMMON_KEYS and getattr(self, key))
 
     @property
     def name(self) -> str:
@@ -209,38 +209,38 @@ class Step(Part):
         if self.fault is None:
             return f"quorate {self.command}"
         sides = ((self.a, "|", self.b), (self.from_, "->", self.to))
-        about = [f"{words(one)} {sign} {words(other)}" for one, sign, other in sides if one is not None]
-        about += [words(self.host)] if self.host is not None else []
-        about += self.between or ()
-        about += [str(value) for value in (self.site, self.during, self.of) if value is not None]
-        about += ["and its watchdog"] if self.watchdog else []
-        return " ".join((self.fault.value, *about))
+        details = [f"{format_selector(left)} {sign} {format_selector(right)}" for left, sign, right in sides if left is not None]
+        details += [format_selector(self.host)] if self.host is not None else []
+        details += self.between or ()
+        details += [str(value) for value in (self.site, self.during, self.of) if value is not None]
+        details += ["and its watchdog"] if self.watchdog else []
+        return " ".join((self.fault.value, *details))
 
 
-def judge(step: Step) -> Iterator[tuple[tuple[str, ...], str]]:
+def validate_step(step: Step) -> Iterator[tuple[tuple[str, ...], str]]:
     """Yield the key and a message for each problem that the step has regardless of the rest of the scenario."""
     if not step.model_fields_set & {"at", "wait", "after"}:
         yield (), "expected `at`, `wait` or `after`"
-    if sum(what is not None for what in (step.fault, step.command, step.shell)) != 1:
+    if sum(action is not None for action in (step.fault, step.command, step.shell)) != 1:
         yield (), "expected exactly one of `fault`, `command` and `shell`"
         return
     if step.command is not None and not step.command.split():
         yield ("command",), "expected the words after `quorate`"
-    what = step.fault.value if step.fault is not None else "a script" if step.shell is not None else "a command"
-    needed = NEEDS.get(step.fault, ()) if step.fault is not None else ()
-    taken = {*needed, *(MAY_HAVE.get(step.fault, ()) if step.fault is not None else HOST)}
-    missing = [key for key in needed if getattr(step, key) is None]
+    action = step.fault.value if step.fault is not None else "a script" if step.shell is not None else "a command"
+    required = REQUIRED_KEYS.get(step.fault, ()) if step.fault is not None else ()
+    allowed = {*required, *(OPTIONAL_KEYS.get(step.fault, ()) if step.fault is not None else HOST)}
+    missing = [key for key in required if getattr(step, key) is None]
     if missing:
-        yield (), f"{what} needs {' and '.join(f'`{written(key)}`' for key in missing)}"
-    for key in step.given:
-        if key not in taken:
-            yield (written(key),), f"{what} takes no `{written(key)}`"
+        yield (), f"{action} needs {' and '.join(f'`{yaml_key(key)}`' for key in missing)}"
+    for key in step.option_keys:
+        if key not in allowed:
+            yield (yaml_key(key),), f"{action} takes no `{yaml_key(key)}`"
     for key in step.set or ():
         if not _KEY.fullmatch(key):
             yield ("set", key), "expected a key of quorate.yaml with dots, such as groups.main.max_lag"
 
 
-def written(key: str) -> str:
+def yaml_key(key: str) -> str:
     """Return a field's name as it is written in the file. `from_` has an underscore because `from` is a Python keyword."""
     return key.removesuffix("_")
 
@@ -252,6 +252,6 @@ def names_of(selector: Selector | None) -> tuple[str, ...]:
     return (selector,) if isinstance(selector, str) else tuple(selector)
 
 
-def words(selector: Selector | None) -> str:
+def format_selector(selector: Selector | None) -> str:
     """Format a selector as a comma-separated list."""
     return ", ".join(names_of(selector))

@@ -16,10 +16,10 @@ from pathlib import Path
 
 from agent.demo import throwaway_postgres
 from tests.install.parts import cache_bin
-from tests.servers.giving import give_tree
+from tests.servers.giving import chown_tree
 from tests.servers.postgres import OS_USER, PostgresServer, major_version
 
-TAKE = """
+PROBE_FUNCTION = """
 CREATE FUNCTION lab_take() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
   IF pg_is_in_recovery() THEN RETURN false; END IF;
@@ -30,7 +30,7 @@ SQL = (
     "CREATE TABLE lab_ledger (id bigint PRIMARY KEY, at timestamptz NOT NULL DEFAULT clock_timestamp())",
     "CREATE TABLE lab_taken (n bigint NOT NULL)",
     "INSERT INTO lab_taken VALUES (0)",
-    TAKE,
+    PROBE_FUNCTION,
     "GRANT SELECT, INSERT ON lab_ledger TO plain",
     "GRANT SELECT, UPDATE ON lab_taken TO plain",
     "ALTER ROLE quorate_rewind SUPERUSER",
@@ -45,27 +45,27 @@ def template(bin_dir: Path) -> Path:
     """Return the template's directory, and create it first if necessary. This is safe for concurrent labs."""
     base = cache_bin().parent
     base.mkdir(parents=True, exist_ok=True)
-    made_of = "\n".join([*SQL, str(SEGMENT_MIB), Path(throwaway_postgres.__file__).read_text(encoding="utf-8")])
-    name = f"lab-template-{major_version(bin_dir)}-{hashlib.sha256(made_of.encode()).hexdigest()[:12]}"
+    inputs = "\n".join([*SQL, str(SEGMENT_MIB), Path(throwaway_postgres.__file__).read_text(encoding="utf-8")])
+    name = f"lab-template-{major_version(bin_dir)}-{hashlib.sha256(inputs.encode()).hexdigest()[:12]}"
     with (base / "lab-template.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (base / name).is_dir():
             for old in base.glob(f"lab-template-{major_version(bin_dir)}-*"):
                 shutil.rmtree(old, ignore_errors=True)
-            _make(bin_dir, base / name)
+            _create(bin_dir, base / name)
     return base / name
 
 
-def _make(bin_dir: Path, target: Path) -> None:
+def _create(bin_dir: Path, target: Path) -> None:
     with PostgresServer(bin_dir=bin_dir) as server:
         server.initdb(segment_mib=SEGMENT_MIB)
         server.start()
         for statement in SQL:
             server.psql(statement)
         server.stop()
-        half = target.with_name(f".{target.name}.{os.getpid()}")
-        shutil.copytree(server.data_dir, half)
-        half.rename(target)
+        partial = target.with_name(f".{target.name}.{os.getpid()}")
+        shutil.copytree(server.data_dir, partial)
+        partial.rename(target)
 
 
 def copy_template(bin_dir: Path, data_dir: Path) -> None:
@@ -75,4 +75,4 @@ def copy_template(bin_dir: Path, data_dir: Path) -> None:
     (data_dir / "standby.signal").touch()
     if OS_USER is not None:
         account = pwd.getpwnam(OS_USER)
-        give_tree(data_dir, account.pw_uid, account.pw_gid)
+        chown_tree(data_dir, account.pw_uid, account.pw_gid)

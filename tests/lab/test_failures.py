@@ -15,11 +15,11 @@ import pytest
 
 from tests.install import needs
 from tests.lab import alerting, lab
-from tests.lab.network import FOLDER_PREFIX, why_impossible
+from tests.lab.network import DIRECTORY_PREFIX, unsupported_reason
 from tests.lab.scenario import load
 from tests.lab.signposts import PARTS
 from tests.plugins.left_out import left_out, require_part
-from tests.polling import PATIENCE_S, eventually
+from tests.polling import WAIT_LIMIT_S, eventually
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIOS = Path(__file__).parent / "scenarios"
@@ -37,9 +37,9 @@ WITH_SITES = (
     *("two_sites_active_lost", "two_sites_link_cut", "two_sites_standby_lost"),
 )
 """They run one at a time, because each has up to five hosts or three groups. Only `make lab` runs the ten minutes of `three_sites_idle`."""
-RUN_S = 600
+RUN_TIMEOUT_S = 600
 """The longest scenario takes 140 s on an idle machine."""
-SITES_RUN_S = 1200
+SITES_RUN_TIMEOUT_S = 1200
 """The longest scenario with sites takes 450 s."""
 
 pytestmark = pytest.mark.slow
@@ -48,25 +48,25 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def clean_machine() -> Iterator[None]:
     """Skip the test if no lab can run here. Afterwards, assert that no lab directory is left."""
-    if why_impossible() is None:
+    if unsupported_reason() is None:
         require_part("Consul")
-    if (missing := lab.what_is_missing()) is not None:
+    if (missing := lab.missing_requirement()) is not None:
         left_out(*missing)
     yield
-    assert not list(Path("/tmp").glob(f"{FOLDER_PREFIX}{os.getpid()}-*"))
+    assert not list(Path("/tmp").glob(f"{DIRECTORY_PREFIX}{os.getpid()}-*"))
 
 
-def run(name: str, timeout_s: float = RUN_S) -> None:
+def run(name: str, timeout_s: float = RUN_TIMEOUT_S) -> None:
     """Run a scenario through the command line. If it fails, raise AssertionError with the timeline and the end of each log."""
     file = SCENARIOS / f"{name}.yaml"
     scenario = load(file)
     for engine in (scenario.engine, *(group.engine for group in scenario.other_groups.values())):
-        if (missing := lab.what_is_missing(engine)) is not None:
+        if (missing := lab.missing_requirement(engine)) is not None:
             left_out(*missing)
-    if scenario.steps_clocks:
+    if scenario.has_clock_steps:
         require_part(needs.FAKETIME)
-    if scenario.followers.dns is not None:
-        require_part(PARTS[scenario.followers.dns])
+    if scenario.routing.dns is not None:
+        require_part(PARTS[scenario.routing.dns])
     if scenario.expect.critical_alerts is not None:
         require_part(alerting.PART)
     command = [sys.executable, "-m", "tests.lab", "run", str(file), "--untimed", "--output", "json"]
@@ -82,29 +82,29 @@ def run(name: str, timeout_s: float = RUN_S) -> None:
     assert process.returncode == 0
 
 
-@pytest.mark.timeout(RUN_S + 20)
+@pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", IN_MAKE_TEST)
-def test_what_happens_is_what_the_scenario_expects(name: str) -> None:
+def test_basic_scenario(name: str) -> None:
     run(name)
 
 
-@pytest.mark.timeout(RUN_S + 20)
+@pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", IN_MAKE_TEST_ALL)
 def test_further_scenario(name: str) -> None:
     run(name)
 
 
 @pytest.mark.walk
-@pytest.mark.timeout(SITES_RUN_S + 20)
+@pytest.mark.timeout(SITES_RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", WITH_SITES)
 def test_scenario_with_sites(name: str) -> None:
-    run(name, SITES_RUN_S)
+    run(name, SITES_RUN_TIMEOUT_S)
 
 
-@pytest.mark.timeout(RUN_S + 20)
+@pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 def test_an_upgrade_and_a_downgrade_lose_no_row() -> None:
-    has_the_release = ["git", "cat-file", "-e", "a0dbccb"]
-    if subprocess.run(has_the_release, check=False, capture_output=True, cwd=ROOT, timeout=PATIENCE_S).returncode:
+    find_release = ["git", "cat-file", "-e", "a0dbccb"]
+    if subprocess.run(find_release, check=False, capture_output=True, cwd=ROOT, timeout=WAIT_LIMIT_S).returncode:
         left_out("the previous release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
     run("versions_mixed")
 
@@ -112,14 +112,14 @@ def test_an_upgrade_and_a_downgrade_lose_no_row() -> None:
 def test_the_watchdog_fences_on_a_busy_host() -> None:
     """This checks a single fence. `make lab` checks twenty, each against the limit of 500 ms."""
     command = [sys.executable, "-m", "tests.lab", "fences", "--runs", "1", "--output", "json"]
-    done = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=250)
-    assert done.returncode in (0, 1), done.stderr + done.stdout
-    (after_ms,) = json.loads(done.stdout.splitlines()[-1])["after_ms"]
+    result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=250)
+    assert result.returncode in (0, 1), result.stderr + result.stdout
+    (after_ms,) = json.loads(result.stdout.splitlines()[-1])["after_ms"]
     assert after_ms >= 0, "the watchdog must not fence before the deadline"
 
 
-@pytest.mark.parametrize("words", [("run",), ("repeat", "1")], ids=["run", "repeat"])
-def test_an_expectation_that_does_not_hold_is_exit_1(words: tuple[str, ...], tmp_path: Path) -> None:
+@pytest.mark.parametrize("args", [("run",), ("repeat", "1")], ids=["run", "repeat"])
+def test_a_violated_expectation_exits_with_1(args: tuple[str, ...], tmp_path: Path) -> None:
     """The only member's service is killed, but the scenario expects no outage."""
     file = tmp_path / "impossible.yaml"
     text = """
@@ -129,63 +129,63 @@ def test_an_expectation_that_does_not_hold_is_exit_1(words: tuple[str, ...], tmp
         expect: {outage_s_max: 0.01}
     """
     file.write_text(text)
-    command = [sys.executable, "-m", "tests.lab", *words, str(file), "--output", "json"]
-    done = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT)
-    assert done.returncode == 1, done.stderr
-    said = json.loads(done.stdout.splitlines()[-1])
-    outcome = said[0]["runs"][0] if "repeat" in words else said
+    command = [sys.executable, "-m", "tests.lab", *args, str(file), "--output", "json"]
+    result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT)
+    assert result.returncode == 1, result.stderr
+    reply = json.loads(result.stdout.splitlines()[-1])
+    outcome = reply[0]["runs"][0] if "repeat" in args else reply
     assert outcome["scenario"] == "impossible"
     assert not outcome["ok"]
     assert any(sentence.startswith("outage_s: ") for sentence in outcome["failed"])
-    assert "agent.log" in done.stderr, "the end of each log is printed"
-    if "repeat" in words:
-        assert re.search(r"^ +\d+\.\d{3}  step: ", done.stderr, re.MULTILINE), "the failed run's timeline is printed"
+    assert "agent.log" in result.stderr, "the end of each log is printed"
+    if "repeat" in args:
+        assert re.search(r"^ +\d+\.\d{3}  step: ", result.stderr, re.MULTILINE), "the failed run's timeline is printed"
 
 
-def test_a_group_that_quorate_refuses_is_a_bad_file(tmp_path: Path) -> None:
+def test_an_invalid_group_configuration_exits_with_64(tmp_path: Path) -> None:
     file = tmp_path / "broken.yaml"
     file.write_text("hosts: {h1: {}}\ngroup: {durabilty: sync}\n")
-    done = subprocess.run([sys.executable, "-m", "tests.lab", "run", str(file)], check=False, capture_output=True, text=True, cwd=ROOT)
-    assert done.returncode == 64, done.stderr
-    assert "unknown key (did you mean durability?)" in done.stderr.splitlines()[-1]
+    result = subprocess.run([sys.executable, "-m", "tests.lab", "run", str(file)], check=False, capture_output=True, text=True, cwd=ROOT)
+    assert result.returncode == 64, result.stderr
+    assert "unknown key (did you mean durability?)" in result.stderr.splitlines()[-1]
 
 
-def test_a_lab_that_cannot_come_up_is_exit_70(tmp_path: Path) -> None:
+def test_a_lab_that_cannot_start_exits_with_70(tmp_path: Path) -> None:
     """The agent finds no Postgres to start."""
     file = tmp_path / "broken.yaml"
     file.write_text("hosts: {h1: {}}\ngroup: {postgres: {bin_dir: /nonexistent}}\n")
     environment = {**os.environ, "LAB_WHOLE_S": "5"}
     command = [sys.executable, "-m", "tests.lab", "run", str(file)]
-    done = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, env=environment)
-    assert done.returncode == 70, done.stderr
-    assert "the lab failed: not within 5 s: the group is whole" in done.stderr
+    result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, env=environment)
+    assert result.returncode == 70, result.stderr
+    assert "the lab failed: not within 5 s: the group is whole" in result.stderr
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_a_lab_that_is_interrupted_leaves_nothing(number: signal.Signals) -> None:
+@pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+def test_a_lab_that_is_interrupted_leaves_nothing(signal_number: signal.Signals) -> None:
     command = [sys.executable, "-m", "tests.lab", "run", str(SCENARIOS / "consul_down.yaml")]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         assert process.stderr is not None
         next(line for line in process.stderr if "the group" in line)
-        mark = f"{FOLDER_PREFIX}{process.pid}-"
-        assert _processes_of(mark), "its hosts run"
-        process.send_signal(number)
-        process.wait(PATIENCE_S)
-    eventually(lambda: not _processes_of(mark), 10, "its processes are gone")
-    assert mark not in Path("/proc/self/mountinfo").read_text()
-    if number is signal.SIGKILL:
+        marker = f"{DIRECTORY_PREFIX}{process.pid}-"
+        assert _processes_matching(marker), "its hosts run"
+        process.send_signal(signal_number)
+        process.wait(WAIT_LIMIT_S)
+    eventually(lambda: not _processes_matching(marker), 10, "its processes are gone")
+    assert marker not in Path("/proc/self/mountinfo").read_text()
+    if signal_number is signal.SIGKILL:
         lab.Network().close()  # the next lab removes what a killed one left behind
-    assert not list(Path("/tmp").glob(f"{mark}*"))
+    assert not list(Path("/tmp").glob(f"{marker}*"))
 
 
-def _processes_of(mark: str) -> list[int]:
-    found = []
+def _processes_matching(marker: str) -> list[int]:
+    pids = []
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             try:
-                words = (entry / "cmdline").read_bytes() + os.fsencode((entry / "cwd").readlink())
+                command_and_cwd = (entry / "cmdline").read_bytes() + os.fsencode((entry / "cwd").readlink())
             except OSError:
                 continue
-            if mark.encode() in words:
-                found.append(int(entry.name))
-    return found
+            if marker.encode() in command_and_cwd:
+                pids.append(int(entry.name))
+    return pids

@@ -18,12 +18,12 @@ pytestmark = pytest.mark.slow
 NAME = f"db.{ZONE}"
 
 
-def test_it_tells_whom_a_name_points_to_and_when_no_more(tmp_path: Path) -> None:
+def test_sampler_records_each_target_and_the_end_of_responses(tmp_path: Path) -> None:
     file = tmp_path / "samples"
     with BindServer(require_part("BIND")) as server:
         server.start()
-        words = [str(file), NAME, str(server.port), f"127.0.0.9,{server.address}", "h1=192.0.2.11", "h2=192.0.2.12"]
-        with subprocess.Popen([sys.executable, "-m", "tests.lab.name_sampler", *words]) as sampler:
+        args = [str(file), NAME, str(server.port), f"127.0.0.9,{server.address}", "h1=192.0.2.11", "h2=192.0.2.12"]
+        with subprocess.Popen([sys.executable, "-m", "tests.lab.name_sampler", *args]) as sampler:
             try:
                 for host, address in (("h1", "192.0.2.11"), ("h2", "192.0.2.12")):
                     server.update(f"del {NAME} A", f"add {NAME} 5 A {address}")

@@ -12,30 +12,30 @@ import pytest
 from tests.lab.observer import TIMEOUT_S, ConsulWatch
 
 ADDRESS = ("127.77.0.1", 8500)
-TAKEN = b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue"
+OK_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue"
 
 
-def answer_once(listener: socket.socket, ends: threading.Event) -> None:
+def respond_once(listener: socket.socket, finished: threading.Event) -> None:
     connection, _ = listener.accept()
     with connection:
         connection.recv(4096)
-        connection.sendall(TAKEN)
-        ends.wait(30)
+        connection.sendall(OK_RESPONSE)
+        finished.wait(30)
 
 
-def test_consul_takes_no_writes_since_the_first_in_vain_was_sent(capsys: pytest.CaptureFixture[str]) -> None:
-    ends = threading.Event()
+def test_consul_outage_starts_when_the_first_failed_write_was_sent(capsys: pytest.CaptureFixture[str]) -> None:
+    finished = threading.Event()
     with socket.create_server(ADDRESS) as listener:
-        server = threading.Thread(target=answer_once, args=(listener, ends))
+        server = threading.Thread(target=respond_once, args=(listener, finished))
         server.start()
         try:
             watch = ConsulWatch({"h1": ADDRESS[0]})
-            watch.look()
-            asked_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
-            watch.look()
+            watch.poll()
+            sent_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+            watch.poll()
         finally:
-            ends.set()
+            finished.set()
             server.join()
-    taken, not_taken = map(json.loads, capsys.readouterr().out.splitlines())
-    assert (taken["consul_takes_writes"], not_taken["consul_takes_writes"]) == (True, False)
-    assert taken["at_ns"] <= asked_ns <= not_taken["at_ns"] < asked_ns + TIMEOUT_S * 1e9
+    accepted, refused = map(json.loads, capsys.readouterr().out.splitlines())
+    assert (accepted["consul_takes_writes"], refused["consul_takes_writes"]) == (True, False)
+    assert accepted["at_ns"] <= sent_ns <= refused["at_ns"] < sent_ns + TIMEOUT_S * 1e9

@@ -26,7 +26,7 @@ def shell(script: str, home: Path) -> str:
 
 
 @pytest.fixture(scope="module")
-def desk(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def workspace(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory with a git repository of the current checkout, its wheel, and the installers."""
     home = tmp_path_factory.mktemp("desk")
     shell(f"mkdir quorate; (cd {ROOT}; git ls-files -co --exclude-standard | tar -c --ignore-failed-read -T -) | tar -xC quorate", home)
@@ -37,8 +37,8 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(params=["wheel", "git"])
-def url(request: pytest.FixtureRequest, desk: Path) -> str:
-    return next(desk.glob("*.whl")).as_uri() if request.param == "wheel" else f"git+{(desk / 'quorate').as_uri()}"
+def url(request: pytest.FixtureRequest, workspace: Path) -> str:
+    return next(workspace.glob("*.whl")).as_uri() if request.param == "wheel" else f"git+{(workspace / 'quorate').as_uri()}"
 
 
 def test_an_installation_by_pip_runs_the_demo(tmp_path: Path, url: str) -> None:
@@ -50,10 +50,10 @@ def test_an_installation_by_pip_runs_the_demo(tmp_path: Path, url: str) -> None:
 
 
 @pytest.mark.parametrize("installer", ["pipx install", "uv tool install"])
-def test_an_installer_of_tools_brings_agent_and_watchdog(desk: Path, tmp_path: Path, installer: str, url: str) -> None:
-    shell(f"{desk}/tools/bin/{installer} 'quorate[net] @ {url}'", tmp_path)
+def test_pipx_and_uv_install_the_agent_and_the_watchdog(workspace: Path, tmp_path: Path, installer: str, url: str) -> None:
+    shell(f"{workspace}/tools/bin/{installer} 'quorate[net] @ {url}'", tmp_path)
     assert shell("quorate --version", tmp_path) == f"quorate {__version__}\n"
     assert "--state-dir" in shell("quorate watchdog --help", tmp_path)
-    assert " is valid (" in shell(f"quorate config check {desk}/quorate/config/examples/postgres-three-hosts/quorate.yaml", tmp_path)
+    assert " is valid (" in shell(f"quorate config check {workspace}/quorate/config/examples/postgres-three-hosts/quorate.yaml", tmp_path)
     shell("quorate files grafana --to grafana; quorate files config/systemd --to systemd", tmp_path)
-    shell(f"diff -r grafana {desk}/quorate/grafana; diff -r systemd {desk}/quorate/config/systemd", tmp_path)
+    shell(f"diff -r grafana {workspace}/quorate/grafana; diff -r systemd {workspace}/quorate/config/systemd", tmp_path)

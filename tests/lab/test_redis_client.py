@@ -36,40 +36,40 @@ def client(plan: Plan) -> Iterator[None]:
         assert process.wait(5) == 0
 
 
-async def master(member: RedisMember) -> str:
+async def start_master(member: RedisMember) -> str:
     await member.do(Start(member.instance))
     await member.do(Promote(member.instance, 1))
     return f"127.0.0.1:{member.port}"
 
 
-async def test_with_wait_only_what_a_replica_has_is_acknowledged(tmp_path: Path) -> None:
+async def test_with_wait_only_replicated_writes_are_acknowledged(tmp_path: Path) -> None:
     binary = require_part("Redis")
-    with RedisMember(binary, "n1") as one, RedisMember(binary, "n2") as two:
-        target = await master(one)
+    with RedisMember(binary, "n1") as first, RedisMember(binary, "n2") as second:
+        target = await start_master(first)
         with client(Plan(str(tmp_path), [target], wait_for=1)):
             notes = tmp_path / "notes"
             ledger = tmp_path / "ledger"
             eventually(lambda: notes.exists() and "no replica has it in time" in notes.read_text(), 10)
             assert ledger.read_text() == ""
-            await two.do(Start(two.instance))
-            await two.do(Copy(two.instance, one.upstream))
+            await second.do(Start(second.instance))
+            await second.do(Copy(second.instance, first.upstream))
             await eventually_async(lambda: len(read_ledger(ledger.read_text())) > 5, 10, "writes are acknowledged")
         rows = read_ledger(ledger.read_text())
-        kept = await two.ask("SMEMBERS", redis_client.LEDGER)
-        assert isinstance(kept, list)
-        assert {str(row.identity) for row in rows} <= set(kept)
+        stored_ids = await second.ask("SMEMBERS", redis_client.LEDGER)
+        assert isinstance(stored_ids, list)
+        assert {str(row.row_id) for row in rows} <= set(stored_ids)
 
 
-async def test_two_masters_are_seen(tmp_path: Path) -> None:
+async def test_two_masters_are_measured_as_an_overlap(tmp_path: Path) -> None:
     binary = require_part("Redis")
-    with RedisMember(binary, "n1") as one, RedisMember(binary, "n2") as two:
-        members = {"n1": await master(one), "n2": await master(two)}
+    with RedisMember(binary, "n1") as first, RedisMember(binary, "n2") as second:
+        members = {"n1": await start_master(first), "n2": await start_master(second)}
         with client(Plan(str(tmp_path), members=members)):
             await eventually_async(lambda: _overlap_s(tmp_path) > 0.1, 10, "both accept writes")
-            two.kill()
+            second.kill()
             eventually(lambda: "ended n2" in (tmp_path / "samples").read_text(), 10)
 
 
-def _overlap_s(folder: Path) -> float:
-    file = folder / "samples"
+def _overlap_s(directory: Path) -> float:
+    file = directory / "samples"
     return overlap_s(read_samples(file.read_text())) if file.exists() else 0.0

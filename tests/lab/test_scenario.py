@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.running import GroupOutcome, Outcome, judge
-from tests.lab.scenario import BadScenario, load, parse
+from tests.lab.running import GroupOutcome, Outcome, check_expectations
+from tests.lab.scenario import InvalidScenario, load, parse
 
-ALL = sorted((Path(__file__).parent / "scenarios").glob("*.yaml"))
-FROM_THE_ISSUE = """
+SCENARIO_FILES = sorted((Path(__file__).parent / "scenarios").glob("*.yaml"))
+EXAMPLE_SCENARIO = """
 hosts: {h1: {}, h2: {}, h3: {}}
 start: {leader: h2, consul_leader: h2}
 group: {engine: postgres, durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
@@ -24,8 +24,8 @@ expect: {outage_s_max: 2, acknowledged_lost_max: 0, writable_overlap_s_max: 0, l
 """
 
 
-@pytest.mark.parametrize("file", ALL, ids=lambda file: file.stem)
-def test_every_scenario_is_right_and_says_what_it_is_about(file: Path) -> None:
+@pytest.mark.parametrize("file", SCENARIO_FILES, ids=lambda file: file.stem)
+def test_every_scenario_is_valid_and_has_a_description(file: Path) -> None:
     assert load(file).about
 
 
@@ -39,15 +39,17 @@ def test_every_scenario_is_right_and_says_what_it_is_about(file: Path) -> None:
         ("steps: [{at: 5s, fault: heal}]\nuntil: 5s", "expected a time after the last step"),
     ],
 )
-def test_a_mistake_is_one_line(text: str, sentence: str) -> None:
-    with pytest.raises(BadScenario) as caught:
+def test_mistake_in_a_scenario_is_reported_in_one_line(text: str, sentence: str) -> None:
+    with pytest.raises(InvalidScenario) as caught:
         parse(text, "x")
     assert len(caught.value.problems) == 1
     assert sentence in caught.value.problems[0]
     assert "\n" not in caught.value.problems[0]
 
 
-GOOD = Outcome("x", outage_s=1.5, acknowledged=100, acknowledged_lost=0, leader_changes=1, all_streaming=True, fenced_after_s=2.0)
+PASSING_OUTCOME = Outcome(
+    "x", outage_s=1.5, acknowledged=100, acknowledged_lost=0, leader_changes=1, all_streaming=True, fenced_after_s=2.0
+)
 
 
 @pytest.mark.parametrize(
@@ -80,10 +82,10 @@ GOOD = Outcome("x", outage_s=1.5, acknowledged=100, acknowledged_lost=0, leader_
         ({"acknowledged": 0}, "leader_changes: 1", "acknowledged: 0, the writer never succeeded"),
     ],
 )
-def test_what_does_not_hold_is_one_sentence(changes: dict[str, object], expect: str, sentence: str) -> None:
+def test_violated_expectation_yields_one_message(changes: dict[str, object], expect: str, sentence: str) -> None:
     scenario = parse(f"group: {{follows_leader: {{vip: 192.0.2.100/24, dns: bind}}}}\nexpect: {{{expect}}}", "x")
-    outcome = Outcome(**{**GOOD.as_json(), **changes})
-    (failed,) = judge(scenario, outcome)
+    outcome = Outcome(**{**PASSING_OUTCOME.as_json(), **changes})
+    (failed,) = check_expectations(scenario, outcome)
     assert sentence in failed
 
 
@@ -91,7 +93,9 @@ def test_the_limits_of_a_phase_and_of_split_brain_apply_to_every_group() -> None
     expect = "{writable_overlap_s_max: 0, phases: {back: {outage_s_max: 2, acknowledged_lost_max: 0}}}"
     scenario = parse(f"steps: [{{wait: 1s, phase: back, fault: heal}}]\nexpect: {expect}", "x")
     others = {"cache": GroupOutcome({"back": 1.0}, {"back": 3}, 0.5), "queue": GroupOutcome({"back": 1.0}, None, 0.0)}
-    assert judge(scenario, replace(GOOD, outages_s={"back": 2.5}, lost_by_phase={"back": 0}, other_groups=others)) == [
+    assert check_expectations(
+        scenario, replace(PASSING_OUTCOME, outages_s={"back": 2.5}, lost_by_phase={"back": 0}, other_groups=others)
+    ) == [
         "writable_overlap_s of cache: 0.5, at most 0 expected",
         "main: outage_s of back: 2.5, at most 2 expected",
         "cache: acknowledged_lost of back: 3, at most 0 expected",
@@ -99,15 +103,15 @@ def test_the_limits_of_a_phase_and_of_split_brain_apply_to_every_group() -> None
     ]
 
 
-def test_untimed_a_late_change_is_fine_and_none_or_two_primaries_are_not() -> None:
+def test_untimed_run_allows_delays_but_not_a_missing_fence_or_split_brain() -> None:
     timed = parse("expect: {outage_s_max: 2, fenced_after_s_max: 3, writable_overlap_s_max: 0}", "x")
     untimed = timed.untimed
-    late = replace(GOOD, outage_s=99.0, fenced_after_s=99.0)
-    assert len(judge(timed, late)) == 2
-    assert judge(untimed, late) == []
-    assert len(judge(untimed, replace(late, fenced_after_s=None, writable_overlap_s=0.001))) == 2
+    late = replace(PASSING_OUTCOME, outage_s=99.0, fenced_after_s=99.0)
+    assert len(check_expectations(timed, late)) == 2
+    assert check_expectations(untimed, late) == []
+    assert len(check_expectations(untimed, replace(late, fenced_after_s=None, writable_overlap_s=0.001))) == 2
 
 
-def test_what_holds_and_what_is_not_asked_is_silent() -> None:
-    assert judge(parse(FROM_THE_ISSUE, "x"), GOOD) == []
-    assert judge(parse("until: 1s", "x"), Outcome("x", outage_s=99, acknowledged=1)) == []
+def test_met_and_omitted_expectations_yield_no_message() -> None:
+    assert check_expectations(parse(EXAMPLE_SCENARIO, "x"), PASSING_OUTCOME) == []
+    assert check_expectations(parse("until: 1s", "x"), Outcome("x", outage_s=99, acknowledged=1)) == []

@@ -14,22 +14,22 @@ from pathlib import Path
 from agent.watchdog.address import is_assigned
 from tests.lab.wire import now_ns
 
-EVERY_S = 0.01
+INTERVAL_S = 0.01
 
 
 def main() -> int:
     _, name, address, file = sys.argv
-    stood = True  # the host may have had the VIP when it lost power
+    had_vip = True  # the host may have had the VIP when it lost power
     with Path(file).open("a", encoding="utf-8", buffering=1) as samples:
         while True:
-            asked_ns = now_ns()
-            stands = is_assigned(address)
-            if stands:
-                samples.write(f"took {name} {asked_ns} {now_ns()}\n")
-            elif stood:
+            sampled_ns = now_ns()
+            has_vip = is_assigned(address)
+            if has_vip:
+                samples.write(f"took {name} {sampled_ns} {now_ns()}\n")
+            elif had_vip:
                 samples.write(f"ended {name} {now_ns()}\n")
-            stood = stands
-            time.sleep(EVERY_S)
+            had_vip = has_vip
+            time.sleep(INTERVAL_S)
 
 
 if __name__ == "__main__":

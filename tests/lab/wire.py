@@ -13,8 +13,8 @@ import time
 
 from psycopg import OperationalError, pq
 
-CONNECT_S = 0.2
-ASK_S = 0.2
+CONNECT_TIMEOUT_S = 0.2
+QUERY_TIMEOUT_S = 0.2
 
 
 class Stage(enum.Enum):
@@ -23,7 +23,7 @@ class Stage(enum.Enum):
     CLOSED = "closed"
     CONNECTING = "connecting"
     READY = "ready"
-    ASKING = "asking"
+    QUERYING = "asking"
 
 
 def now_ns() -> int:
@@ -31,42 +31,42 @@ def now_ns() -> int:
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
 
-class Wire:
+class PollingConnection:
     """A connection that runs one query at a time. `failure` is the reason why the last query failed."""
 
     def __init__(self) -> None:
         self.stage = Stage.CLOSED
         self.failure = ""
-        self.answer: bytes | None = None
+        self.result: bytes | None = None
         self.sent_ns = 0
         self._conn: pq.PGconn | None = None
         self._deadline_ns = 0
         self._events = 0
-        self._pending: bytes | None = None
-        self._warned = ""
+        self._pending_sql: bytes | None = None
+        self._warning = ""
 
     @property
     def is_busy(self) -> bool:
-        return self.stage in {Stage.CONNECTING, Stage.ASKING}
+        return self.stage in {Stage.CONNECTING, Stage.QUERYING}
 
-    def ask(self, conninfo: str, sql: str) -> None:
+    def start_query(self, conninfo: str, sql: str) -> None:
         """Start a query, and connect first if necessary. Connecting and the statement may each take 200 ms."""
-        self.answer = None
+        self.result = None
         self.failure = ""
-        self._warned = ""
+        self._warning = ""
         if self.stage is Stage.READY:
             self._send(sql.encode())
             return
-        self._pending = sql.encode()
-        self._deadline_ns = now_ns() + int(CONNECT_S * 1e9)
+        self._pending_sql = sql.encode()
+        self._deadline_ns = now_ns() + int(CONNECT_TIMEOUT_S * 1e9)
         self._conn = pq.PGconn.connect_start(conninfo.encode())
-        self._conn.notice_handler = self._notice
+        self._conn.notice_handler = self._on_notice
         self.stage = Stage.CONNECTING
         self._events = select.POLLOUT
         if self._conn.status == pq.ConnStatus.BAD:
-            self._break(self._words())
+            self._fail(self._error_message())
 
-    def interest(self) -> tuple[int, int] | None:
+    def poll_interest(self) -> tuple[int, int] | None:
         """Return the file descriptor and the poll events to wait for, or None if the connection is idle."""
         if self._conn is None or not self.is_busy:
             return None
@@ -79,17 +79,17 @@ class Wire:
         """The time at which the current connection attempt or query times out."""
         return self._deadline_ns
 
-    def step(self, *, is_due: bool) -> bool:
+    def step(self, *, is_ready: bool) -> bool:
         """Make progress if the socket is ready, and check the deadline. Return True if the query has just succeeded or failed."""
         if not self.is_busy:
             return False
-        if is_due:
+        if is_ready:
             try:
                 self._connect() if self.stage is Stage.CONNECTING else self._receive()
             except OperationalError as error:
-                self._break(str(error))
+                self._fail(str(error))
         if self.is_busy and now_ns() >= self._deadline_ns:
-            self._break(f"no answer while {self.stage.value}")
+            self._fail(f"no answer while {self.stage.value}")
         return not self.is_busy
 
     def close(self) -> None:
@@ -104,24 +104,24 @@ class Wire:
         polled = self._conn.connect_poll()
         if polled == pq.PollingStatus.OK:
             self._conn.nonblocking = 1
-            assert self._pending is not None
-            self._send(self._pending)
+            assert self._pending_sql is not None
+            self._send(self._pending_sql)
         elif polled == pq.PollingStatus.FAILED:
-            self._break(self._words())
+            self._fail(self._error_message())
         else:
             self._events = select.POLLIN if polled == pq.PollingStatus.READING else select.POLLOUT
 
     def _send(self, sql: bytes) -> None:
         assert self._conn is not None
         self.sent_ns = now_ns()
-        self._deadline_ns = self.sent_ns + int(ASK_S * 1e9)
-        self.stage = Stage.ASKING
+        self._deadline_ns = self.sent_ns + int(QUERY_TIMEOUT_S * 1e9)
+        self.stage = Stage.QUERYING
         self._events = select.POLLIN
         try:
             self._conn.send_query(sql)
             self._conn.flush()
         except OperationalError as error:
-            self._break(str(error))
+            self._fail(str(error))
 
     def _receive(self) -> None:
         assert self._conn is not None
@@ -129,33 +129,33 @@ class Wire:
         while not self._conn.is_busy():
             result = self._conn.get_result()
             if result is None:
-                self._end()
+                self._finish_query()
                 return
-            self._take(result)
+            self._store_result(result)
 
-    def _take(self, result: pq.PGresult) -> None:
+    def _store_result(self, result: pq.PGresult) -> None:
         if result.status == pq.ExecStatus.TUPLES_OK:
-            self.answer = result.get_value(0, 0) or b""
+            self.result = result.get_value(0, 0) or b""
         elif result.status == pq.ExecStatus.COMMAND_OK:
-            self.answer = b""
+            self.result = b""
         else:
             self.failure = result.error_message.decode(errors="replace").strip() or "an error without a message"
 
-    def _end(self) -> None:
-        failure = self.failure or self._warned or ("" if self.answer is not None else "no result")
+    def _finish_query(self) -> None:
+        failure = self.failure or self._warning or ("" if self.result is not None else "no result")
         if failure:
-            self._break(failure)
+            self._fail(failure)
         else:
             self.stage = Stage.READY
 
-    def _break(self, failure: str) -> None:
+    def _fail(self, failure: str) -> None:
         self.failure = " ".join(failure.split())[:200]
-        self.answer = None
+        self.result = None
         self.close()
 
-    def _words(self) -> str:
+    def _error_message(self) -> str:
         return self._conn.get_error_message() if self._conn is not None else ""
 
-    def _notice(self, result: pq.PGresult) -> None:
+    def _on_notice(self, result: pq.PGresult) -> None:
         if result.error_field(pq.DiagnosticField.SEVERITY_NONLOCALIZED) == b"WARNING":
-            self._warned = f"WARNING: {(result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or b'').decode(errors='replace')}"
+            self._warning = f"WARNING: {(result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or b'').decode(errors='replace')}"

@@ -30,30 +30,30 @@ DEFAULT_ONLY = "QUORATE_DEFAULT_PARTS_ONLY"
 class LeftOut(Skipped):
     """This machine cannot run the test. The exception has the reason, and a hint on how to fix that."""
 
-    def __init__(self, reason: str, how: str) -> None:
-        super().__init__(f"LEFT OUT: {reason} ({how})")
+    def __init__(self, reason: str, hint: str) -> None:
+        super().__init__(f"LEFT OUT: {reason} ({hint})")
         self.reason = reason
-        self.how = how
+        self.hint = hint
 
 
-def left_out(reason: str, how: str) -> NoReturn:
+def left_out(reason: str, hint: str) -> NoReturn:
     """Skip the running test or fixture. `reason` states what is missing and what for, and `hint` how to get it."""
     if is_ci():
-        pytest.fail(f"with CI=true nothing may be missing: {reason} ({how})", pytrace=False)
-    raise LeftOut(reason, how)
+        pytest.fail(f"with CI=true nothing may be missing: {reason} ({hint})", pytrace=False)
+    raise LeftOut(reason, hint)
 
 
 def require_part(name: str) -> Path:
     """Return the location of a part from tests/install/needs.py, or skip the test if it is missing."""
     if os.environ.get(DEFAULT_ONLY) and name not in needs.DEFAULT_PARTS:
         pytest.fail(f"`make test` does not provide {name}; list this test in tests/extended.py", pytrace=False)
-    found = needs.find(name)
-    if found is None:
+    path = needs.find(name)
+    if path is None:
         if name in os.environ.get(BUILDING, "").split(","):
             raise Skipped(f"{POSTPONED}{name}")
         part = needs.PARTS[name]
-        left_out(part.left_out, part.how)
-    return found
+        left_out(part.left_out, part.hint)
+    return path
 
 
 def does_not_apply(reason: str) -> NoReturn:
@@ -70,5 +70,5 @@ def is_ci() -> bool:
 def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     if call.excinfo is not None and isinstance(call.excinfo.value, LeftOut):
-        report.user_properties.append((PROPERTY, [call.excinfo.value.reason, call.excinfo.value.how]))
+        report.user_properties.append((PROPERTY, [call.excinfo.value.reason, call.excinfo.value.hint]))
     return report

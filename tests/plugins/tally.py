@@ -53,10 +53,10 @@ def _left_out(report: pytest.TestReport) -> dict[str, str]:
     """Return the reason and hint of a skipped test. A skip that bypasses left_out() is reported too, so that none goes unnoticed."""
     for name, value in report.user_properties:
         if name == PROPERTY and isinstance(value, (list, tuple)):
-            reason, how = value
-            return {str(reason): str(how)}
-    said = _skip_reason(report)
-    return {} if said.startswith(DOES_NOT_APPLY) else {said: f"skipped without a way to get it: {report.nodeid}"}
+            reason, hint = value
+            return {str(reason): str(hint)}
+    skip_reason = _skip_reason(report)
+    return {} if skip_reason.startswith(DOES_NOT_APPLY) else {skip_reason: f"skipped without a way to get it: {report.nodeid}"}
 
 
 def _skip_reason(report: pytest.TestReport) -> str:

@@ -12,12 +12,12 @@ from agent.decision.lease import LeaseState
 from agent.decision.view import ServiceState, View
 from agent.toolkit.instant import Instant
 
-LIVE = (ServiceState.STANDBY, ServiceState.PRIMARY)
+RUNNING_STATES = (ServiceState.STANDBY, ServiceState.PRIMARY)
 
 
-def objections(view: View, now: Instant) -> list[str]:
+def inconsistencies(view: View, now: Instant) -> list[str]:
     """Return a message for everything in the view that is impossible at `now`."""
-    return [sentence for part in _PARTS for sentence in part(view, now)]
+    return [sentence for check in _CHECKS for sentence in check(view, now)]
 
 
 def _lease(view: View, _: Instant) -> Iterator[str]:
@@ -43,7 +43,7 @@ def _lease(view: View, _: Instant) -> Iterator[str]:
         yield "a record below the highest epoch on disk means that coordination went back"
 
 
-def _tenure(view: View, now: Instant) -> Iterator[str]:
+def _held_lease(view: View, now: Instant) -> Iterator[str]:
     held_lease = view.held_lease
     record = view.lease.record
     if held_lease is None:
@@ -74,9 +74,9 @@ def _service(view: View, _: Instant) -> Iterator[str]:
         yield "a primary has no upstream"
     if service.receiving and service.upstream is None:
         yield "a streaming standby has an upstream"
-    if service.receiving and service.state not in LIVE:
+    if service.receiving and service.state not in RUNNING_STATES:
         yield "only a running standby streams"
-    if service.state in LIVE and service.initialised and service.position is None:
+    if service.state in RUNNING_STATES and service.initialised and service.position is None:
         yield "a service that responds has a position"
     if not service.initialised and service.state not in (ServiceState.DOWN, ServiceState.UNKNOWN):
         yield "a service without data cannot run"
@@ -112,9 +112,9 @@ def _times(view: View, now: Instant) -> Iterator[str]:
     past |= {f"the end of {name}": outcome.ended_at for name, outcome in view.outcomes.items()}
     past |= {f"the first read of intent {intent.identity}": intent.seen_at for intent in view.intents}
     past |= {f"the start of {f.command.stored_as}": f.since for f in view.in_flight}
-    for what, moment in past.items():
+    for description, moment in past.items():
         if moment is not None and (moment.boot_ns > now.boot_ns or moment.raw_ns > now.raw_ns):
-            yield f"{what} is in the future"
+            yield f"{description} is in the future"
 
 
 def _commands(view: View, _: Instant) -> Iterator[str]:
@@ -136,8 +136,8 @@ def _promises(view: View, _: Instant) -> Iterator[str]:
         return
     if promise.epoch > view.highest_epoch:
         yield "a promise raises the highest epoch on disk"
-    given_up = record is not None and record.state is LeaseState.VACATED and record.epoch == promise.epoch
-    if given_up and not view.coordination.went_back:
+    is_released = record is not None and record.state is LeaseState.VACATED and record.epoch == promise.epoch
+    if is_released and not view.coordination.went_back:
         yield "a promise ends when the release of its epoch is read"
 
 
@@ -149,4 +149,13 @@ def _votes(view: View, _: Instant) -> Iterator[str]:
         yield "a node does not probe its own service as an observer"
 
 
-_PARTS: tuple[Callable[[View, Instant], Iterator[str]], ...] = (_lease, _tenure, _service, _fences, _times, _commands, _promises, _votes)
+_CHECKS: tuple[Callable[[View, Instant], Iterator[str]], ...] = (
+    _lease,
+    _held_lease,
+    _service,
+    _fences,
+    _times,
+    _commands,
+    _promises,
+    _votes,
+)

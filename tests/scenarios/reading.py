@@ -28,8 +28,8 @@ from agent.decision.memory import Memory
 from agent.engines.rules import decide
 from agent.toolkit.instant import remaining_s
 from tests.scenarios.building import Scene, build, memory
-from tests.scenarios.consistency import objections
-from tests.scenarios.words import Words, WrongScenario, merge, resolve
+from tests.scenarios.consistency import inconsistencies
+from tests.scenarios.words import InvalidScenario, Section, merge, resolve
 
 CASES = Path(__file__).parent / "cases"
 
@@ -59,44 +59,44 @@ class Scenario:
 
 def load(path: Path) -> Scenario:
     """Read one scenario. Raise `InvalidScenario` if it has an unknown key or describes an impossible view."""
-    words = Words(path.name, yaml.safe_load(path.read_text(encoding="utf-8")))
-    about = words.take("about")
-    said = memory(resolve(words.take("memory", {}), 0.0))
-    steps = tuple(_steps({"given": words.take("given", {}), "expect": words.take("expect")}, words.take("then", [])))
-    words.close()
+    section = Section(path.name, yaml.safe_load(path.read_text(encoding="utf-8")))
+    about = section.pop("about")
+    initial_memory = memory(resolve(section.pop("memory", {}), 0.0))
+    steps = tuple(_steps({"given": section.pop("given", {}), "expect": section.pop("expect")}, section.pop("then", [])))
+    section.close()
     if not isinstance(about, str) or not about:
-        raise WrongScenario(f"{path.name}: `about` is missing")
+        raise InvalidScenario(f"{path.name}: `about` is missing")
     for step in steps:
         scene = step.scene
-        for sentence in objections(scene.view, scene.now):
-            raise WrongScenario(f"{path.name}: impossible view: {sentence}")
-    return Scenario(path.stem, about, said, steps)
+        for sentence in inconsistencies(scene.view, scene.now):
+            raise InvalidScenario(f"{path.name}: impossible view: {sentence}")
+    return Scenario(path.stem, about, initial_memory, steps)
 
 
 def _steps(first: Mapping[str, Any], later: list[Mapping[str, Any]]) -> Iterator[Step]:
-    so_far: dict[str, Any] = {}
+    merged_given: dict[str, Any] = {}
     for raw in [{"at": "0s", **first}, *later]:
-        words = Words("a step", raw)
-        at_s = float(resolve(words.take("at"), 0.0))
-        so_far = merge(so_far, resolve(words.take("given", {}), at_s))
-        expect = resolve(words.take("expect"), 0.0)
-        words.close()
+        section = Section("a step", raw)
+        at_s = float(resolve(section.pop("at"), 0.0))
+        merged_given = merge(merged_given, resolve(section.pop("given", {}), at_s))
+        expect = resolve(section.pop("expect"), 0.0)
+        section.close()
         if not expect:
-            raise WrongScenario("a step that expects nothing proves nothing")
-        yield Step(at_s, so_far, expect)
+            raise InvalidScenario("a step that expects nothing proves nothing")
+        yield Step(at_s, merged_given, expect)
 
 
 def load_all() -> list[Scenario]:
     return [load(path) for path in sorted(CASES.glob("*.yaml"))]
 
 
-def play(scenario: Scenario) -> Iterator[tuple[Step, Decision]]:
+def run_scenario(scenario: Scenario) -> Iterator[tuple[Step, Decision]]:
     """Yield each step with its decision. The memory is carried from one step to the next."""
-    kept = scenario.memory
+    current_memory = scenario.memory
     for step in scenario.steps:
         scene = step.scene
-        decision = decide(kept, scene.view, scene.now)
-        kept = decision.memory
+        decision = decide(current_memory, scene.view, scene.now)
+        current_memory = decision.memory
         yield step, decision
 
 
@@ -105,9 +105,9 @@ def play(scenario: Scenario) -> Iterator[tuple[Step, Decision]]:
 
 def differences(step: Step, decision: Decision) -> list[str]:
     """Return one line for each difference between the decision and what the step expects."""
-    words = Words("expect", step.expect)
-    found: list[str] = []
-    plain = {
+    section = Section("expect", step.expect)
+    lines: list[str] = []
+    actual_values = {
         "situation": decision.situation.value,
         "rules": [r.name for r in decision.rules],
         "reason": decision.reason,
@@ -115,46 +115,46 @@ def differences(step: Step, decision: Decision) -> list[str]:
         "candidates": list(decision.forecast.candidates),
         "blocking": list(decision.forecast.blocking),
     }
-    for word, actual in plain.items():
-        if words.has(word) and words.take(word) != actual:
-            found.append(f"{word}: {actual!r} instead of {step.expect[word]!r}")
-    if words.has("commands"):
-        found += _command_differences(words.take("commands"), decision.commands)
+    for key, actual in actual_values.items():
+        if section.has(key) and section.pop(key) != actual:
+            lines.append(f"{key}: {actual!r} instead of {step.expect[key]!r}")
+    if section.has("commands"):
+        lines += _command_differences(section.pop("commands"), decision.commands)
     ordered_names = {command.stored_as for command in decision.commands}
-    unwanted = [name for name in words.take("never", []) if name in ordered_names]
-    found += [f"{name} must not be ordered" for name in unwanted]
-    within_s = words.take("wakes_within")
-    left_s = remaining_s(decision.wake_at, step.scene.now)
-    if within_s is not None and left_s > within_s + 1e-6:
-        found.append(f"wakes up after {left_s} s instead of within {within_s} s")
-    words.close()
-    return found
+    unwanted = [name for name in section.pop("never", []) if name in ordered_names]
+    lines += [f"{name} must not be ordered" for name in unwanted]
+    within_s = section.pop("wakes_within")
+    wakes_in_s = remaining_s(decision.wake_at, step.scene.now)
+    if within_s is not None and wakes_in_s > within_s + 1e-6:
+        lines.append(f"wakes up after {wakes_in_s} s instead of within {within_s} s")
+    section.close()
+    return lines
 
 
-def _command_differences(expected: list[Any], ordered: tuple[Command, ...]) -> Iterator[str]:
-    wanted = [(item, {}) if isinstance(item, str) else next(iter(item.items())) for item in expected]
-    if [name for name, _ in wanted] != [c.stored_as for c in ordered]:
-        yield f"commands: {ordered!r} instead of {[name for name, _ in wanted]}"
+def _command_differences(expected: list[Any], commands: tuple[Command, ...]) -> Iterator[str]:
+    expected_commands = [(item, {}) if isinstance(item, str) else next(iter(item.items())) for item in expected]
+    if [name for name, _ in expected_commands] != [c.stored_as for c in commands]:
+        yield f"commands: {commands!r} instead of {[name for name, _ in expected_commands]}"
         return
-    for (name, values), command in zip(wanted, ordered, strict=True):
+    for (name, values), command in zip(expected_commands, commands, strict=True):
         for path, value in values.items():
-            actual = _plain(_field(command, path))
+            actual = _to_yaml_value(_field(command, path))
             if actual != value:
                 yield f"{name}.{path}: {actual!r} instead of {value!r}"
 
 
 def _field(value: Any, path: str) -> Any:
-    for word in path.split("."):
-        value = getattr(value, word)
+    for attribute in path.split("."):
+        value = getattr(value, attribute)
     return value
 
 
-def _plain(value: Any) -> Any:
+def _to_yaml_value(value: Any) -> Any:
     """Return the value as it would be written in YAML."""
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, tuple | list):
-        return [_plain(item) for item in value]
+        return [_to_yaml_value(item) for item in value]
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return [_plain(getattr(value, f.name)) for f in dataclasses.fields(value)]
+        return [_to_yaml_value(getattr(value, f.name)) for f in dataclasses.fields(value)]
     return value

@@ -13,9 +13,9 @@ from agent.group.disk.decision_recorder import build_record
 from agent.group.disk.replay import replay
 from agent.toolkit.codec import dumps, loads
 from tests.scenarios.building import scene
-from tests.scenarios.consistency import objections
-from tests.scenarios.reading import CASES, differences, load, load_all, play
-from tests.scenarios.words import WrongScenario
+from tests.scenarios.consistency import inconsistencies
+from tests.scenarios.reading import CASES, differences, load, load_all, run_scenario
+from tests.scenarios.words import InvalidScenario
 
 FILES = sorted(CASES.glob("*.yaml"))
 RECORDS = sorted((Path(__file__).parent / "records").glob("*.json"))
@@ -24,12 +24,12 @@ RECORDS = sorted((Path(__file__).parent / "records").glob("*.json"))
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
     scenario = load(path)
-    found = [f"at {step.at_s:g} s: {line}" for step, decision in play(scenario) for line in differences(step, decision)]
-    assert not found, "\n".join([scenario.about, *found])
+    mismatches = [f"at {step.at_s:g} s: {line}" for step, decision in run_scenario(scenario) for line in differences(step, decision)]
+    assert not mismatches, "\n".join([scenario.about, *mismatches])
 
 
 @pytest.mark.parametrize("path", RECORDS, ids=lambda path: path.stem)
-def test_a_saved_record_is_decided_as_it_was(path: Path) -> None:
+def test_saved_record_replays_to_the_same_decision(path: Path) -> None:
     """If the decision was changed on purpose, turn the view into a scenario and delete the record."""
     replayed = replay(load_record(path))
     assert not replayed.differences, "\n".join(map(str, replayed.differences))
@@ -37,17 +37,17 @@ def test_a_saved_record_is_decided_as_it_was(path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_what_an_agent_records_of_a_scenario_is_decided_again(path: Path) -> None:
+def test_record_of_each_scenario_step_replays_to_the_same_decision(path: Path) -> None:
     """A record contains every input of the core, for all situations and rules."""
     scenario = load(path)
-    kept = scenario.memory
-    for step, decision in play(scenario):
-        record = loads(DecisionRecord, dumps(build_record(kept, step.scene.view, step.scene.now, decision, 0.0)))
-        kept = decision.memory
+    current_memory = scenario.memory
+    for step, decision in run_scenario(scenario):
+        record = loads(DecisionRecord, dumps(build_record(current_memory, step.scene.view, step.scene.now, decision, 0.0)))
+        current_memory = decision.memory
         assert not replay(record).differences, "\n".join(map(str, replay(record).differences))
 
 
-def test_there_is_a_saved_record() -> None:
+def test_at_least_one_saved_record_exists() -> None:
     assert RECORDS
 
 
@@ -56,21 +56,21 @@ def test_every_situation_has_a_scenario_that_expects_it() -> None:
     assert {s.value for s in Situation} - expected == set()
 
 
-def test_every_rule_is_shown_to_hold() -> None:
-    shown = {name for scenario in load_all() for step in scenario.steps for name in step.expect.get("rules", [])}
-    assert {rule.name for rule in TABLE} - shown == set()
+def test_every_rule_is_expected_by_a_scenario() -> None:
+    tested_rules = {name for scenario in load_all() for step in scenario.steps for name in step.expect.get("rules", [])}
+    assert {rule.name for rule in TABLE} - tested_rules == set()
 
 
-def test_a_scenario_that_expects_something_else_fails(tmp_path: Path) -> None:
-    wrong = tmp_path / "wrong.yaml"
-    wrong.write_text(
+def test_every_unmet_expectation_is_reported(tmp_path: Path) -> None:
+    path = tmp_path / "wrong.yaml"
+    path.write_text(
         "about: a healthy follower\n"
         "expect: {situation: leading, rules: [renew], commands: [RenewLease], reason: x, possible: false, candidates: [], blocking: [x],"
         " wakes_within: 1ms}\n"
         "then: [{at: 1s, given: {node: pg1, held_lease: {sent: 2s ago}},"
         " expect: {commands: [{RenewLease: {record.sequence: 9}}], never: [RenewLease]}}]\n"
     )
-    lines = [line for step, decision in play(load(wrong)) for line in differences(step, decision)]
+    lines = [line for step, decision in run_scenario(load(path)) for line in differences(step, decision)]
     assert [line.split(" ")[0] for line in lines] == [
         *("situation:", "rules:", "reason:", "possible:", "candidates:", "blocking:", "commands:", "wakes"),
         *("RenewLease.record.sequence:", "RenewLease"),
@@ -78,7 +78,7 @@ def test_a_scenario_that_expects_something_else_fails(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "complaint"),
+    ("text", "message"),
     [
         ("about: x\ngiven: {servise: {}}\nexpect: {situation: leading}", "unknown key 'servise'"),
         ("about: x\ngiven: {service: {state: primary, sealled: no}}\nexpect: {situation: leading}", "unknown key 'sealled'"),
@@ -89,11 +89,11 @@ def test_a_scenario_that_expects_something_else_fails(tmp_path: Path) -> None:
         ("about: x\nexpect: {situation: leading}\nwhen: 5", "unknown key 'when'"),
     ],
 )
-def test_a_wrong_scenario_is_refused(tmp_path: Path, text: str, complaint: str) -> None:
-    wrong = tmp_path / "wrong.yaml"
-    wrong.write_text(text)
-    with pytest.raises(WrongScenario, match=complaint):
-        load(wrong)
+def test_invalid_scenario_is_rejected(tmp_path: Path, text: str, message: str) -> None:
+    path = tmp_path / "wrong.yaml"
+    path.write_text(text)
+    with pytest.raises(InvalidScenario, match=message):
+        load(path)
 
 
 @pytest.mark.parametrize(
@@ -127,12 +127,14 @@ def test_a_wrong_scenario_is_refused(tmp_path: Path, text: str, complaint: str) 
         ({"observation": {"node": "pg2"}}, "does not probe its own service"),
     ],
 )
-def test_a_picture_that_cannot_be_is_refused(given: dict[str, object], sentence: str) -> None:
-    made = scene(given)
-    assert any(sentence in objection for objection in objections(made.view, made.now)), objections(made.view, made.now)
+def test_impossible_view_is_rejected(given: dict[str, object], sentence: str) -> None:
+    built_scene = scene(given)
+    assert any(sentence in inconsistency for inconsistency in inconsistencies(built_scene.view, built_scene.now)), inconsistencies(
+        built_scene.view, built_scene.now
+    )
 
 
 @pytest.mark.parametrize("node", ["pg1", "pg2", "edge1"])
-def test_the_base_picture_can_be(node: str) -> None:
-    made = scene({"node": node, "group": {"witnesses": ["edge1"]}})
-    assert objections(made.view, made.now) == []
+def test_base_view_is_consistent(node: str) -> None:
+    built_scene = scene({"node": node, "group": {"witnesses": ["edge1"]}})
+    assert inconsistencies(built_scene.view, built_scene.now) == []

@@ -15,52 +15,52 @@ from agent.reporting.group_status import build_group_status, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.status import GroupStatus, Level
 from agent.reporting.verdict import WAIT_FOR_FAILOVER, WAIT_FOR_SYNC_SET
-from tests.scenarios.reading import Step, load_all, play
+from tests.scenarios.reading import Step, load_all, run_scenario
 
-SERVED = {
+NO_KNOWN_OUTAGE = {
     *(Situation.BLIND, Situation.WITNESSING, Situation.UNFENCED, Situation.FAILSAFE, Situation.LEADING, Situation.STRAY_PRIMARY),
     *(Situation.KEY_LOST, Situation.UNREADABLE, Situation.DIVERGED),
 }
 """The situations in which a primary accepts writes, or in which that is unknown."""
-LEASE_IS_OVER = {Situation.VACANT, Situation.EXPIRED}
+LEASE_ENDED = {Situation.VACANT, Situation.EXPIRED}
 
 
 def status_of(step: Step, decision: Decision) -> GroupStatus:
     """Return the status that the agent would report for this step."""
     view = step.scene.view
     now = step.scene.now
-    outlook = decision.forecast
-    status = build_group_status(view, decision.situation.value, decision.reason, "", outlook.blocking, now)
-    blockers = tuple(reason.blocker.value for reason in outlook.reasons)
+    forecast = decision.forecast
+    status = build_group_status(view, decision.situation.value, decision.reason, "", forecast.blocking, now)
+    blockers = tuple(reason.blocker.value for reason in forecast.reasons)
     watch = GroupWatch()
     watch.observe(view, decision.sync_wait, now, 0.0)
     return watch.complete_status(
-        replace(status, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, now)), view, outlook.candidates, now
+        replace(status, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, now)), view, forecast.candidates, now
     )
 
 
-def moments() -> Iterator[tuple[str, Step, Decision, GroupStatus]]:
+def outage_steps() -> Iterator[tuple[str, Step, Decision, GroupStatus]]:
     for scenario in load_all():
-        for number, (step, decision) in enumerate(play(scenario)):
+        for number, (step, decision) in enumerate(run_scenario(scenario)):
             status = status_of(step, decision)
             if status.writes is not None and status.writes.taken is False:
                 yield f"{scenario.about} [{number}]", step, decision, status
 
 
 @pytest.fixture(scope="module")
-def without_writes() -> tuple[tuple[str, Step, Decision, GroupStatus], ...]:
-    return tuple(moments())
+def outages() -> tuple[tuple[str, Step, Decision, GroupStatus], ...]:
+    return tuple(outage_steps())
 
 
-Moments = tuple[tuple[str, Step, Decision, GroupStatus], ...]
+Outages = tuple[tuple[str, Step, Decision, GroupStatus], ...]
 
 
-def test_each_situation_without_writes_is_there(without_writes: Moments) -> None:
-    assert {decision.situation for _, _, decision, _ in without_writes} >= set(Situation) - SERVED
+def test_scenarios_cover_every_situation_with_a_write_outage(outages: Outages) -> None:
+    assert {decision.situation for _, _, decision, _ in outages} >= set(Situation) - NO_KNOWN_OUTAGE
 
 
-def test_the_status_names_the_cause_and_what_to_do(without_writes: Moments) -> None:
-    for name, _, decision, status in without_writes:
+def test_the_status_names_the_cause_and_what_to_do(outages: Outages) -> None:
+    for name, _, decision, status in outages:
         verdict = status.verdict
         assert verdict is not None, name
         assert verdict.level is Level.BAD, name
@@ -75,11 +75,11 @@ def test_the_status_names_the_cause_and_what_to_do(without_writes: Moments) -> N
             assert verdict.step in (WAIT_FOR_FAILOVER, WAIT_FOR_SYNC_SET), name
 
 
-def test_explain_calls_nobody_the_leader_who_is_none(without_writes: Moments) -> None:
-    for name, step, decision, _ in without_writes:
+def test_explain_reports_current_leader_only_for_a_node_that_can_be_the_primary(outages: Outages) -> None:
+    for name, step, decision, _ in outages:
         explanation = build_explanation("pg-main", step.scene.view.node, decision)
-        for node, why in explanation.rejected:
+        for node, reason in explanation.rejected:
             member = step.scene.view.members.get(node)
-            may_lead = decision.situation not in LEASE_IS_OVER and (member is None or member.state is ServiceState.PRIMARY)
-            assert why != "current leader" or may_lead, f"{name}: {node}"
+            may_lead = decision.situation not in LEASE_ENDED and (member is None or member.state is ServiceState.PRIMARY)
+            assert reason != "current leader" or may_lead, f"{name}: {node}"
         assert explanation.heirs or explanation.blocking, name

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tests.scenarios.toy_world import World
 
 
-class Hand:
+class ToyExecutor:
     """Runs one command as group/commands/ does. An attempt is recorded before it is sent, and irreversible steps check the lease."""
 
     def __init__(self, world: World, node: Node, command: c.Command) -> None:
@@ -29,63 +29,63 @@ class Hand:
         self.world = world
         self.node = node
         self.command = command
-        self.known = node.runtime_state
-        world.count += 1
-        self.number = world.count
+        self.state = node.runtime_state
+        world.sequence += 1
+        self.number = world.sequence
 
     def start(self) -> None:
         if isinstance(self.command, c.FenceService):
-            for number, flight in list(self.known.in_flight.items()):
-                if flight.command.resource is c.Resource.SERVICE:
-                    del self.known.in_flight[number]
-                    self.known.note_outcome(flight.command, ok=False, ended=self.now, sentence="preempted by a fence")
-        self.known.in_flight[self.number] = InFlight(self.command, self.now)
+            for number, in_flight in list(self.state.in_flight.items()):
+                if in_flight.command.resource is c.Resource.SERVICE:
+                    del self.state.in_flight[number]
+                    self.state.note_outcome(in_flight.command, ok=False, ended=self.now, sentence="preempted by a fence")
+        self.state.in_flight[self.number] = InFlight(self.command, self.now)
         if not isinstance(self.command, c.RenewLease | c.CastVote):
-            self.world.say(self.node, f"{self.command!r}"[:150])
+            self.world.log(self.node, f"{self.command!r}"[:150])
         match self.command:
             case c.BootstrapGroup() | c.RenewLease() | c.VacateLease() | c.TakeLease():
                 self.write_lease(self.command)
             case c.CastVote(epoch=epoch, down=down, expected_index=index):
                 self.write(Operation(Verb.CAS, lease.vote_key(GROUP, self.node.name), index, value=encode(VoteValue(epoch, down))))
             case c.ConfirmBootstrap():
-                word = ConsentValue(self.known.incarnation, self.known.service.position, "1")
-                self.write(Operation(Verb.SET, lease.bootstrap_key(GROUP, self.node.name), value=encode(word)))
+                confirmation = ConsentValue(self.state.incarnation, self.state.service.position, "1")
+                self.write(Operation(Verb.SET, lease.bootstrap_key(GROUP, self.node.name), value=encode(confirmation)))
             case c.WriteReceipt(debts=debts, expected_index=index):
-                receipt = lease.Receipt(max(d.epoch for d in debts), self.known.incarnation, tuple(d.nonce for d in debts))
+                receipt = lease.Receipt(max(d.epoch for d in debts), self.state.incarnation, tuple(d.nonce for d in debts))
                 self.write(Operation(Verb.CAS, lease.receipt_key(GROUP, self.node.name), index, value=encode(receipt)))
             case c.FinishIntent(identity=identity, index=index):
                 self.write(Operation(Verb.DELETE_CAS, lease.intent_key(GROUP, identity), index))
             case _:
-                self.world.after(self.length_s(), self.work)
+                self.world.after(self.duration_s(), self.run_service_command)
 
     @property
     def now(self) -> Instant:
         return self.world.instant(self.node)
 
-    def length_s(self) -> float:
+    def duration_s(self) -> float:
         return 0.02 if isinstance(self.command, c.FenceService) else self.world.rng.uniform(0.05, 0.3)
 
-    def end(self, ok: bool) -> None:
-        if self.known.in_flight.pop(self.number, None) is not None:
-            self.world.look(self.node)
-            self.known.note_outcome(self.command, ok, self.now, "")
+    def finish(self, ok: bool) -> None:
+        if self.state.in_flight.pop(self.number, None) is not None:
+            self.world.observe(self.node)
+            self.state.note_outcome(self.command, ok, self.now, "")
 
     # -------------------------------------------------------------- coordinator writes
 
     def write(self, operation: Operation) -> None:
-        self.world.request(self.node, (operation,), lambda result: self.end(isinstance(result, Committed)))
+        self.world.request(self.node, (operation,), lambda result: self.finish(isinstance(result, Committed)))
 
-    def write_lease(self, order: c.BootstrapGroup | c.RenewLease | c.VacateLease | c.TakeLease) -> None:
-        record = replace(order.record, nonce=f"n{self.number}")
-        known = self.known
-        sent = self.now
-        session = self.known.session or ""
-        if known.held_lease is not None and not isinstance(order, c.TakeLease):
-            known.held_lease = lease.with_attempt(known.held_lease, Attempt(record, sent))
-        index = 0 if known.held_lease is None else known.held_lease.index
-        match order:
-            case c.BootstrapGroup(confirmations=words):
-                transaction = lease.bootstrap_transaction(record, session, words)
+    def write_lease(self, command: c.BootstrapGroup | c.RenewLease | c.VacateLease | c.TakeLease) -> None:
+        record = replace(command.record, nonce=f"n{self.number}")
+        state = self.state
+        sent_at = self.now
+        session = self.state.session or ""
+        if state.held_lease is not None and not isinstance(command, c.TakeLease):
+            state.held_lease = lease.with_attempt(state.held_lease, Attempt(record, sent_at))
+        index = 0 if state.held_lease is None else state.held_lease.index
+        match command:
+            case c.BootstrapGroup(confirmations=confirmations):
+                transaction = lease.bootstrap_transaction(record, session, confirmations)
             case c.RenewLease(relock_entry=entry) if entry is not None and entry.index == index:
                 transaction = lease.relock_transaction(record, session, entry)
             case c.RenewLease():
@@ -94,61 +94,61 @@ class Hand:
                 transaction = lease.release_transaction(record, session, index)
             case c.TakeLease(replaced_entry=entry, votes=votes):
                 transaction = lease.takeover_transaction(record, session, entry, votes)
-        self.world.request(self.node, transaction, lambda result: self.judge(order, record, sent, result))
+        self.world.request(self.node, transaction, lambda result: self.handle_lease_result(command, record, sent_at, result))
 
-    def judge(self, order: c.Command, record: LeaseRecord, sent: Instant, result: Committed | Refused | None) -> None:
-        known = self.known
-        if isinstance(result, Refused) and known.held_lease is not None:
-            known.held_lease = lease.without_attempt(known.held_lease, record.nonce)
+    def handle_lease_result(self, command: c.Command, record: LeaseRecord, sent_at: Instant, result: Committed | Refused | None) -> None:
+        state = self.state
+        if isinstance(result, Refused) and state.held_lease is not None:
+            state.held_lease = lease.without_attempt(state.held_lease, record.nonce)
         if isinstance(result, Committed):
-            known.committed_index = max(known.committed_index, result.index)
-            if isinstance(order, c.VacateLease):
-                known.held_lease = None
+            state.committed_index = max(state.committed_index, result.index)
+            if isinstance(command, c.VacateLease):
+                state.held_lease = None
             else:
-                self.hold(record, result.index, sent)
-        self.end(isinstance(result, Committed))
+                self.apply_commit(record, result.index, sent_at)
+        self.finish(isinstance(result, Committed))
 
-    def hold(self, record: LeaseRecord, index: int, sent: Instant) -> None:
-        known = self.known
-        if known.held_lease is not None and known.held_lease.epoch == record.epoch:
-            known.held_lease = lease.reconcile(known.held_lease, record, index)
-        elif known.highest_seen <= HighWaterMark(record.epoch, record.sequence):
-            known.held_lease = HeldLease(record, index, known.session or "", confirmed_sent_at=sent, acquired_at=self.now)
-        known.highest_seen = max(known.highest_seen, HighWaterMark(record.epoch, record.sequence))
-        self.hand_over()
+    def apply_commit(self, record: LeaseRecord, index: int, sent_at: Instant) -> None:
+        state = self.state
+        if state.held_lease is not None and state.held_lease.epoch == record.epoch:
+            state.held_lease = lease.reconcile(state.held_lease, record, index)
+        elif state.highest_seen <= HighWaterMark(record.epoch, record.sequence):
+            state.held_lease = HeldLease(record, index, state.session or "", confirmed_sent_at=sent_at, acquired_at=self.now)
+        state.highest_seen = max(state.highest_seen, HighWaterMark(record.epoch, record.sequence))
+        self.arm_watchdog()
 
-    def hand_over(self) -> None:
-        held_lease = self.known.held_lease
+    def arm_watchdog(self) -> None:
+        held_lease = self.state.held_lease
         node = self.node
         if held_lease is None or held_lease.deadline is None:
             return
-        new = watch.Deadline(
+        deadline = watch.Deadline(
             held_lease.epoch, watch.Moment(held_lease.deadline.boot_ns, held_lease.deadline.raw_ns), held_lease.record.nonce
         )
-        proven = node.service.state in (ServiceState.DOWN, ServiceState.STANDBY) and not self.is_promoting()
+        is_not_writable = node.service.state in (ServiceState.DOWN, ServiceState.STANDBY) and not self.is_promoting()
         now = watch.Moment(self.now.boot_ns, self.now.raw_ns)
-        state = watch.hand_over(node.guard, new, now, proven_not_writable=proven)
-        if isinstance(state, watch.Refusal):
-            self.known.fences = replace(self.known.fences, watchdog_refusal=state.value)
+        guard_state = watch.hand_over(node.watchdog_state, deadline, now, proven_not_writable=is_not_writable)
+        if isinstance(guard_state, watch.Refusal):
+            self.state.fences = replace(self.state.fences, watchdog_refusal=guard_state.value)
             return
-        node.guard = state
-        self.known.fences = replace(
-            self.known.fences, armed_epoch=held_lease.epoch, armed_deadline=held_lease.deadline, watchdog_refusal=""
+        node.watchdog_state = guard_state
+        self.state.fences = replace(
+            self.state.fences, armed_epoch=held_lease.epoch, armed_deadline=held_lease.deadline, watchdog_refusal=""
         )
 
     def is_promoting(self) -> bool:
-        return any(isinstance(f.command, c.PromoteService) for f in self.known.in_flight.values())
+        return any(isinstance(f.command, c.PromoteService) for f in self.state.in_flight.values())
 
     # -------------------------------------------------------------- the service
 
-    def permits(self) -> bool:
-        known = self.known
-        fences = self.known.fences
-        held_lease = known.held_lease
+    def has_valid_lease(self) -> bool:
+        state = self.state
+        fences = self.state.fences
+        held_lease = state.held_lease
         if (
             held_lease is None
             or held_lease.epoch != self.command.epoch
-            or known.highest_seen.epoch > self.command.epoch
+            or state.highest_seen.epoch > self.command.epoch
             or held_lease.deadline is None
         ):
             return False
@@ -156,31 +156,31 @@ class Hand:
             return False
         return not has_passed(held_lease.deadline.earlier(fences.armed_deadline), self.now)
 
-    def work(self) -> None:
+    def run_service_command(self) -> None:
         """Apply the command, and report its result if the agent is still running. A start or stop takes effect even if it is not."""
-        if self.number not in self.known.in_flight:
+        if self.number not in self.state.in_flight:
             return  # a fence preempted this command
-        alive = self.node.runtime_state is self.known
-        ok = (alive or isinstance(self.command, c.StartService | c.StopService)) and self.effect(self.node.service)
-        if alive:
-            self.world.agent_after(self.node, 0.0, lambda: self.end(ok))
+        is_agent_running = self.node.runtime_state is self.state
+        succeeded = (is_agent_running or isinstance(self.command, c.StartService | c.StopService)) and self.apply_effect(self.node.service)
+        if is_agent_running:
+            self.world.agent_after(self.node, 0.0, lambda: self.finish(succeeded))
 
-    def effect(self, service: Service) -> bool:
+    def apply_effect(self, service: Service) -> bool:
         match self.command:
             case c.FenceService():
                 service.kill()
             case c.StopService():
-                return self.stop(service)
+                return self.stop_service(service)
             case c.StartService():
-                self.begin(service)
+                self.start_service(service)
             case c.StopReceiving(epoch=epoch):
                 service.upstream = None
                 service.receiving = False
-                self.known.stopped_for_epoch = epoch
+                self.state.stopped_for_epoch = epoch
                 return service.state is ServiceState.STANDBY
             case c.FollowLeader(leader=leader):
                 service.upstream = leader
-                self.known.stopped_for_epoch = None
+                self.state.stopped_for_epoch = None
             case c.RejoinService(leader=leader, mode=mode):
                 return self.rejoin(service, self.world.nodes[leader].service, leader, mode)
             case c.PromoteService():
@@ -190,18 +190,18 @@ class Hand:
         return True
 
     def set_sync_names(self, service: Service, names: tuple[str, ...]) -> bool:
-        if not self.permits() or service.state is not ServiceState.PRIMARY:
+        if not self.has_valid_lease() or service.state is not ServiceState.PRIMARY:
             return False
         service.sync_names = names
         service.effective_lsn = len(service.log)
         return True
 
-    def begin(self, service: Service) -> None:
+    def start_service(self, service: Service) -> None:
         if service.state is ServiceState.DOWN:
             service.state = ServiceState.STANDBY
             service.upstream = None
 
-    def stop(self, service: Service) -> bool:
+    def stop_service(self, service: Service) -> bool:
         """Stop the service cleanly, which first sends all writes to every streaming standby."""
         if service.state is not ServiceState.DOWN:
             for other in self.world.nodes.values():
@@ -221,21 +221,21 @@ class Hand:
             service.history = source.history
         service.state = ServiceState.STANDBY
         service.upstream = leader
-        self.known.stopped_for_epoch = None
+        self.state.stopped_for_epoch = None
         return True
 
-    def promote(self, service: Service, order: c.PromoteService) -> bool:
-        if not self.permits() or service.state is not ServiceState.STANDBY:
+    def promote(self, service: Service, command: c.PromoteService) -> bool:
+        if not self.has_valid_lease() or service.state is not ServiceState.STANDBY:
             return False
-        if order.sync_names is not None:
-            service.sync_names = order.sync_names
-        new = max([service.timeline, *(p.timeline for p in order.known_promotions)]) + 1
+        if command.sync_names is not None:
+            service.sync_names = command.sync_names
+        new_timeline = max([service.timeline, *(p.timeline for p in command.known_promotions)]) + 1
         service.history = (*service.history, Branch(service.timeline, len(service.log)))
-        service.timeline = new
+        service.timeline = new_timeline
         service.state = ServiceState.PRIMARY
         service.effective_lsn = len(service.log)
         service.upstream = None
         service.receiving = False
-        self.node.own_timelines = self.known.own_timelines = (*self.node.own_timelines, (order.epoch, new))
+        self.node.promoted_timelines = self.state.own_timelines = (*self.node.promoted_timelines, (command.epoch, new_timeline))
         self.world.promotions += 1
         return True

@@ -27,17 +27,17 @@ class Store:
         self.is_up = True
 
     def run(self, transaction: Transaction) -> Committed | Refused:
-        work = dict(self.entries)
+        entries = dict(self.entries)
         index = self.index + 1
         for number, operation in enumerate(transaction):
-            if not self._apply(work, operation, index):
+            if not self._apply(entries, operation, index):
                 return Refused(number, f"{operation.verb} {operation.key}")
-        self.entries = work
+        self.entries = entries
         self.index = index
         return Committed(index)
 
-    def _apply(self, work: dict[str, Entry], op: Operation, index: int) -> bool:
-        entry = work.get(op.key)
+    def _apply(self, entries: dict[str, Entry], op: Operation, index: int) -> bool:
+        entry = entries.get(op.key)
         match op.verb:
             case Verb.CHECK_INDEX:
                 return entry is not None and entry.index == op.index
@@ -52,15 +52,15 @@ class Store:
             case Verb.UNLOCK if entry is None or entry.session != op.session:
                 return False
             case Verb.DELETE_CAS:
-                return entry is not None and entry.index == op.index and work.pop(op.key) is entry
+                return entry is not None and entry.index == op.index and entries.pop(op.key) is entry
         if op.verb is Verb.LOCK:
-            locked = op.session
+            session = op.session
         elif op.verb is Verb.UNLOCK or entry is None:
-            locked = None
+            session = None
         else:
-            locked = entry.session
+            session = entry.session
         value = op.value if op.value is not None or entry is None else entry.value
-        work[op.key] = Entry(value or b"", index, locked)
+        entries[op.key] = Entry(value or b"", index, session)
         return True
 
     def snapshot(self) -> Snapshot:
@@ -69,8 +69,8 @@ class Store:
     def end_session(self, session: str) -> None:
         self.sessions.discard(session)
         self.index += 1
-        freed = {k: replace(e, session=None, index=self.index) for k, e in self.entries.items() if e.session == session}
-        self.entries |= freed
+        unlocked = {k: replace(e, session=None, index=self.index) for k, e in self.entries.items() if e.session == session}
+        self.entries |= unlocked
 
 
 # ------------------------------------------------------------------ a node: its agent, and the service and disk that outlive it
@@ -105,15 +105,15 @@ class Node:
     name: str
     offset_s: float
     service: Service = field(default_factory=Service)
-    guard: watch.GroupState = field(default_factory=lambda: watch.GroupState(watch.Target("/data", 1, 0.3)))
-    disk: HighWaterMark = field(default_factory=HighWaterMark)
-    own_timelines: tuple[tuple[int, int], ...] = ()
-    life: int = 0
+    watchdog_state: watch.GroupState = field(default_factory=lambda: watch.GroupState(watch.Target("/data", 1, 0.3)))
+    stored_high_water: HighWaterMark = field(default_factory=HighWaterMark)
+    promoted_timelines: tuple[tuple[int, int], ...] = ()
+    incarnation: int = 0
     runtime_state: GroupRuntimeState | None = None
     memory: Memory = field(default_factory=Memory)
     frozen_until_s: float = 0.0
-    cut_until_s: float = 0.0
+    partitioned_until_s: float = 0.0
     hidden_until_s: float = 0.0
     """Until then, no other node can reach the service although the agent is healthy, as with a blocked port."""
     wake_at_s: float = 0.0
-    seen_since_s: tuple[tuple[int, bool], float] = ((0, True), 0.0)
+    probe_result_since_s: tuple[tuple[int, bool], float] = ((0, True), 0.0)

@@ -23,13 +23,13 @@ from agent.engines.rules import decide
 from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.instant import NANOSECONDS, Instant, has_passed, remaining_s
 from agent.watchdog import deadline as watch
-from tests.scenarios.toy_hand import Hand
+from tests.scenarios.toy_hand import ToyExecutor
 from tests.scenarios.toy_parts import GROUP, Node, Service, Store
 
 STEP_S = 0.05
 
 
-class Broken(AssertionError):
+class InvariantViolation(AssertionError):
     """An invariant does not hold."""
 
 
@@ -43,7 +43,7 @@ class World:
         self.nodes = {name: Node(name, offset_s=1000.0 * n) for n, name in enumerate(group.voters, start=1)}
         self.now_s = 0.0
         self.events: list[tuple[float, int, Callable[[], None]]] = []
-        self.count = 0
+        self.sequence = 0
         self.acknowledged: set[int] = set()
         self.promotions = 0
         self.is_lossy = True
@@ -58,15 +58,15 @@ class World:
         return Instant(at_ns, at_ns)
 
     def after(self, seconds: float, event: Callable[[], None]) -> None:
-        self.count += 1
-        heapq.heappush(self.events, (self.now_s + seconds, self.count, event))
+        self.sequence += 1
+        heapq.heappush(self.events, (self.now_s + seconds, self.sequence, event))
 
     def agent_after(self, node: Node, seconds: float, event: Callable[[], None]) -> None:
         """Schedule an event in the node's current agent process. It is delayed while the agent is frozen, and dropped if it exits."""
-        life = node.life
+        incarnation = node.incarnation
 
         def arrive() -> None:
-            if node.life != life or node.runtime_state is None:
+            if node.incarnation != incarnation or node.runtime_state is None:
                 return
             if self.now_s < node.frozen_until_s:
                 self.agent_after(node, node.frozen_until_s - self.now_s + 0.001, event)
@@ -81,22 +81,22 @@ class World:
             return self.rng.choice([0.002, 0.002, 0.01, 0.03])
         return self.rng.uniform(0.05, 1.2)
 
-    def request(self, node: Node, transaction: Transaction, answer: Callable[[Committed | Refused | None], None]) -> None:
+    def request(self, node: Node, transaction: Transaction, on_result: Callable[[Committed | Refused | None], None]) -> None:
         """Send a transaction. Call `on_result` with its result, or with None if no response arrives before the timeout."""
         done: list[bool] = []
 
         def reply(result: Committed | Refused | None) -> None:
             if not done:
                 done.append(True)
-                answer(result)
+                on_result(result)
 
         def arrive() -> None:
             if self.store.is_up:
                 result = self.store.run(transaction)
-                if not (self.is_lossy and self.rng.random() < 0.03) and self.now_s >= node.cut_until_s:
+                if not (self.is_lossy and self.rng.random() < 0.03) and self.now_s >= node.partitioned_until_s:
                     self.agent_after(node, self.delay_s(), lambda: reply(result))
 
-        if self.now_s >= node.cut_until_s and not (self.is_lossy and self.rng.random() < 0.03):
+        if self.now_s >= node.partitioned_until_s and not (self.is_lossy and self.rng.random() < 0.03):
             self.after(self.delay_s(), arrive)
         self.agent_after(node, max(0.2, min(2 * self.group.renew_s, self.group.terms.ttl_s / 2)), lambda: reply(None))
 
@@ -107,90 +107,95 @@ class World:
                 at_s, _, event = heapq.heappop(self.events)
                 self.now_s = max(self.now_s, at_s)
                 event()
-                self.turns()
-                self.check()
+                self.run_due_agents()
+                self.check_invariants()
             self.now_s = step_end_s
-            self.physics()
-            self.turns()
-            self.check()
+            self.advance_services()
+            self.run_due_agents()
+            self.check_invariants()
 
     # -------------------------------------------------------------- agents
 
     def start_agent(self, node: Node) -> None:
-        node.life += 1
+        node.incarnation += 1
         node.memory = Memory()
-        session = f"s-{node.name}-{node.life}"
+        session = f"s-{node.name}-{node.incarnation}"
         self.store.sessions.add(session)
-        high = node.disk
-        known = GroupRuntimeState(node.name, f"{node.name}-{node.life}", self.group, high, session=session)
-        known.own_timelines = node.own_timelines
-        node.runtime_state = known
-        at = None if node.guard.deadline is None else Instant(*node.guard.deadline.at)
-        armed = None if node.guard.deadline is None else node.guard.deadline.epoch
-        known.fences = FenceView(
-            frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}), watchdog_alive=True, armed_epoch=armed, armed_deadline=at
+        high_water = node.stored_high_water
+        state = GroupRuntimeState(node.name, f"{node.name}-{node.incarnation}", self.group, high_water, session=session)
+        state.own_timelines = node.promoted_timelines
+        node.runtime_state = state
+        armed_deadline = None if node.watchdog_state.deadline is None else Instant(*node.watchdog_state.deadline.at)
+        armed_epoch = None if node.watchdog_state.deadline is None else node.watchdog_state.deadline.epoch
+        state.fences = FenceView(
+            frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}), watchdog_alive=True, armed_epoch=armed_epoch, armed_deadline=armed_deadline
         )
-        self.poll(node)
-        self.beat(node)
+        self.poll_coordinator(node)
+        self.send_heartbeat(node)
 
     def kill_agent(self, node: Node) -> None:
         if node.runtime_state is not None:
-            node.disk = node.runtime_state.highest_seen
+            node.stored_high_water = node.runtime_state.highest_seen
             node.runtime_state = None
 
-    def poll(self, node: Node) -> None:
+    def poll_coordinator(self, node: Node) -> None:
         """Read the group's key prefix every 100 ms."""
         assert node.runtime_state is not None
-        floor = node.runtime_state.committed_index
-        if self.store.is_up and self.now_s >= node.cut_until_s:
+        min_index = node.runtime_state.committed_index
+        if self.store.is_up and self.now_s >= node.partitioned_until_s:
             snapshot = self.store.snapshot()
-            self.agent_after(node, self.delay_s(), lambda: self.take_reading(node, snapshot, floor))
-        self.agent_after(node, 0.1, lambda: self.poll(node))
+            self.agent_after(node, self.delay_s(), lambda: self.apply_reading(node, snapshot, min_index))
+        self.agent_after(node, 0.1, lambda: self.poll_coordinator(node))
 
-    def take_reading(self, node: Node, snapshot: Snapshot, floor: int) -> None:
-        known = node.runtime_state
-        assert known is not None
-        known.apply_snapshot(snapshot, floor, self.instant(node))
-        read = None if known.reading is None else known.reading.lease
-        if known.held_lease is not None or read is None or read.record is None or read.entry is None or known.went_back:
+    def apply_reading(self, node: Node, snapshot: Snapshot, min_index: int) -> None:
+        state = node.runtime_state
+        assert state is not None
+        state.apply_snapshot(snapshot, min_index, self.instant(node))
+        lease_view = None if state.reading is None else state.reading.lease
+        if state.held_lease is not None or lease_view is None or lease_view.record is None or lease_view.entry is None or state.went_back:
             return
-        record = read.record
-        fences = known.fences
-        mine = record.holder == node.name and record.state is LeaseState.HELD and record.incarnation != known.incarnation
+        record = lease_view.record
+        fences = state.fences
+        is_from_previous_run = record.holder == node.name and record.state is LeaseState.HELD and record.incarnation != state.incarnation
         if (
-            mine
+            is_from_previous_run
             and fences.armed_epoch == record.epoch
             and fences.armed_deadline
             and not has_passed(fences.armed_deadline, self.instant(node))
         ):
-            known.held_lease = HeldLease(
-                record, read.entry.index, known.session or "", None, adopted_deadline=fences.armed_deadline, acquired_at=self.instant(node)
+            state.held_lease = HeldLease(
+                record,
+                lease_view.entry.index,
+                state.session or "",
+                None,
+                adopted_deadline=fences.armed_deadline,
+                acquired_at=self.instant(node),
             )
 
-    def beat(self, node: Node) -> None:
-        known = node.runtime_state
-        assert known is not None
-        self.look(node)
-        known.beat += 1
-        value = encode(known.build_heartbeat(self.instant(node)))
+    def send_heartbeat(self, node: Node) -> None:
+        state = node.runtime_state
+        assert state is not None
+        self.observe(node)
+        state.beat += 1
+        value = encode(state.build_heartbeat(self.instant(node)))
         self.request(node, (Operation(Verb.SET, lease.member_key(GROUP, node.name), value=value),), lambda _: None)
-        self.agent_after(node, self.group.renew_s, lambda: self.beat(node))
+        self.agent_after(node, self.group.renew_s, lambda: self.send_heartbeat(node))
 
-    def look(self, node: Node) -> bool:
+    def observe(self, node: Node) -> bool:
         """Poll the node's service and probe the leader's. Return whether there is a change to publish in a heartbeat."""
-        known = node.runtime_state
+        state = node.runtime_state
         service = node.service
-        assert known is not None
-        record = None if known.reading is None else known.reading.lease.record
+        assert state is not None
+        record = None if state.reading is None else state.reading.lease.record
         if record is not None and record.holder != node.name:
             holder = self.nodes[record.holder]
             writable = self.sees_writes(node, holder)
-            if node.seen_since_s[0] != (record.epoch, writable):
-                node.seen_since_s = ((record.epoch, writable), self.now_s)
-            ago_s = self.now_s - node.seen_since_s[1]
-            known.observation = Observation(record.holder, record.epoch, writable, self.instant(node), self.instant(node).after(-ago_s), "")
-        for debtor in known.awaited_former_leaders():
-            known.note_former_leader_probe(debtor, self.sees_writes(node, self.nodes[debtor]), "", self.instant(node))
+            if node.probe_result_since_s[0] != (record.epoch, writable):
+                node.probe_result_since_s = ((record.epoch, writable), self.now_s)
+            ago_s = self.now_s - node.probe_result_since_s[1]
+            state.observation = Observation(record.holder, record.epoch, writable, self.instant(node), self.instant(node).after(-ago_s), "")
+        for former_leader in state.awaited_former_leaders():
+            state.note_former_leader_probe(former_leader, self.sees_writes(node, self.nodes[former_leader]), "", self.instant(node))
         facts = ServiceView(
             state=service.state,
             initialised=True,
@@ -204,7 +209,7 @@ class World:
             sync_effective_lsn=service.effective_lsn,
             replicas=tuple(self.replicas_of(node)),
         )
-        return known.apply_service_poll(facts, self.instant(node))
+        return state.apply_service_poll(facts, self.instant(node))
 
     def sees_writes(self, node: Node, other: Node) -> bool:
         return other.service.state is ServiceState.PRIMARY and self.is_linked(node, other) and self.now_s >= other.hidden_until_s
@@ -213,50 +218,50 @@ class World:
         for other in self.nodes.values():
             if other.service.receiving and other.service.upstream == node.name:
                 is_sync = other.name in node.service.sync_names
-                answer = str(self.now_s)
+                reply_stamp = str(self.now_s)
                 yield Replica(
-                    other.name, streaming=True, flushed_lsn=len(other.service.log), is_sync=is_sync, sender_pid=1, reply_stamp=answer
+                    other.name, streaming=True, flushed_lsn=len(other.service.log), is_sync=is_sync, sender_pid=1, reply_stamp=reply_stamp
                 )
 
-    def turns(self) -> None:
+    def run_due_agents(self) -> None:
         for node in self.nodes.values():
             if node.runtime_state is not None and self.now_s >= node.wake_at_s and self.now_s >= node.frozen_until_s:
-                self.turn(node)
+                self.run_agent(node)
 
-    def turn(self, node: Node) -> None:
-        known = node.runtime_state
+    def run_agent(self, node: Node) -> None:
+        state = node.runtime_state
         now = self.instant(node)
-        assert known is not None
-        if self.look(node):
-            value = encode(known.build_heartbeat(now))
+        assert state is not None
+        if self.observe(node):
+            value = encode(state.build_heartbeat(now))
             self.request(node, (Operation(Verb.SET, lease.member_key(GROUP, node.name), value=value),), lambda _: None)
-        decision = decide(node.memory, known.view(now), now)
+        decision = decide(node.memory, state.view(now), now)
         node.memory = decision.memory
         node.wake_at_s = self.now_s + max(0.001, remaining_s(decision.wake_at, now))
         for command in decision.commands:
-            Hand(self, node, command).start()
+            ToyExecutor(self, node, command).start()
 
     # -------------------------------------------------------------- what happens without the agents
 
-    def physics(self) -> None:
+    def advance_services(self) -> None:
         for node in self.nodes.values():
-            self.watch_over(node)
+            self.run_watchdog(node)
             self.stream(node)
         for node in self.nodes.values():
             if node.service.state is ServiceState.PRIMARY:
-                self.count += 1
-                node.service.log.append(self.count)
+                self.sequence += 1
+                node.service.log.append(self.sequence)
                 self.acknowledge(node)
 
-    def watch_over(self, node: Node) -> None:
+    def run_watchdog(self, node: Node) -> None:
         """Act as the watchdog: expire deadlines, and kill a service that is writable without one."""
         now = watch.Moment(*(self.instant(node).boot_ns,) * 2)
-        node.guard = watch.expire(node.guard, now)
+        node.watchdog_state = watch.expire(node.watchdog_state, now)
         writable = node.service.state is ServiceState.PRIMARY
-        if (watch.must_hold(node.guard, now) and writable) or node.guard.latched:
+        if (watch.must_hold(node.watchdog_state, now) and writable) or node.watchdog_state.latched:
             node.service.kill()
-            node.guard = watch.mark_fenced(node.guard)
-            self.say(node, "watchdog fenced")
+            node.watchdog_state = watch.mark_fenced(node.watchdog_state)
+            self.log(node, "watchdog fenced")
             self.agent_after(node, 0.005, lambda: None)
 
     def stream(self, node: Node) -> None:
@@ -264,20 +269,20 @@ class World:
         source = self.nodes[service.upstream].service if service.upstream is not None and service.state is ServiceState.STANDBY else None
         linked = service.upstream is not None and self.is_linked(node, self.nodes[service.upstream])
         alive = source is not None and source.state in (ServiceState.PRIMARY, ServiceState.STANDBY)
-        if source is None or not alive or not linked or not _lets_in(source, service):
+        if source is None or not alive or not linked or not _can_stream(source, service):
             service.receiving = False
             return
         if not service.is_prefix_of(source):
-            raise Broken(f"{self.now_s:.2f}: {node.name} follows {service.upstream}, which has a different history")
+            raise InvariantViolation(f"{self.now_s:.2f}: {node.name} follows {service.upstream}, which has a different history")
         service.receiving = True
         if self.rng.random() < 0.6:
             service.log = list(source.log)
             service.timeline = source.timeline
             service.history = source.history
 
-    def is_linked(self, one: Node, other: Node) -> bool:
+    def is_linked(self, node: Node, other: Node) -> bool:
         """Return whether two hosts can reach each other. A partitioned host reaches no other."""
-        return self.now_s >= max(one.cut_until_s, other.cut_until_s)
+        return self.now_s >= max(node.partitioned_until_s, other.partitioned_until_s)
 
     def acknowledge(self, node: Node) -> None:
         """Acknowledge to the client every write that all synchronous standbys have flushed."""
@@ -286,20 +291,20 @@ class World:
             flushed = min([len(node.service.log), *(replicas[name] for name in node.service.sync_names)])
             self.acknowledged.update(node.service.log[:flushed])
 
-    def say(self, node: Node, what: str) -> None:
-        self.trace.append(f"{self.now_s:7.3f} {node.name} {what}")
+    def log(self, node: Node, message: str) -> None:
+        self.trace.append(f"{self.now_s:7.3f} {node.name} {message}")
 
-    def check(self) -> None:
+    def check_invariants(self) -> None:
         writable = [n.name for n in self.nodes.values() if n.service.state is ServiceState.PRIMARY]
         if len(writable) > 1:
-            raise Broken(f"{self.now_s:.2f}: {writable} accept writes at once")
+            raise InvariantViolation(f"{self.now_s:.2f}: {writable} accept writes at once")
         if self.group.durability.value == "sync" and writable:
             missing = self.acknowledged - set(self.nodes[writable[0]].service.log)
             if missing:
-                raise Broken(f"{self.now_s:.2f}: {writable[0]} accepts writes and lacks {len(missing)} acknowledged ones")
+                raise InvariantViolation(f"{self.now_s:.2f}: {writable[0]} accepts writes and lacks {len(missing)} acknowledged ones")
 
 
-def _lets_in(source: Service, service: Service) -> bool:
+def _can_stream(source: Service, service: Service) -> bool:
     """Return whether a walsender on `source` would stream to `service`.
 
     It would if `service` is on the same timeline number or an earlier one, and is not past its end. A walsender checks nothing else.
@@ -309,7 +314,9 @@ def _lets_in(source: Service, service: Service) -> bool:
     return any(b.timeline == service.timeline and len(service.log) <= b.switch_lsn for b in source.history)
 
 
-def leads(world: World) -> Node | None:
+def find_leader(world: World) -> Node | None:
     """Return the node that accepts writes and holds the lease, or None if there is none."""
-    found = [n for n in world.nodes.values() if n.service.state is ServiceState.PRIMARY and n.runtime_state and n.runtime_state.held_lease]
-    return found[0] if found else None
+    leaders = [
+        n for n in world.nodes.values() if n.service.state is ServiceState.PRIMARY and n.runtime_state and n.runtime_state.held_lease
+    ]
+    return leaders[0] if leaders else None

@@ -10,7 +10,7 @@ _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s)")
 _MOMENT = re.compile(r"(?:in (?P<ahead>.+))|(?:(?P<back>.+) ago)")
 
 
-class WrongScenario(ValueError):
+class InvalidScenario(ValueError):
     """The scenario has an unknown key or an invalid value, or describes an impossible view."""
 
 
@@ -27,10 +27,10 @@ def resolve(raw: Any, at_s: float) -> Any:
     if not isinstance(raw, str):
         return raw
     moment = _MOMENT.fullmatch(raw)
-    if moment is not None and (length := _seconds(moment["ahead"] or moment["back"])) is not None:
-        return Moment(at_s + length if moment["ahead"] else at_s - length)
-    length = _seconds(raw)
-    return raw if length is None else length
+    if moment is not None and (duration_s := _seconds(moment["ahead"] or moment["back"])) is not None:
+        return Moment(at_s + duration_s if moment["ahead"] else at_s - duration_s)
+    duration_s = _seconds(raw)
+    return raw if duration_s is None else duration_s
 
 
 def _seconds(text: str) -> float | None:
@@ -47,21 +47,21 @@ def merge(base: Mapping[str, Any], change: Mapping[str, Any]) -> dict[str, Any]:
     return merged
 
 
-class Words:
+class Section:
     """One mapping of a scenario. Every key must be read with `pop`; `close` raises an error if any is left."""
 
-    def __init__(self, place: str, raw: Any) -> None:
+    def __init__(self, name: str, raw: Any) -> None:
         if not isinstance(raw, Mapping):
-            raise WrongScenario(f"{place}: expected a mapping, found {raw!r}")
-        self.place = place
-        self._left = dict(raw)
+            raise InvalidScenario(f"{name}: expected a mapping, found {raw!r}")
+        self.name = name
+        self._remaining = dict(raw)
 
-    def take(self, word: str, default: Any = None) -> Any:
-        return self._left.pop(word, default)
+    def pop(self, key: str, default: Any = None) -> Any:
+        return self._remaining.pop(key, default)
 
-    def has(self, word: str) -> bool:
-        return word in self._left
+    def has(self, key: str) -> bool:
+        return key in self._remaining
 
     def close(self) -> None:
-        if self._left:
-            raise WrongScenario(f"{self.place}: unknown key {', '.join(map(repr, self._left))}")
+        if self._remaining:
+            raise InvalidScenario(f"{self.name}: unknown key {', '.join(map(repr, self._remaining))}")

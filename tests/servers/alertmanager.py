@@ -13,7 +13,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import PATIENCE_S, eventually
+from tests.polling import WAIT_LIMIT_S, eventually
 from tests.servers.one_process import OneProcess
 
 OK = 200
@@ -34,11 +34,11 @@ class Alertmanager(OneProcess):
 
     def start(self, webhook: str = "http://127.0.0.1:9/", token: str = "") -> None:
         """Start it, and wait until it answers."""
-        sends: dict[str, object] = {"url": webhook, "send_resolved": True}
+        webhook_config: dict[str, object] = {"url": webhook, "send_resolved": True}
         if token:
-            sends["http_config"] = {"authorization": {"credentials": token}}
+            webhook_config["http_config"] = {"authorization": {"credentials": token}}
         config = self.directory / "alertmanager.yml"  # JSON is YAML, too
-        config.write_text(json.dumps({"route": ROUTE, "receivers": [{"name": "quorate", "webhook_configs": [sends]}]}))
+        config.write_text(json.dumps({"route": ROUTE, "receivers": [{"name": "quorate", "webhook_configs": [webhook_config]}]}))
         self.start_with(config)
 
     def start_with(self, config: Path) -> None:
@@ -54,9 +54,9 @@ class Alertmanager(OneProcess):
             return False
         return True
 
-    def tell(self, labels: dict[str, str], *, is_over: bool = False) -> None:
+    def post_alert(self, labels: dict[str, str], *, is_resolved: bool = False) -> None:
         """Post one alert, as Prometheus does."""
-        ends = datetime.now(UTC) + (timedelta(seconds=-1) if is_over else timedelta(hours=1))
+        ends = datetime.now(UTC) + (timedelta(seconds=-1) if is_resolved else timedelta(hours=1))
         self.request("/api/v2/alerts", [{"labels": labels, "endsAt": ends.isoformat()}])
 
     def silence(self, alertname: str) -> None:
@@ -68,9 +68,9 @@ class Alertmanager(OneProcess):
 
     def request(self, path: str, value: object = None) -> bytes:
         body = None if value is None else json.dumps(value).encode()
-        with closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as connection:
+        with closing(HTTPConnection("127.0.0.1", self.port, timeout=WAIT_LIMIT_S)) as connection:
             connection.request("GET" if body is None else "POST", path, body, {"Content-Type": "application/json"})
-            answer = connection.getresponse()
-            said = answer.read()
-            assert answer.status == OK, said
-            return said
+            response = connection.getresponse()
+            content = response.read()
+            assert response.status == OK, content
+            return content

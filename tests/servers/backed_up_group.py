@@ -13,7 +13,7 @@ from actions.postgres.process import process_title, signal_server_process
 from agent.demo import client
 from agent.demo.throwaway_postgres import PostgresServer as DemoServer
 from agent.reporting.backup_status import BackupStatus
-from tests.integration.test_operators import PATIENT, quorate
+from tests.integration.test_operators import LONG_LEASE, quorate
 from tests.polling import eventually, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 from tests.servers.pgbackrest import Repositories
@@ -33,9 +33,9 @@ class BackedUpGroup:
     def config(self, name: str) -> Path:
         return self.repositories.directory / f"{name}.conf"
 
-    async def run(self, *words: str, code: int = 0) -> str:
+    async def run(self, *args: str, code: int = 0) -> str:
         """Run a quorate command, assert its exit code, and return its output."""
-        actual, output = await quorate(self.group, *words)
+        actual, output = await quorate(self.group, *args)
         assert actual == code, f"{output}\n{self.group.logs()}"
         return output
 
@@ -52,18 +52,18 @@ class BackedUpGroup:
 
     async def check(self, name: str, condition: Callable[[BackupStatus], object]) -> BackupStatus:
         """Wait until this node's backup check meets the condition."""
-        seen: list[BackupStatus] = []
+        statuses: list[BackupStatus] = []
 
         async def is_met() -> bool:
             document = await client.fetch_status(self.group.cluster.api[name])
-            seen[:] = () if document is None else document.backups
-            return bool(seen and condition(seen[0]))
+            statuses[:] = () if document is None else document.backups
+            return bool(statuses and condition(statuses[0]))
 
         try:
             await eventually_async(is_met, what="the backup check meets the condition")
         except AssertionError as error:
-            raise AssertionError(f"{error}: {seen}\n{self.group.logs()}") from None
-        return seen[0]
+            raise AssertionError(f"{error}: {statuses}\n{self.group.logs()}") from None
+        return statuses[0]
 
     def restored_rows(self, number: int = 1, label: str | None = None) -> str:
         """Restore to the latest timeline with pgBackRest alone, and return the rows of `t`."""
@@ -80,7 +80,12 @@ class BackedUpGroup:
 
 @asynccontextmanager
 async def backed_up_group(
-    bin_dir: Path, repositories: Repositories, backups: Mapping[str, object] | None = None, *, has_templates: bool = False, **more: object
+    bin_dir: Path,
+    repositories: Repositories,
+    backups: Mapping[str, object] | None = None,
+    *,
+    has_templates: bool = False,
+    **group_options: object,
 ) -> AsyncIterator[BackedUpGroup]:
     """Run a group whose stanza exists but has no backup.
 
@@ -93,7 +98,7 @@ async def backed_up_group(
         server.write_config()
 
     section = {"pgbackrest": {"config": f"{repositories.directory}/{{node}}.conf"}, "schedules": [], **(backups or {})}
-    options = ClusterOptions(bin_dir, PATIENT, {"backups": section, **more}, adjust_server=adjust, has_templates=has_templates)
+    options = ClusterOptions(bin_dir, LONG_LEASE, {"backups": section, **group_options}, adjust_server=adjust, has_templates=has_templates)
     async with running_group(options) as group:
         ready = BackedUpGroup(group, repositories)
         await ready.run("backup", "setup", "main", "--node", group.leader)

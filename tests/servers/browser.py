@@ -17,8 +17,8 @@ from typing import Any, Self
 from agent.demo.throwaway_postgres import free_port
 from tests.polling import eventually, eventually_async
 
-READY_S = 60.0
-ANSWER_S = 60.0
+READY_TIMEOUT_S = 60.0
+RESPONSE_TIMEOUT_S = 60.0
 SHOWN_S = 30.0
 ARGUMENTS = (
     *("--headless=new", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"),
@@ -31,19 +31,19 @@ class Browser:
 
     def __init__(self, chromium: Path) -> None:
         self._chromium = chromium
-        self._folder = Path(tempfile.mkdtemp(prefix="q-browser-"))
+        self._directory = Path(tempfile.mkdtemp(prefix="q-browser-"))
         self._port = free_port()
         self._session = ""
 
     def __enter__(self) -> Self:
         driver = shutil.which("chromedriver")
         assert driver is not None
-        with (self._folder / "log").open("wb") as log:
+        with (self._directory / "log").open("wb") as log:
             command = [driver, f"--port={self._port}"]
-            environment = {**os.environ, "HOME": str(self._folder), "TMPDIR": str(self._folder)}
+            environment = {**os.environ, "HOME": str(self._directory), "TMPDIR": str(self._directory)}
             self._driver = subprocess.Popen(command, stdout=log, stderr=log, env=environment, start_new_session=True)
         as_root = ("--no-sandbox",) if os.geteuid() == 0 else ()  # without it Chromium does not start as root
-        arguments = [*ARGUMENTS, *as_root, f"--user-data-dir={self._folder}/profile"]
+        arguments = [*ARGUMENTS, *as_root, f"--user-data-dir={self._directory}/profile"]
         options = {"binary": str(self._chromium), "args": arguments}
         self._session = self._open({"capabilities": {"alwaysMatch": {"browserName": "chrome", "goog:chromeOptions": options}}})
         return self
@@ -51,48 +51,48 @@ class Browser:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         try:
             if self._session:
-                self._ask("DELETE", "")
+                self._command("DELETE", "")
         finally:
             self._driver.terminate()
             self._driver.wait(10)
-            shutil.rmtree(self._folder, ignore_errors=True)
+            shutil.rmtree(self._directory, ignore_errors=True)
 
-    def _open(self, wish: object) -> str:
+    def _open(self, capabilities: object) -> str:
         def opened() -> str:
             try:
-                return str(self._send("POST", "/session", wish)["sessionId"])
+                return str(self._send("POST", "/session", capabilities)["sessionId"])
             except OSError:  # chromedriver is not listening yet
                 return ""
 
-        return eventually(opened, READY_S, f"chromedriver opens a window; see {self._folder / 'log'}")
+        return eventually(opened, READY_TIMEOUT_S, f"chromedriver opens a window; see {self._directory / 'log'}")
 
-    def _ask(self, method: str, path: str, body: object = None) -> Any:
+    def _command(self, method: str, path: str, body: object = None) -> Any:
         return self._send(method, f"/session/{self._session}{path}", body)
 
     def _send(self, method: str, path: str, body: object) -> Any:
-        connection = http.client.HTTPConnection("127.0.0.1", self._port, timeout=ANSWER_S)
+        connection = http.client.HTTPConnection("127.0.0.1", self._port, timeout=RESPONSE_TIMEOUT_S)
         try:
             text = None if method == "DELETE" else json.dumps(body or {})
             connection.request(method, path, text, {"Content-Type": "application/json"})
-            said = json.loads(connection.getresponse().read())["value"]
+            value = json.loads(connection.getresponse().read())["value"]
         finally:
             connection.close()
-        assert not (isinstance(said, dict) and "error" in said), said
-        return said
+        assert not (isinstance(value, dict) and "error" in value), value
+        return value
 
     # ------------------------------------------------------------ interaction
 
     def size(self, width: int, height: int) -> None:
         """Emulate a device with this screen size."""
         metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}
-        self._ask("POST", "/goog/cdp/execute", {"cmd": "Emulation.setDeviceMetricsOverride", "params": metrics})
+        self._command("POST", "/goog/cdp/execute", {"cmd": "Emulation.setDeviceMetricsOverride", "params": metrics})
 
     def open(self, url: str) -> None:
-        self._ask("POST", "/url", {"url": url})
+        self._command("POST", "/url", {"url": url})
 
     def run(self, script: str, *arguments: object) -> Any:
         """Run JavaScript in the page and return its result."""
-        return self._ask("POST", "/execute/sync", {"script": script, "args": list(arguments)})
+        return self._command("POST", "/execute/sync", {"script": script, "args": list(arguments)})
 
     def text(self, selector: str) -> str:
         """Return the element's visible text, or an empty string if there is no such element."""
@@ -100,15 +100,15 @@ class Browser:
 
     def click(self, selector: str) -> None:
         """Click the element as a user would. It must exist and must not be covered."""
-        (found,) = self._ask("POST", "/element", {"using": "css selector", "value": selector}).values()
-        self._ask("POST", f"/element/{found}/click")
+        (element_id,) = self._command("POST", "/element", {"using": "css selector", "value": selector}).values()
+        self._command("POST", f"/element/{element_id}/click")
 
     def type(self, keys: str) -> None:
         """Press these keys, wherever the focus is."""
         actions = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
-        self._ask("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
+        self._command("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
 
-    def is_in_sight(self, selector: str) -> bool:
+    def is_in_viewport(self, selector: str) -> bool:
         """Return whether the whole element is visible without scrolling."""
         script = """
             const box = document.querySelector(arguments[0])?.getBoundingClientRect();
@@ -117,16 +117,16 @@ class Browser:
         """
         return bool(self.run(script, selector))
 
-    def picture(self, file: Path) -> None:
+    def screenshot(self, file: Path) -> None:
         """Save the viewport as WebP at twice the resolution, without the empty space below the content."""
         width, height = self.run("return [innerWidth, Math.min(innerHeight, Math.ceil(document.body.getBoundingClientRect().bottom))]")
         clip = {"x": 0, "y": 0, "width": width, "height": height, "scale": 2}
         shot = {"cmd": "Page.captureScreenshot", "params": {"format": "webp", "quality": 70, "clip": clip}}
-        file.write_bytes(base64.b64decode(self._ask("POST", "/goog/cdp/execute", shot)["data"]))
+        file.write_bytes(base64.b64decode(self._command("POST", "/goog/cdp/execute", shot)["data"]))
 
     def errors(self) -> list[str]:
         """Return the errors in the browser's console."""
-        return [entry["message"] for entry in self._ask("POST", "/se/log", {"type": "browser"}) if entry["level"] == "SEVERE"]
+        return [entry["message"] for entry in self._command("POST", "/se/log", {"type": "browser"}) if entry["level"] == "SEVERE"]
 
 
 class Page:
@@ -142,18 +142,18 @@ class Page:
         return " ".join((await asyncio.to_thread(self._browser.text, selector)).split())
 
     async def texts(self, selector: str) -> list[str]:
-        found = await self.run("return [...document.querySelectorAll(arguments[0])].map((one) => one.innerText)", selector)
-        return [" ".join(text.split()) for text in found]
+        raw_texts = await self.run("return [...document.querySelectorAll(arguments[0])].map((one) => one.innerText)", selector)
+        return [" ".join(text.split()) for text in raw_texts]
 
-    async def says(self, selector: str, words: str) -> None:
+    async def wait_for_text(self, selector: str, expected: str) -> None:
         """Wait until the first matching element contains the expected text."""
 
         async def is_shown() -> bool:
-            return words in await self.text(selector)
+            return expected in await self.text(selector)
 
-        await eventually_async(is_shown, SHOWN_S, f"{selector} contains {words}")
+        await eventually_async(is_shown, SHOWN_S, f"{selector} contains {expected}")
 
-    async def lists(self, selector: str, expected: list[str]) -> None:
+    async def wait_for_texts(self, selector: str, expected: list[str]) -> None:
         """Wait until the texts of all matching elements equal `expected`."""
 
         async def is_shown() -> bool:

@@ -22,50 +22,50 @@ class Cloudflare:
         self.token = token
         self.records: dict[str, dict[str, Any]] = {}
         self.busy = 0
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         self.url = ""
         self._ids = itertools.count(1)
 
     def put(self, kind: str, name: str, content: str, ttl: int = 60, *, proxied: bool = False) -> None:
-        identity = f"{next(self._ids):032x}"
-        self.records[identity] = {"id": identity, "type": kind, "name": name, "content": content, "ttl": ttl, "proxied": proxied}
+        record_id = f"{next(self._ids):032x}"
+        self.records[record_id] = {"id": record_id, "type": kind, "name": name, "content": content, "ttl": ttl, "proxied": proxied}
 
-    def take_away(self, kind: str, name: str) -> None:
-        self.records = {identity: r for identity, r in self.records.items() if (r["type"], r["name"]) != (kind, name)}
+    def remove(self, kind: str, name: str) -> None:
+        self.records = {record_id: r for record_id, r in self.records.items() if (r["type"], r["name"]) != (kind, name)}
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        self.asked.append(f"{request.method} {request.path}")
+        self.requests.append(f"{request.method} {request.path}")
         if request.headers.get("Authorization") != f"Bearer {self.token}":
-            return _said(403, error="Authentication error")
+            return _api_response(403, error="Authentication error")
         if self.busy:
             self.busy -= 1
             return web.json_response({"success": False}, status=429, headers={"Retry-After": "7"})
         if not request.path.startswith(f"/zones/{ZONE_ID}/dns_records"):
-            return _said(404, error="Could not route to the zone")
+            return _api_response(404, error="Could not route to the zone")
         if request.method == "GET":
-            return _said(200, [r for r in self.records.values() if r["name"] == request.query["name"]])
+            return _api_response(200, [r for r in self.records.values() if r["name"] == request.query["name"]])
         return self._batch(await request.json())
 
-    def _batch(self, wanted: dict[str, Any]) -> web.StreamResponse:
+    def _batch(self, batch: dict[str, Any]) -> web.StreamResponse:
         """Apply the deletes and then the posts, atomically."""
         before = dict(self.records)
-        for each in wanted.get("deletes", ()):
-            if self.records.pop(each["id"], None) is None:
+        for change in batch.get("deletes", ()):
+            if self.records.pop(change["id"], None) is None:
                 self.records = before
-                return _said(400, error="Record does not exist.")
-        for each in wanted.get("posts", ()):
-            if each["ttl"] != 1 and each["ttl"] < 60:
+                return _api_response(400, error="Record does not exist.")
+        for change in batch.get("posts", ()):
+            if change["ttl"] != 1 and change["ttl"] < 60:
                 self.records = before
-                return _said(400, error="TTL must be between 60 and 86400 seconds, or 1 for Automatic.")
-            beside = [record["type"] for record in self.records.values() if record["name"] == each["name"]]
-            if beside and "CNAME" in (*beside, each["type"]):
+                return _api_response(400, error="TTL must be between 60 and 86400 seconds, or 1 for Automatic.")
+            existing_types = [record["type"] for record in self.records.values() if record["name"] == change["name"]]
+            if existing_types and "CNAME" in (*existing_types, change["type"]):
                 self.records = before
-                return _said(400, error="An A, AAAA, or CNAME record with that host already exists.")
-            self.put(each["type"], each["name"], each["content"], each["ttl"], proxied=each.get("proxied", False))
-        return _said(200, {})
+                return _api_response(400, error="An A, AAAA, or CNAME record with that host already exists.")
+            self.put(change["type"], change["name"], change["content"], change["ttl"], proxied=change.get("proxied", False))
+        return _api_response(200, {})
 
 
-def _said(status: int, result: object = None, error: str = "") -> web.Response:
+def _api_response(status: int, result: object = None, error: str = "") -> web.Response:
     errors = [{"code": 10000, "message": error}] if error else []
     return web.json_response({"success": not error, "errors": errors, "messages": [], "result": result}, status=status)
 
@@ -73,14 +73,14 @@ def _said(status: int, result: object = None, error: str = "") -> web.Response:
 @asynccontextmanager
 async def cloudflare(token: str) -> AsyncIterator[Cloudflare]:
     """Run the fake, which listens at its `url`."""
-    one = Cloudflare(token)
+    server = Cloudflare(token)
     app = web.Application()
-    app.router.add_route("*", "/{rest:.*}", one.answer)
+    app.router.add_route("*", "/{rest:.*}", server.answer)
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    one.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
+    server.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
     try:
-        yield one
+        yield server
     finally:
         await runner.cleanup()

@@ -31,39 +31,39 @@ class DockerServer(OneProcess):
 
     def start(self) -> None:
         """Start or restart the engine, and wait until it responds."""
-        folders = (f"--data-root={self.directory}/data", f"--exec-root={self.directory}/exec", f"--pidfile={self.directory}/pid")
-        self.run(self._daemon, *folders, f"--host={self.host}", "--bridge=none", "--iptables=false", "--ip6tables=false")
-        eventually(self._answers, 30.0, f"the engine answers; see {self.log_file}")
-        if not self.tell("images", "--quiet", IMAGE):
-            self.tell("import", str(self._make_image()), IMAGE)
+        path_options = (f"--data-root={self.directory}/data", f"--exec-root={self.directory}/exec", f"--pidfile={self.directory}/pid")
+        self.run(self._daemon, *path_options, f"--host={self.host}", "--bridge=none", "--iptables=false", "--ip6tables=false")
+        eventually(self._is_ready, 30.0, f"the engine answers; see {self.log_file}")
+        if not self.cli("images", "--quiet", IMAGE):
+            self.cli("import", str(self._make_image()), IMAGE)
 
-    def _answers(self) -> bool:
+    def _is_ready(self) -> bool:
         with contextlib.suppress(subprocess.CalledProcessError):
-            return bool(self.tell("info", "--format={{.ID}}"))
+            return bool(self.cli("info", "--format={{.ID}}"))
         return False
 
     def _make_image(self) -> Path:
         image = self.directory / "image.tar"
-        said = subprocess.run(("/usr/bin/ldd", *PROGRAMS), check=True, capture_output=True, text=True, timeout=240).stdout
+        output = subprocess.run(("/usr/bin/ldd", *PROGRAMS), check=True, capture_output=True, text=True, timeout=240).stdout
         with tarfile.open(image, "w", dereference=True) as tar:
-            for path in {*PROGRAMS, *LIBRARY.findall(said)}:
+            for path in {*PROGRAMS, *LIBRARY.findall(output)}:
                 tar.add(path)
         return image
 
-    def tell(self, *words: str) -> str:
+    def cli(self, *args: str) -> str:
         """Run the `docker` command against this engine and return its output."""
-        command = ("docker", f"--host={self.host}", *words)
+        command = ("docker", f"--host={self.host}", *args)
         return subprocess.run(command, check=True, capture_output=True, text=True, timeout=240).stdout.strip()
 
     def create(self, name: str, script: str, *options: str) -> None:
         """Create a container that runs `script` in a shell, replacing any container of that name. It is not started."""
         self.remove(name)
-        self.tell("create", f"--name={name}", "--network=none", *options, IMAGE, "/bin/sh", "-c", script)
+        self.cli("create", f"--name={name}", "--network=none", *options, IMAGE, "/bin/sh", "-c", script)
 
     def remove(self, name: str) -> None:
         """Remove the container, even if it is running."""
         with contextlib.suppress(subprocess.CalledProcessError):
-            self.tell("rm", "--force", name)
+            self.cli("rm", "--force", name)
 
     @property
     def own_containerd(self) -> int | None:
@@ -75,7 +75,7 @@ class DockerServer(OneProcess):
         """Remove all containers and stop the engine. Without containers it exits immediately and stops its helper processes."""
         if self._process is not None and self._process.poll() is None:
             self.thaw()
-            for container in self.tell("ps", "--all", "--quiet").split():
+            for container in self.cli("ps", "--all", "--quiet").split():
                 self.remove(container)
             self.ask_to_stop()
             with contextlib.suppress(subprocess.TimeoutExpired):

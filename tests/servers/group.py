@@ -17,8 +17,8 @@ from agent.demo import cluster as demo_cluster
 from agent.demo.cluster import GROUP, MEMBERS
 from agent.demo.throwaway_postgres import PostgresServer
 from agent.reporting.status import GroupStatus, Role
-from tests.polling import PATIENCE_S, eventually_async
-from tests.servers.postgres import PASSWORDS, copy_new_cluster, place_for_servers
+from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.servers.postgres import PASSWORDS, copy_new_cluster, server_base_dir
 from tests.servers.relay import Relay
 from tests.servers.sampler import Sampler
 
@@ -46,7 +46,7 @@ class Cluster(demo_cluster.Cluster):
     """The demo's cluster, adjusted by ClusterOptions."""
 
     def __init__(self, options: ClusterOptions) -> None:
-        super().__init__(options.bin_dir, lambda _: None, place_for_servers())
+        super().__init__(options.bin_dir, lambda _: None, server_base_dir())
         self.options = options
         self.environment = options.environment
 
@@ -88,16 +88,16 @@ class TestGroup:
     async def freeze_agent(self, name: str) -> None:
         """Freeze an agent, but not while it writes to the shared coordination file: it would keep the lock, and no node could lead."""
 
-        def frozen() -> bool:
+        def try_freeze() -> bool:
             self.signal_agent(name, signal.SIGSTOP)
-            if self._takes_changes():
+            if self._is_store_writable():
                 return True
             self.signal_agent(name, signal.SIGCONT)
             return False
 
-        await eventually_async(lambda: asyncio.to_thread(frozen), 20, f"{name} is frozen while it writes nothing")
+        await eventually_async(lambda: asyncio.to_thread(try_freeze), 20, f"{name} is frozen while it writes nothing")
 
-    def _takes_changes(self) -> bool:
+    def _is_store_writable(self) -> bool:
         with closing(sqlite3.connect(self.cluster.coordination, timeout=1, isolation_level=None)) as db:
             try:
                 db.execute("BEGIN IMMEDIATE")
@@ -113,29 +113,29 @@ class TestGroup:
         document = await client.fetch_status(self.cluster.api[name])
         return document.groups[0] if document is not None and document.groups else None
 
-    async def leads(self, *, but: str) -> str | None:
+    async def current_leader(self, *, other_than: str) -> str | None:
         """Return the leader if its server is the primary and it is not `other_than`, or else None."""
         for name in MEMBERS:
-            seen = None if name == but else await self.status(name)
-            if seen is None or seen.leader in (None, but):
+            status = None if name == other_than else await self.status(name)
+            if status is None or status.leader in (None, other_than):
                 continue
-            leader = next((m for m in seen.members if m.name == seen.leader), None)
+            leader = next((m for m in status.members if m.name == status.leader), None)
             if leader is not None and leader.role is Role.LEADER and leader.state.value == "primary":
-                return seen.leader
+                return status.leader
         return None
 
     async def new_leader(self, within_s: float = 20.0) -> str:
         """Wait until a node other than the first leader leads, and return its name."""
 
-        async def somebody() -> str | None:
-            return await self.leads(but=self.leader)
+        async def other_leader() -> str | None:
+            return await self.current_leader(other_than=self.leader)
 
         try:
-            return str(await eventually_async(somebody, within_s, f"a node other than {self.leader} leads"))
+            return str(await eventually_async(other_leader, within_s, f"a node other than {self.leader} leads"))
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
-    async def whole(self, within_s: float = PATIENCE_S) -> str:
+    async def wait_healthy(self, within_s: float = WAIT_LIMIT_S) -> str:
         """Wait until there is one primary with two streaming standbys, and return the primary's name."""
         try:
             return await client.wait_for_group(self.cluster.api, within_s)
@@ -144,8 +144,10 @@ class TestGroup:
 
     def logs(self) -> str:
         """Return the last lines of every log, for failure messages."""
-        folder = self.cluster.directory
-        files = [file for name in MEMBERS for file in (folder / f"{name}.agent.log", folder / name / "data.quorate.log") if file.exists()]
+        directory = self.cluster.directory
+        files = [
+            file for name in MEMBERS for file in (directory / f"{name}.agent.log", directory / name / "data.quorate.log") if file.exists()
+        ]
         return "\n".join(f"---- {f.parent.name}/{f.name}\n" + "\n".join(f.read_text(errors="replace").splitlines()[-40:]) for f in files)
 
 
@@ -167,9 +169,9 @@ async def running_group(options: ClusterOptions, *, cuttable: bool = False) -> A
                 await relays[name].start()
         cluster.start()
         group = TestGroup(cluster, "", Sampler(_conninfos(cluster)), relays)
-        group.leader = await group.whole()
+        group.leader = await group.wait_healthy()
         await asyncio.to_thread(_make_sampler_table, cluster, group.leader)
-        await group.whole()
+        await group.wait_healthy()
         sampler = group.sampler
         sampler.start()
         await eventually_async(lambda: sampler is not None and sampler.wrote() == (group.leader,), 10, "the sampler sees the leader")

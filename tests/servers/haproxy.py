@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import PATIENCE_S, eventually
+from tests.polling import WAIT_LIMIT_S, eventually
 from tests.servers.one_process import OneProcess
 
 BACKEND = "app"
@@ -68,16 +68,16 @@ class HAProxyServer(OneProcess):
         head = CONFIG.format(folder=self.directory, admin_port=self.admin_port, port=self.port, mode=self.mode)
         config.write_text(head + self.backend + lines, encoding="utf-8")
         self.run(self._binary, "-db", "-f", config)
-        eventually(lambda: self.said("show version"), what=f"HAProxy answers; see {self.log_file}")
+        eventually(lambda: self.run_command("show version"), what=f"HAProxy answers; see {self.log_file}")
 
-    def said(self, command: str) -> str:
+    def run_command(self, command: str) -> str:
         """Send one command to the runtime API and return the reply, or an empty string if there is none."""
         try:
             with socket.socket(socket.AF_UNIX) as connection:
-                connection.settimeout(PATIENCE_S)
+                connection.settimeout(WAIT_LIMIT_S)
                 connection.connect(self.socket)
                 connection.sendall(f"{command}\n".encode())
-                with connection.makefile("r") as answer:
-                    return answer.read()
+                with connection.makefile("r") as reply:
+                    return reply.read()
         except OSError:
             return ""

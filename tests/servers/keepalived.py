@@ -50,7 +50,7 @@ class Keepalived(OneProcess):
         return self.directory / "leads"
 
     @property
-    def _child(self) -> Path:
+    def _child_pid_file(self) -> Path:
         """The pid file of the VRRP child process, which does the actual work."""
         return self.directory / "child"
 
@@ -58,13 +58,13 @@ class Keepalived(OneProcess):
         """Start it, and wait until it tracks its file."""
         config = self.directory / "keepalived.conf"
         config.write_text(CONFIG.format(file=self.track_file, interface=self._interface, address=self._address), encoding="utf-8")
-        pids = ("--pid", self.directory / "pid", "--vrrp_pid", self._child)
+        pids = ("--pid", self.directory / "pid", "--vrrp_pid", self._child_pid_file)
         self.run(self._binary, "--dont-fork", "--log-console", "--vrrp", "--use-file", config, *pids)
-        eventually(lambda: "Startup complete" in self.log_file.read_text() and self._child.exists(), what=f"see {self.log_file}")
+        eventually(lambda: "Startup complete" in self.log_file.read_text() and self._child_pid_file.exists(), what=f"see {self.log_file}")
 
     def kill(self) -> None:
         """Send SIGKILL to both processes, which leaves the address assigned."""
         super().kill()
         with suppress(FileNotFoundError, ProcessLookupError):
-            os.kill(int(self._child.read_text()), signal.SIGKILL)
-            self._child.unlink()
+            os.kill(int(self._child_pid_file.read_text()), signal.SIGKILL)
+            self._child_pid_file.unlink()

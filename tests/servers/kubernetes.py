@@ -33,23 +33,23 @@ from tests.servers.one_process import OneProcess
 
 ADMIN = "admin-hunter2"
 READER = "reader-hunter2"
-STRANGER = "stranger-hunter2"
+UNPRIVILEGED = "stranger-hunter2"
 """Tokens: ADMIN may do anything, READER may list nodes and pods, and UNPRIVILEGED may do nothing."""
 MANIFESTS = Path(__file__).parents[2] / "config" / "kubernetes"
 """The manifests that users install in their clusters. READER has exactly the privileges in account.yaml."""
-RIGHTS = "/apis/rbac.authorization.k8s.io/v1"
-PLACES = {
+RBAC_API = "/apis/rbac.authorization.k8s.io/v1"
+API_PATHS = {
     "ServiceAccount": "/api/v1/namespaces/kube-system/serviceaccounts",
     "Secret": "/api/v1/namespaces/kube-system/secrets",
-    "ClusterRole": f"{RIGHTS}/clusterroles",
-    "ClusterRoleBinding": f"{RIGHTS}/clusterrolebindings",
+    "ClusterRole": f"{RBAC_API}/clusterroles",
+    "ClusterRoleBinding": f"{RBAC_API}/clusterrolebindings",
 }
 POOL = "example.test/pool"
 
 
 def manifests(*files: str) -> list[dict[str, Any]]:
     """Return the objects in these files of config/kubernetes."""
-    return [thing for file in files for thing in yaml.safe_load_all((MANIFESTS / file).read_text(encoding="utf-8"))]
+    return [manifest for file in files for manifest in yaml.safe_load_all((MANIFESTS / file).read_text(encoding="utf-8"))]
 
 
 class KubernetesServer:
@@ -67,18 +67,18 @@ class KubernetesServer:
         self._context = ssl.create_default_context(cafile=self.ca_file)
 
     def _process(self, name: str) -> OneProcess:
-        folder = self.directory / name
-        folder.mkdir()
-        return OneProcess(name, folder)
+        directory = self.directory / name
+        directory.mkdir()
+        return OneProcess(name, directory)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        with ExitStack() as all_of_them:
-            all_of_them.callback(shutil.rmtree, self.directory, ignore_errors=True)
-            for each in (self._etcd, self.api, self.scheduler):
-                all_of_them.push(each)
+        with ExitStack() as stack:
+            stack.callback(shutil.rmtree, self.directory, ignore_errors=True)
+            for process in (self._etcd, self.api, self.scheduler):
+                stack.push(process)
 
     def start(self) -> None:
         """Start the API server, wait until it accepts objects, and start the scheduler."""
@@ -97,10 +97,10 @@ class KubernetesServer:
         key = self.directory / "accounts.key"
         tokens = self.directory / "tokens"
         certificate = self.directory / "server.pem"
-        private = rsa.generate_private_key(public_exponent=65537, key_size=2048)
-        plain = serialization.NoEncryption()
-        key.write_bytes(private.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, plain))
-        tokens.write_text(f'{ADMIN},admin,1,"system:masters"\n{READER},reader,2\n{STRANGER},stranger,3\n', encoding="utf-8")
+        private_key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
+        no_encryption = serialization.NoEncryption()
+        key.write_bytes(private_key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, no_encryption))
+        tokens.write_text(f'{ADMIN},admin,1,"system:masters"\n{READER},reader,2\n{UNPRIVILEGED},stranger,3\n', encoding="utf-8")
         self.authority.issue_cert("127.0.0.1", "cluster.example.test").private_key_and_cert_chain_pem.write_to_path(certificate)
         self.api.run(
             self._programs / "kube-apiserver",
@@ -126,16 +126,16 @@ class KubernetesServer:
             return False
 
     def _install_account(self) -> None:
-        for each in manifests("account.yaml"):
-            self.ask("POST", PLACES[each["kind"]], each)
-            if each["kind"] == "ClusterRoleBinding":
+        for manifest in manifests("account.yaml"):
+            self.ask("POST", API_PATHS[manifest["kind"]], manifest)
+            if manifest["kind"] == "ClusterRoleBinding":
                 reader = {"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "reader"}
-                self.ask("POST", PLACES[each["kind"]], {**each, "metadata": {"name": "reader"}, "subjects": [reader]})
+                self.ask("POST", API_PATHS[manifest["kind"]], {**manifest, "metadata": {"name": "reader"}, "subjects": [reader]})
 
     def account_token(self) -> str:
         """Return a token of the service account that users install. There is no controller here to put one into its secret."""
-        made = self.ask("POST", f"{PLACES['ServiceAccount']}/quorate/token", {"spec": {"expirationSeconds": 3600}})
-        return str(made["status"]["token"])
+        response = self.ask("POST", f"{API_PATHS['ServiceAccount']}/quorate/token", {"spec": {"expirationSeconds": 3600}})
+        return str(response["status"]["token"])
 
     # ------------------------------------------------------------ objects
 
@@ -152,8 +152,8 @@ class KubernetesServer:
         headers = {"Authorization": f"Bearer {ADMIN}", "Content-Type": "application/json"}
         request = urllib.request.Request(f"{self.url}{path}", data, headers, method=method)  # noqa: S310 (a local test server)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self._context))
-        with opener.open(request, timeout=240) as answer:
-            return bytes(answer.read())
+        with opener.open(request, timeout=240) as response:
+            return bytes(response.read())
 
     def clear(self) -> None:
         """Delete all nodes and pods."""
@@ -164,13 +164,18 @@ class KubernetesServer:
         self, name: str, pool: str = "", *, label: str = POOL, ready: str = "True", since: datetime | None = None, **spec: object
     ) -> None:
         """Create a node as its kubelet would report it. `ready` is True, False or Unknown, and `spec` holds fields such as taints."""
-        at = (since or datetime.now(UTC)).strftime("%Y-%m-%dT%H:%M:%SZ")
+        timestamp = (since or datetime.now(UTC)).strftime("%Y-%m-%dT%H:%M:%SZ")
         conditions = [{"type": kind, "status": "False"} for kind in ("MemoryPressure", "DiskPressure")]
-        room = {"cpu": "4", "memory": "8Gi", "pods": "10"}
-        status = {"conditions": [*conditions, {"type": "Ready", "status": ready, "lastTransitionTime": at}], "allocatable": room}
+        resources = {"cpu": "4", "memory": "8Gi", "pods": "10"}
+        status = {
+            "conditions": [*conditions, {"type": "Ready", "status": ready, "lastTransitionTime": timestamp}],
+            "allocatable": resources,
+        }
         labels = {label: pool} if pool else {}
         self.ask(
-            "POST", "/api/v1/nodes", {"metadata": {"name": name, "labels": labels}, "spec": spec, "status": {**status, "capacity": room}}
+            "POST",
+            "/api/v1/nodes",
+            {"metadata": {"name": name, "labels": labels}, "spec": spec, "status": {**status, "capacity": resources}},
         )
 
     def remove_node(self, name: str) -> None:

@@ -40,7 +40,7 @@ ns2 IN AAAA ::1
 
 
 @dataclass(frozen=True)
-class At:
+class ServerLocation:
     """The location of a server that is started by the lab."""
 
     directory: Path
@@ -49,22 +49,25 @@ class At:
     api_port: int = 8081
 
 
-def write_key(folder: Path, name: str, secret: str) -> Path:
+def write_key(directory: Path, name: str, secret: str) -> Path:
     """Write a key file in the format of tsig-keygen and return its path."""
-    file = folder / f"{name}-{secret[:6].replace('/', '_')}.key"
+    file = directory / f"{name}-{secret[:6].replace('/', '_')}.key"
     file.write_text(f'key "{name}" {{\n\talgorithm hmac-sha256;\n\tsecret "{secret}";\n}};\n', encoding="ascii")
     return file
 
 
 def answers(address: str, port: int, name: str, kind: str, timeout_s: float = 2.0) -> dict[str, int]:
     """Query the server over UDP, as resolvers do, and return each value with its TTL."""
-    said = dns.query.udp(dns.message.make_query(name, kind), address, timeout=timeout_s, port=port)
+    response = dns.query.udp(dns.message.make_query(name, kind), address, timeout=timeout_s, port=port)
     return {
-        record.to_text(): records.ttl for records in said.answer for record in records if records.rdtype == dns.rdatatype.from_text(kind)
+        record.to_text(): records.ttl
+        for records in response.answer
+        for record in records
+        if records.rdtype == dns.rdatatype.from_text(kind)
     }
 
 
-def _is_there(address: str, port: int) -> bool:
+def _serves_zone(address: str, port: int) -> bool:
     try:
         return bool(answers(address, port, ZONE, "SOA", 0.1))
     except (dns.exception.DNSException, OSError):
@@ -74,7 +77,7 @@ def _is_there(address: str, port: int) -> bool:
 class BindServer(OneProcess):
     """The zone's primary on 127.0.0.1, or a secondary of `primary` on ::1 with the same port, so that the NS records lead to both."""
 
-    def __init__(self, binary: Path, primary: BindServer | PowerDnsServer | None = None, at: At | None = None) -> None:
+    def __init__(self, binary: Path, primary: BindServer | PowerDnsServer | None = None, at: ServerLocation | None = None) -> None:
         super().__init__("bind", at and at.directory)
         self._binary = binary
         self._primary = primary
@@ -92,7 +95,7 @@ class BindServer(OneProcess):
     def prepare(self, also_notify: Sequence[BindServer] = ()) -> list[str | Path]:
         """Write the configuration and the zone, and return the command that starts the server."""
         (self.directory / "zone").write_text(ZONE_TEXT, encoding="ascii")
-        notified = "".join(f"{each.address} port {each.port}; " for each in also_notify)
+        notified = "".join(f"{secondary.address} port {secondary.port}; " for secondary in also_notify)
         role = f"""type primary; file "zone"; allow-transfer {{ any; }}; notify explicit; notify-delay 0; also-notify {{ {notified} }};
             update-policy {{
                 grant quorate name db.{ZONE} A AAAA CNAME; grant quorate name app.{ZONE} A AAAA CNAME; grant quorate name rw.{ZONE} A AAAA;
@@ -101,8 +104,8 @@ class BindServer(OneProcess):
         if self._primary is not None:
             primaries = f"primaries {{ {self._primary.address} port {self._primary.port}; }};"
             role = f'type secondary; file "copy"; allow-notify {{ any; }}; {primaries}'
-        here, elsewhere = ("listen-on", "listen-on-v6") if self._primary is None else ("listen-on-v6", "listen-on")
-        listen = f"{here} port {self.port} {{ {self.address}; }}; {elsewhere} {{ none; }};"
+        used_option, unused_option = ("listen-on", "listen-on-v6") if self._primary is None else ("listen-on-v6", "listen-on")
+        listen = f"{used_option} port {self.port} {{ {self.address}; }}; {unused_option} {{ none; }};"
         configuration = f"""
             include "{self.key_file}";
             options {{
@@ -117,7 +120,7 @@ class BindServer(OneProcess):
 
     def wait(self) -> None:
         """Wait until the server answers for the zone."""
-        eventually(lambda: _is_there(self.address, self.port), what=f"BIND answers; see {self.log_file}")
+        eventually(lambda: _serves_zone(self.address, self.port), what=f"BIND answers; see {self.log_file}")
 
     def update(self, *lines: str) -> None:
         """Change the zone as an operator would, with nsupdate and the same key."""
@@ -129,7 +132,7 @@ class BindServer(OneProcess):
 class PowerDnsServer(OneProcess):
     """A PowerDNS server with an SQLite backend and its HTTP API."""
 
-    def __init__(self, binary: Path, at: At | None = None) -> None:
+    def __init__(self, binary: Path, at: ServerLocation | None = None) -> None:
         super().__init__("pdns", at and at.directory)
         self._binary = binary
         self.address = at.address if at else "127.0.0.1"
@@ -151,7 +154,7 @@ class PowerDnsServer(OneProcess):
         self.wait()
 
     def wait(self) -> None:
-        eventually(lambda: _is_there(self.address, self.port), what=f"PowerDNS answers; see {self.log_file}")
+        eventually(lambda: _serves_zone(self.address, self.port), what=f"PowerDNS answers; see {self.log_file}")
 
     def prepare(self) -> list[str | Path]:
         """Write the configuration, create the zone if it is missing, and return the command that starts the server."""
@@ -185,11 +188,11 @@ class PowerDnsServer(OneProcess):
             with closing(sqlite3.connect(self.directory / "pdns.sqlite3")) as store:
                 store.executescript(schema.read_text(encoding="utf-8"))
             (self.directory / "zone").write_text(ZONE_TEXT, encoding="ascii")
-            self.tell("load-zone", ZONE, str(self.directory / "zone"))
-            self.tell("import-tsig-key", "quorate", "hmac-sha256", self.secret)
-            self.tell("set-meta", ZONE, "TSIG-ALLOW-DNSUPDATE", "quorate")
+            self.pdnsutil("load-zone", ZONE, str(self.directory / "zone"))
+            self.pdnsutil("import-tsig-key", "quorate", "hmac-sha256", self.secret)
+            self.pdnsutil("set-meta", ZONE, "TSIG-ALLOW-DNSUPDATE", "quorate")
         return [self._binary, f"--config-dir={self.directory}", "--guardian=no", "--daemon=no", "--disable-syslog"]
 
-    def tell(self, *words: str) -> None:
-        command = [find_program("pdnsutil") or "pdnsutil", f"--config-dir={self.directory}", *words]
+    def pdnsutil(self, *args: str) -> None:
+        command = [find_program("pdnsutil") or "pdnsutil", f"--config-dir={self.directory}", *args]
         subprocess.run(command, check=True, capture_output=True, timeout=240)

@@ -13,7 +13,7 @@ from threading import Thread
 def named_backend(name: str) -> Iterator[int]:
     """Run the server for the duration of the block and yield its port."""
 
-    class Named(BaseHTTPRequestHandler):
+    class NameHandler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_GET(self) -> None:
@@ -26,7 +26,7 @@ def named_backend(name: str) -> Iterator[int]:
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002 (the base class names it so)
             """Suppress the access log."""
 
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Named)
+    server = ThreadingHTTPServer(("127.0.0.1", 0), NameHandler)
     thread = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True)
     thread.start()
     try:
@@ -42,8 +42,8 @@ def name_behind(host: str, port: int) -> str | None:
     connection = http.client.HTTPConnection(host, port, timeout=10)
     try:
         connection.request("GET", "/")
-        answer = connection.getresponse()
-        return answer.read().decode() if answer.status == 200 else None
+        response = connection.getresponse()
+        return response.read().decode() if response.status == 200 else None
     except (OSError, http.client.HTTPException):
         return None
     finally:

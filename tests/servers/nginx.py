@@ -18,7 +18,7 @@ from tests.servers.freezing import freeze
 from tests.servers.one_process import OneProcess
 
 UPSTREAM = "app"
-NOBODY = """\
+EMPTY_UPSTREAM = """\
 # quorate: {"group": "pg-main", "epoch": 0, "node": "nobody"}
 upstream app { server 127.0.0.1:1 down; }
 """
@@ -35,8 +35,8 @@ events {{}}
   server {{ listen 127.0.0.1:{port}; {way} }}
 }}
 """
-WAYS = {"stream": "proxy_pass app;", "http": "location / { proxy_pass http://app; }"}
-TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+PROXY_DIRECTIVES = {"stream": "proxy_pass app;", "http": "location / { proxy_pass http://app; }"}
+TEMP_PATHS = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
 
 class NginxServer(OneProcess):
@@ -45,13 +45,15 @@ class NginxServer(OneProcess):
     def __init__(self, binary: Path, block: str) -> None:
         super().__init__("nginx")
         self.port = free_port()
-        self.told_at = tuple(f"127.0.0.1:{free_port()}" for _ in range(2))
+        self.status_addresses = tuple(f"127.0.0.1:{free_port()}" for _ in range(2))
         self.file = self.directory / "leader.conf"
-        self.file.write_text(NOBODY, encoding="utf-8")
+        self.file.write_text(EMPTY_UPSTREAM, encoding="utf-8")
         self.config = self.directory / "nginx.conf"
-        folders = " ".join(f"{name}_temp_path {self.directory}/{name};" for name in TEMPORARY)
-        log = f"access_log off; {folders}" if block == "http" else ""
-        text = CONFIG.format(module=nginx_stream_module(), folder=self.directory, block=block, log=log, port=self.port, way=WAYS[block])
+        temp_paths = " ".join(f"{name}_temp_path {self.directory}/{name};" for name in TEMP_PATHS)
+        log = f"access_log off; {temp_paths}" if block == "http" else ""
+        text = CONFIG.format(
+            module=nginx_stream_module(), folder=self.directory, block=block, log=log, port=self.port, way=PROXY_DIRECTIVES[block]
+        )
         self.config.write_text(text, encoding="utf-8")
         self.command = (str(binary), "-p", str(self.directory), "-c", str(self.config), "-e", "stderr")
 
@@ -60,7 +62,7 @@ class NginxServer(OneProcess):
         """The pids of the worker processes."""
         assert self._process is not None
         pid = self._process.pid
-        return tuple(int(each) for each in Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="ascii").split())
+        return tuple(int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="ascii").split())
 
     def start(self) -> None:
         """Start it, and wait until it has its workers."""

@@ -20,38 +20,38 @@ class Receiver:
     text: str = "ok"
     headers: Mapping[str, str] = field(default_factory=dict)
     bodies: list[dict[str, Any]] = field(default_factory=list)
-    taken: list[dict[str, Any]] = field(default_factory=list)
-    asked_with: list[Mapping[str, str]] = field(default_factory=list)
+    accepted: list[dict[str, Any]] = field(default_factory=list)
+    request_headers: list[Mapping[str, str]] = field(default_factory=list)
     paths: list[str] = field(default_factory=list)
 
     @property
     def url(self) -> str:
         return f"http://127.0.0.1:{self.port}/hooks/hunter2"
 
-    def told(self) -> list[dict[str, Any]]:
+    def notices(self) -> list[dict[str, Any]]:
         """Return the notices in all accepted requests."""
-        return [notice for body in self.taken for notice in body.get("notices", ())]
+        return [notice for body in self.accepted for notice in body.get("notices", ())]
 
 
 @asynccontextmanager
 async def receiving() -> AsyncIterator[Receiver]:
     """Run a receiver for the duration of the block."""
-    one = Receiver()
+    receiver = Receiver()
 
     async def answer(request: web.BaseRequest) -> web.Response:
         body = json.loads(await request.text())
-        one.bodies.append(body)
-        one.asked_with.append(dict(request.headers))
-        one.paths.append(request.path)
-        if one.status < 300:
-            one.taken.append(body)
-        return web.Response(status=one.status, text=one.text, headers=one.headers)
+        receiver.bodies.append(body)
+        receiver.request_headers.append(dict(request.headers))
+        receiver.paths.append(request.path)
+        if receiver.status < 300:
+            receiver.accepted.append(body)
+        return web.Response(status=receiver.status, text=receiver.text, headers=receiver.headers)
 
     runner = web.ServerRunner(web.Server(answer))
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    one.port = runner.addresses[0][1]
+    receiver.port = runner.addresses[0][1]
     try:
-        yield one
+        yield receiver
     finally:
         await runner.cleanup()

@@ -42,7 +42,7 @@ def own_network() -> Iterator[None]:
     if os.geteuid() != 0:
         left_out("no root: tests in a private network namespace", "run the tests as root")
     libc = ctypes.CDLL(None, use_errno=True)
-    before = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    original_namespace = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         if libc.unshare(CLONE_NEWNET) != 0:
             left_out(
@@ -52,6 +52,6 @@ def own_network() -> Iterator[None]:
         try:
             yield
         finally:
-            assert libc.setns(before, CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
+            assert libc.setns(original_namespace, CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
     finally:
-        os.close(before)
+        os.close(original_namespace)

@@ -23,16 +23,16 @@ from actions.postgres.process import find_leftovers
 from agent.demo.throwaway_postgres import PostgresServer, _as_os_user, chown_to_os_user, free_port
 from tests.install import debian
 from tests.plugins.left_out import require_part
-from tests.polling import PATIENCE_S
-from tests.servers.postgres import server_folder
+from tests.polling import WAIT_LIMIT_S
+from tests.servers.postgres import make_server_dir
 
 
 def program(part: str = "pgBackRest") -> Path:
     """Return the path of the part's program, executable by the servers' user. Put its directory first on PATH, where quorate searches."""
-    found = debian.for_all_users(require_part(part)).resolve()
-    if shutil.which(found.name) != str(found):
-        os.environ["PATH"] = f"{found.parent}{os.pathsep}{os.environ['PATH']}"
-    return found
+    binary = debian.for_all_users(require_part(part)).resolve()
+    if shutil.which(binary.name) != str(binary):
+        os.environ["PATH"] = f"{binary.parent}{os.pathsep}{os.environ['PATH']}"
+    return binary
 
 
 class Repositories:
@@ -41,7 +41,7 @@ class Repositories:
     def __init__(self, count: int = 1, stanza: str = "main") -> None:
         self.program = program()
         self.stanza = stanza
-        self.directory = server_folder("q-repo-")
+        self.directory = make_server_dir("q-repo-")
         self.options = {"compress-type": "lz4", "start-fast": "y", "log-level-file": "off", "repo1-bundle": "y"}
         self.options |= {"archive-async": "y"} if count > 1 else {}
         for number in range(1, count + 1):
@@ -50,7 +50,7 @@ class Repositories:
     @property
     def version(self) -> tuple[int, ...]:
         """The version of pgBackRest. It is not Debian's if another release comes first on PATH."""
-        output = subprocess.run([self.program, "version"], check=True, capture_output=True, text=True, timeout=PATIENCE_S).stdout
+        output = subprocess.run([self.program, "version"], check=True, capture_output=True, text=True, timeout=WAIT_LIMIT_S).stdout
         return tuple(map(int, output.split()[1].split(".")[:2]))
 
     def path(self, number: int = 1) -> Path:
@@ -60,11 +60,11 @@ class Repositories:
         """Return the files in a directory repository whose names begin with `name`."""
         return sorted(path for path in (self.path(number) / "archive").rglob(f"{name}*") if path.is_file())
 
-    def write_config(self, name: str, data_dir: Path, socket_dir: Path, port: int, more: Mapping[str, str] | None = None) -> Path:
+    def write_config(self, name: str, data_dir: Path, socket_dir: Path, port: int, extra_options: Mapping[str, str] | None = None) -> Path:
         """Write the configuration of the member `name` and return its path. `extra_options` is added to the stanza's section."""
         path = self.directory / f"{name}.conf"
         shared = self.options | {"lock-path": str(self.directory / f"{name}.lock"), "spool-path": str(self.directory / f"{name}.spool")}
-        stanza = {"pg1-path": data_dir, "pg1-socket-path": socket_dir, "pg1-port": port, "pg1-user": "postgres", **(more or {})}
+        stanza = {"pg1-path": data_dir, "pg1-socket-path": socket_dir, "pg1-port": port, "pg1-user": "postgres", **(extra_options or {})}
         lines = ["[global]", *(f"{key}={value}" for key, value in shared.items())]
         lines += [f"[{self.stanza}]", *(f"{key}={value}" for key, value in stanza.items())]
         path.write_text("\n".join(lines) + "\n", encoding="utf-8")
@@ -85,9 +85,9 @@ class Repositories:
     def run(self, config: Path, *arguments: str) -> str:
         """Run pgBackRest as the servers' user, and return its output."""
         command = [str(self.program), f"--config={config}", f"--stanza={self.stanza}", *arguments]
-        done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=2 * PATIENCE_S, **_as_os_user())
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
+        result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=2 * WAIT_LIMIT_S, **_as_os_user())
+        assert result.returncode == 0, result.stdout + result.stderr
+        return result.stdout
 
     @contextlib.contextmanager
     def outage(self, number: int, fault: str) -> Iterator[None]:
@@ -95,17 +95,17 @@ class Repositories:
         archive = self.path(number) / "archive" / self.stanza
         if fault == "frozen":
             info = archive / "archive.info"
-            kept = self.directory / "archive.info"
+            original = self.directory / "archive.info"
             pipe = self.directory / "pipe"
             os.mkfifo(pipe)
             pipe.chmod(0o644)
-            kept.hardlink_to(info)
+            original.hardlink_to(info)
             (self.directory / "link").hardlink_to(pipe)
             (self.directory / "link").rename(info)
             try:
                 yield
             finally:
-                kept.rename(info)
+                original.rename(info)
                 os.close(os.open(pipe, os.O_RDWR))  # blocked readers see an empty file and fall back to its copy
             return
         directories = [archive, *(path for path in archive.rglob("*") if path.is_dir())]
@@ -129,8 +129,13 @@ class Repositories:
             path.write_bytes(pem.bytes())
             path.chmod(0o600)
             chown_to_os_user(path)
-        serving = {"address": "127.0.0.1", "port": port, "auth": f"member={self.stanza}", **files}
-        command = [str(self.program), f"--config={config}", "server", *(f"--tls-server-{key}={value}" for key, value in serving.items())]
+        server_options = {"address": "127.0.0.1", "port": port, "auth": f"member={self.stanza}", **files}
+        command = [
+            str(self.program),
+            f"--config={config}",
+            "server",
+            *(f"--tls-server-{key}={value}" for key, value in server_options.items()),
+        ]
         remote: dict[str, object] = {"host": "localhost", "host-type": "tls", "host-port": port, "host-config": config}
         with subprocess.Popen(command, **_as_os_user()) as process:
             try:

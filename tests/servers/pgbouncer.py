@@ -71,20 +71,20 @@ class PgBouncerServer(OneProcess):
     def start(self) -> None:
         """Start it, and wait until it answers."""
         self.run(self._binary, self._write_configurations(), user=OS_USER)
-        eventually(self._answers, what=f"PgBouncer answers; see {self.log_file}")
+        eventually(self._is_ready, what=f"PgBouncer answers; see {self.log_file}")
 
     def _write_configurations(self) -> Path:
         """Write all configuration files and return the one to start with."""
         self._write("users.txt", "".join(f'"{user}" "{PASSWORDS[user]}"\n' for user in ("quorate", "postgres")))
         base = self._write("base.ini", CONFIG.format(port=self.port, folder=self.directory, mode=self._mode))
         including = self._write("including.ini", f"%include {base}\n%include {self.include}\n")
-        for_leaders = [
+        leader_configs = [
             self._write(f"leader-{node}.ini", f"%include {base}\n[databases]\n{DATABASE} = host=127.0.0.1 port={port} dbname=postgres\n")
             for node, port in self.ports.items()
         ]
-        return including if self._including else for_leaders[0]
+        return including if self._including else leader_configs[0]
 
-    def _answers(self) -> bool:
+    def _is_ready(self) -> bool:
         try:
             self.console("SHOW VERSION")
         except psycopg.OperationalError:
@@ -93,8 +93,8 @@ class PgBouncerServer(OneProcess):
 
     def connect(self, user: str = "postgres", database: str = DATABASE) -> psycopg.Connection[tuple[object, ...]]:
         """Return a new client connection through PgBouncer."""
-        where = f"host=127.0.0.1 port={self.port} dbname={database} user={user} password={PASSWORDS[user]} connect_timeout=5"
-        return psycopg.connect(where, autocommit=True, prepare_threshold=None)
+        conninfo = f"host=127.0.0.1 port={self.port} dbname={database} user={user} password={PASSWORDS[user]} connect_timeout=5"
+        return psycopg.connect(conninfo, autocommit=True, prepare_threshold=None)
 
     def console(self, command: str) -> None:
         """Run one command in the admin console."""

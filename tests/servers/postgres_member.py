@@ -25,7 +25,9 @@ from actions.postgres.session import PostgresSession
 from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster
 
 ResultT = TypeVar("ResultT")
-PATIENT: dict[str, Any] = dict.fromkeys(("query_timeout_s", "follow_timeout_s", "stop_receiving_timeout_s", "promote_timeout_s"), 60.0)
+LONG_TIMEOUTS: dict[str, Any] = dict.fromkeys(
+    ("query_timeout_s", "follow_timeout_s", "stop_receiving_timeout_s", "promote_timeout_s"), 60.0
+)
 """A busy machine must not look like a fault. A test of a timeout sets its own value."""
 RECEIVERS = "SELECT 1 FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
 
@@ -42,7 +44,7 @@ def instance_of(server: PostgresServer, node: str, *, config_inside: bool = Fals
         os_user=server.os_user,
         replication=Login("replicator", PASSWORDS["replicator"]),
         rewind=Login("quorate_rewind", PASSWORDS["quorate_rewind"]),
-        **PATIENT,
+        **LONG_TIMEOUTS,
     )
 
 
@@ -61,18 +63,18 @@ class Member:
 
     @property
     def guard(self) -> Guard:
-        return Guard(permit=lambda: None, step=self._note)
+        return Guard(permit=lambda: None, step=self._record_step)
 
-    async def _note(self, step: str) -> None:
+    async def _record_step(self, step: str) -> None:
         self.steps.append(step)
 
     async def do(self, action: PostgresAction[ResultT]) -> ResultT:
         """Apply the action, assert that the server is in the resulting state, and return the action's result."""
         result = await action.apply(self.guard)
-        assert await self.has(action)
+        assert await self.is_done(action)
         return result
 
-    async def has(self, action: PostgresAction[ResultT]) -> bool:
+    async def is_done(self, action: PostgresAction[ResultT]) -> bool:
         """Return whether the action's target state is reached, judged by queries, processes and files."""
         is_sealed = (self.server.data_dir / "standby.signal").is_file()
         match action:
@@ -82,12 +84,12 @@ class Member:
                 return is_sealed is isinstance(action, Seal)
         if self.server.pid() is None:
             return False
-        ask = "SELECT pg_is_in_recovery(), current_setting('synchronous_standby_names'), current_setting('primary_conninfo')"
-        in_recovery, sync_names, upstream = (await self.session.rows(ask))[0]
+        query = "SELECT pg_is_in_recovery(), current_setting('synchronous_standby_names'), current_setting('primary_conninfo')"
+        in_recovery, sync_names, upstream = (await self.session.rows(query))[0]
         match action:
             case Follow() | Rewind() | Copy():
-                streams = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming' AND sender_port = %s"
-                return bool(in_recovery and await self.session.rows(streams, (action.upstream.port,)))
+                streaming_query = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming' AND sender_port = %s"
+                return bool(in_recovery and await self.session.rows(streaming_query, (action.upstream.port,)))
             case StartIsolated():
                 restores = (await self.session.rows("SELECT source FROM pg_settings WHERE name = 'restore_command'"))[0][
                     0
@@ -103,9 +105,9 @@ class Member:
 
     async def timed(self, action: PostgresAction[ResultT]) -> tuple[ResultT, float]:
         """Apply the action and return its result and its duration in milliseconds."""
-        began = time.perf_counter()
+        started = time.perf_counter()
         result = await action.apply(self.guard)
-        return result, (time.perf_counter() - began) * 1000
+        return result, (time.perf_counter() - started) * 1000
 
     def with_settings(self, **changes: object) -> Member:
         """Return a member for the same server with changed instance settings."""
@@ -123,7 +125,7 @@ async def member(server: PostgresServer, node: str, *, config_inside: bool = Fal
         await session.disconnect()
 
 
-def hurry(action: PostgresAction[Any], within_s: float) -> None:
+def shorten_deadline(action: PostgresAction[Any], within_s: float) -> None:
     """Give a running action `within_s` seconds from now. A short timeout from the start could expire before the step under test."""
     action.timeout_s = within_s
     action.extend_deadline()
@@ -135,14 +137,14 @@ class Crash(BaseException):
 
 def crash_at(step: str) -> tuple[Guard, list[str]]:
     """Return a guard that raises Crash right after it records `step`, and the list of recorded steps."""
-    noted: list[str] = []
+    steps: list[str] = []
 
-    async def note(name: str) -> None:
-        noted.append(name)
+    async def record_step(name: str) -> None:
+        steps.append(name)
         if name == step:
             raise Crash(name)
 
-    return Guard(permit=lambda: None, step=note), noted
+    return Guard(permit=lambda: None, step=record_step), steps
 
 
 def new_server(version: str, *, config_inside: bool = False, settings: Mapping[str, str] | None = None) -> PostgresServer:

@@ -47,28 +47,28 @@ class RedisServer(OneProcess):
         config.write_text("".join(f"{name} {value}\n" for name, value in self.settings.items()), encoding="utf-8")
         self.run(self._binary, config)
         if wait:
-            eventually(lambda: self.said("PING") is not None, what=f"Redis answers; see {self.log_file}")
+            eventually(lambda: self.raw_reply("PING") is not None, what=f"Redis answers; see {self.log_file}")
 
-    def said(self, *command: str) -> str | None:
+    def raw_reply(self, *command: str) -> str | None:
         """Send a command over the Unix socket and return the start of the raw reply, or None if there is none."""
         try:
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.settimeout(5)
                 connection.connect(str(self.socket))
                 if self.password:
-                    connection.sendall(_packed(("AUTH", self.password)))
+                    connection.sendall(_encode_command(("AUTH", self.password)))
                     connection.recv(1024)
-                connection.sendall(_packed(command))
+                connection.sendall(_encode_command(command))
                 return connection.recv(65536).decode("utf-8", "replace")
         except OSError:
             return None
 
     def do(self, *command: str) -> str:
         """Like `raw_reply`, but raise AssertionError if there is no reply or it is an error."""
-        answer = self.said(*command)
-        assert answer is not None, "no answer"
-        assert not answer.startswith("-"), answer
-        return answer
+        reply = self.raw_reply(*command)
+        assert reply is not None, "no answer"
+        assert not reply.startswith("-"), reply
+        return reply
 
 
 def replica_of(master: RedisServer) -> dict[str, str]:
@@ -76,6 +76,6 @@ def replica_of(master: RedisServer) -> dict[str, str]:
     return {"replicaof": f"127.0.0.1 {master.port}", "repl-timeout": "5"}
 
 
-def _packed(command: tuple[str, ...]) -> bytes:
+def _encode_command(command: tuple[str, ...]) -> bytes:
     parts = [f"${len(part.encode())}\r\n{part}\r\n" for part in command]
     return f"*{len(command)}\r\n{''.join(parts)}".encode()

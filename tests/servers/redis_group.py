@@ -34,7 +34,7 @@ USERS = {
     "quorate-replica": "+ping +psync +sync +replconf",
 }
 PASSWORD = "hunter2"
-READY_S = 45.0
+READY_TIMEOUT_S = 45.0
 
 
 class RedisGroup:
@@ -68,7 +68,7 @@ class RedisGroup:
         return self.folder / f"{name}.conf"
 
     def _redis_conf(self, name: str, settings: Mapping[str, str]) -> str:
-        users = [f"user {user} on >{PASSWORD} {rights}" for user, rights in USERS.items()]
+        users = [f"user {user} on >{PASSWORD} {privileges}" for user, privileges in USERS.items()]
         lines = {
             "bind": "127.0.0.1",
             "port": str(self.ports[name]),
@@ -85,8 +85,8 @@ class RedisGroup:
             return {"user": user, "password_file": str(self.folder / "password")}
 
         def member(name: str) -> dict[str, object]:
-            own = {"data_dir": self.data_dir(name), "config_file": self.config_file(name), "socket": self.folder / f"{name}.sock"}
-            return {"port": self.ports[name], **{key: str(path) for key, path in own.items()}}
+            paths = {"data_dir": self.data_dir(name), "config_file": self.config_file(name), "socket": self.folder / f"{name}.sock"}
+            return {"port": self.ports[name], **{key: str(path) for key, path in paths.items()}}
 
         section = {"bin_dir": str(binary.parent), "control": binary.name, "admin": login("quorate-admin"), "monitor": login("quorate")}
         return {
@@ -108,16 +108,16 @@ class RedisGroup:
         for name in names:
             state = self.folder / "state" / name
             state.mkdir(parents=True, mode=0o700)
-            self._keep(f"watchdog {name}", "watchdog", "--state-dir", str(state))
+            self._supervise(f"watchdog {name}", "watchdog", "--state-dir", str(state))
             self.start_agent(name)
 
-    def start_by_hand(self, name: str) -> None:
+    def start_manually(self, name: str) -> None:
         """Start only the server, with its unchanged configuration, as it ran before quorate was installed."""
         command = [self._binary, str(self.config_file(name)), "--daemonize", "yes"]
         subprocess.run(command, check=True, timeout=240, stdout=subprocess.DEVNULL)
 
     def start_agent(self, name: str) -> None:
-        self._keep(f"agent {name}", "agent", "--config", str(self._file), "--node", name)
+        self._supervise(f"agent {name}", "agent", "--config", str(self._file), "--node", name)
 
     def end_agent(self, name: str, number: signal.Signals = signal.SIGKILL) -> None:
         """Send a signal to this member's agent, which is not restarted."""
@@ -126,13 +126,13 @@ class RedisGroup:
         if program.pid is not None:
             os.kill(program.pid, number)
 
-    def _keep(self, program: str, *words: str) -> None:
+    def _supervise(self, program: str, *args: str) -> None:
         log = self.folder / f"{program.replace(' ', '.')}.log"
-        self.supervisor.start(Program(program, [sys.executable, "-m", "agent", *words], log))
+        self.supervisor.start(Program(program, [sys.executable, "-m", "agent", *args], log))
 
     # ------------------------------------------------------------------ clients and observation
 
-    def said(self, name: str, *command: str) -> str:
+    def raw_reply(self, name: str, *command: str) -> str:
         """Send a command as a client and return the start of the raw reply, or an empty string if there is none."""
         packed = "".join(f"${len(part)}\r\n{part}\r\n" for part in command)
         try:
@@ -142,10 +142,10 @@ class RedisGroup:
         except OSError:
             return ""
 
-    async def ask(self, name: str, *words: str | int) -> object:
+    async def ask(self, name: str, *args: str | int) -> object:
         """Run one command as the administrator and return the reply."""
         async with connected(Address(LOOPBACK, self.ports[name], Login("quorate-admin", PASSWORD))) as session:
-            return await session.execute(*words)
+            return await session.execute(*args)
 
     async def fill(self, name: str, keys: int, save_s: float) -> None:
         """Write `keys` keys, and slow the server down so that saving them takes `save_s` seconds."""
@@ -153,33 +153,33 @@ class RedisGroup:
         await self.ask(name, "CONFIG", "SET", "rdb-key-save-delay", int(save_s / keys * 1e6))
 
     def facts(self, name: str) -> dict[str, str]:
-        return dict(line.split(":", 1) for line in self.said(name, "INFO", "replication").splitlines() if ":" in line)
+        return dict(line.split(":", 1) for line in self.raw_reply(name, "INFO", "replication").splitlines() if ":" in line)
 
     def masters(self) -> tuple[str, ...]:
         return tuple(name for name in NAMES if self.facts(name).get("role") == "master")
 
-    async def leader(self, but: str = "", within_s: float = READY_S) -> str:
+    async def leader(self, other_than: str = "", within_s: float = READY_TIMEOUT_S) -> str:
         """Wait until exactly one member is master and it is not `other_than`, and return its name."""
 
-        def found() -> str:
+        def sole_master() -> str:
             masters = self.masters()
-            return masters[0] if len(masters) == 1 and masters[0] != but else ""
+            return masters[0] if len(masters) == 1 and masters[0] != other_than else ""
 
         try:
-            return await eventually_async(found, within_s, "one master")
+            return await eventually_async(sole_master, within_s, "one master")
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
-    async def whole(self) -> str:
+    async def wait_healthy(self) -> str:
         """Wait until one member is master and the replication links of the others are up, and return the master's name."""
 
-        def found() -> str:
+        def sole_master() -> str:
             masters = self.masters()
             up = [name for name in NAMES if self.facts(name).get("master_link_status") == "up"]
             return masters[0] if len(masters) == 1 and len(up) == len(NAMES) - 1 else ""
 
         try:
-            return await eventually_async(found, READY_S, "one master with two replicas")
+            return await eventually_async(sole_master, READY_TIMEOUT_S, "one master with two replicas")
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
@@ -191,7 +191,7 @@ class RedisGroup:
     async def power_cut(self) -> str:
         """Kill all agents and servers at once and return the last leader. On a busy machine it may differ from the first."""
         servers = [pid for name in NAMES for pid in service_pids(str(self.data_dir(name)), os.geteuid())]
-        last = await self.leader()
+        last_leader = await self.leader()
         for name in NAMES:
             self.end_agent(name)
         self._kill_watchdogs()  # otherwise a node whose lease is still valid would hand over because its service died
@@ -200,7 +200,7 @@ class RedisGroup:
                 os.kill(pid, signal.SIGKILL)
         for name in NAMES:  # in case a server was restarted in the meantime
             self.kill(name)
-        return last
+        return last_leader
 
     def logs(self) -> str:
         files = sorted(self.folder.glob("*.log"))
@@ -233,7 +233,7 @@ async def running_redis_group(
     group = RedisGroup(binary, folder, settings or {}, keys or {}, sections)
     try:
         group.start()
-        await group.whole()
+        await group.wait_healthy()
         yield group
     finally:
         await group.close()

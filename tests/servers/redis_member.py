@@ -45,8 +45,8 @@ class RedisMember:
         data_dir = self.folder / "data"
         config_file = self.folder / "redis.conf"
         data_dir.mkdir()
-        own = {"bind": LOOPBACK, "port": self.port, "dir": data_dir, "unixsocket": self.folder / "sock", "save": '""'}
-        lines = {**own, "repl-diskless-sync-delay": 0, **(settings or {})}
+        defaults = {"bind": LOOPBACK, "port": self.port, "dir": data_dir, "unixsocket": self.folder / "sock", "save": '""'}
+        lines = {**defaults, "repl-diskless-sync-delay": 0, **(settings or {})}
         config_file.write_text("".join(f"{name} {value}\n" for name, value in lines.items()), encoding="utf-8")
         local = Address(LOOPBACK, self.port, socket=self.folder / "sock")
         self.instance = RedisInstance(
@@ -72,18 +72,18 @@ class RedisMember:
 
     @property
     def guard(self) -> Guard:
-        return Guard(permit=lambda: None, step=self._note)
+        return Guard(permit=lambda: None, step=self._record_step)
 
-    async def _note(self, step: str) -> None:
+    async def _record_step(self, step: str) -> None:
         self.steps.append(step)
 
     async def do(self, action: RedisAction[ResultT]) -> ResultT:
         """Apply the action, assert that the server is in the resulting state, and return the action's result."""
         result = await action.apply(self.guard)
-        assert await self.has(action)
+        assert await self.is_done(action)
         return result
 
-    async def has(self, action: RedisAction[ResultT]) -> bool:
+    async def is_done(self, action: RedisAction[ResultT]) -> bool:
         """Return whether the action's target state is reached, judged by INFO, processes and files."""
         is_sealed = files.is_sealed(self.instance.config_file)
         match action:
@@ -98,33 +98,33 @@ class RedisMember:
         match action:
             case Follow():
                 is_copying = info.get("master_sync_read_bytes", "0") != "0" or info["loading"] != "0"
-                is_fed = info["master_link_status"] == "up" or (is_copying and not isinstance(action, Copy))
-                return upstream == action.upstream[1:] and is_fed
+                is_replicating = info["master_link_status"] == "up" or (is_copying and not isinstance(action, Copy))
+                return upstream == action.upstream[1:] and is_replicating
             case StopReceiving():
                 return upstream == NO_UPSTREAM
             case Promote():
                 return info["role"] == "master" and is_sealed
         return info["role"] == "slave" and info["loading"] == "0"
 
-    async def ask(self, *words: str | int) -> object:
+    async def ask(self, *args: str | int) -> object:
         async with connected(self.instance.local) as session:
-            return await session.execute(*words)
+            return await session.execute(*args)
 
     async def info(self) -> dict[str, str]:
         async with connected(self.instance.local) as session:
             return await session.info()
 
-    async def becomes(self, **facts: str) -> None:
+    async def wait_for_info(self, **facts: str) -> None:
         """Wait until INFO reports all of these values."""
 
-        async def so() -> bool:
+        async def matches() -> bool:
             with suppress(ActionError):  # a server that is starting does not accept connections yet
                 return facts.items() <= (await self.info()).items()
             return False
 
-        await eventually_async(so, 15, f"{self.instance.node}: {facts}")
+        await eventually_async(matches, 15, f"{self.instance.node}: {facts}")
 
-    def start_by_hand(self) -> None:
+    def start_manually(self) -> None:
         """Start the server with its configuration file and without quorate, as systemd, Docker or an operator would."""
         command = [self.instance.program, str(self.instance.config_file), "--daemonize", "yes"]
         subprocess.run(command, check=True, timeout=240, stdout=subprocess.DEVNULL)

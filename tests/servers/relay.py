@@ -18,8 +18,8 @@ class Relay:
         self._pumps: set[asyncio.Task[None]] = set()
         self._waiting: set[asyncio.Task[None]] = set()
         self._writers: set[asyncio.StreamWriter] = set()
-        self._words = b""
-        self._left = 0
+        self._trigger = b""
+        self._remaining_bytes = 0
 
     async def start(self) -> None:
         self._server = await asyncio.start_server(self._accept, self.host, self.port)
@@ -28,12 +28,12 @@ class Relay:
         """Stop forwarding in both directions."""
         self._open.clear()
 
-    def cut_after(self, words: bytes, size: int) -> None:
+    def cut_after(self, trigger: bytes, size: int) -> None:
         """Cut the relay once, when about `size` bytes have passed after the bytes `trigger`."""
-        self._words = words
-        self._left = size
+        self._trigger = trigger
+        self._remaining_bytes = size
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         self._open.set()
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -41,19 +41,19 @@ class Relay:
         assert task is not None
         self._waiting.add(task)
         with contextlib.suppress(asyncio.CancelledError):
-            await self._join(reader, writer)
+            await self._connect(reader, writer)
         self._waiting.discard(task)
 
-    async def _join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._writers.add(writer)
         await self._open.wait()
         try:
-            far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self.port)
+            upstream_reader, upstream_writer = await asyncio.open_connection("127.0.0.1", self.port)
         except OSError:
             writer.transport.abort()
             return
-        self._writers.add(far_writer)
-        for source, sink in ((reader, far_writer), (far_reader, writer)):
+        self._writers.add(upstream_writer)
+        for source, sink in ((reader, upstream_writer), (upstream_reader, writer)):
             task = asyncio.create_task(self._pump(source, sink))
             self._pumps.add(task)
             task.add_done_callback(self._pumps.discard)
@@ -68,11 +68,11 @@ class Relay:
         sink.transport.abort()
 
     def _count(self, data: bytes) -> None:
-        if self._words and self._words in data:
-            self._words = b""
-        elif not self._words and self._left > 0:
-            self._left -= len(data)
-            if self._left <= 0:
+        if self._trigger and self._trigger in data:
+            self._trigger = b""
+        elif not self._trigger and self._remaining_bytes > 0:
+            self._remaining_bytes -= len(data)
+            if self._remaining_bytes <= 0:
                 self.cut()
 
     async def close(self) -> None:

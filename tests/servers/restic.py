@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.pgbackrest import program
 from tests.servers.redis_group import RedisGroup
 
@@ -30,10 +30,13 @@ class ResticRepositories:
     def set_password(self, password: str) -> None:
         self.env_file.write_text(f"RESTIC_PASSWORD='{password}'\n", encoding="utf-8")
 
-    def keys(self, **more: object) -> dict[str, object]:
+    def keys(self, **restic_options: object) -> dict[str, object]:
         """Return the group's `backups` section, without schedules. `restic_options` is added to `restic`."""
         return {
-            "backups": {"restic": {"repositories": list(map(str, self.paths)), "env_file": str(self.env_file), **more}, "schedules": []}
+            "backups": {
+                "restic": {"repositories": list(map(str, self.paths)), "env_file": str(self.env_file), **restic_options},
+                "schedules": [],
+            }
         }
 
     def command(self, *arguments: str, number: int = 1) -> list[str]:
@@ -45,14 +48,14 @@ class ResticRepositories:
 
     def run(self, *arguments: str, number: int = 1, stdin: bytes = b"") -> bytes:
         command = self.command(*arguments, number=number)
-        done = subprocess.run(command, check=False, input=stdin, capture_output=True, timeout=PATIENCE_S, env=self.environment)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        result = subprocess.run(command, check=False, input=stdin, capture_output=True, timeout=WAIT_LIMIT_S, env=self.environment)
+        assert result.returncode == 0, result.stderr
+        return result.stdout
 
     def labels(self, number: int = 1) -> list[str]:
         """Return the labels of the snapshots that contain data, oldest first."""
         listing = json.loads(self.run("snapshots", "--json", "--no-lock", "--path=/dump.rdb", number=number))
-        return [each["id"][:8] for each in sorted(listing, key=lambda each: each["time"])]
+        return [snapshot["id"][:8] for snapshot in sorted(listing, key=lambda snapshot: snapshot["time"])]
 
     def files(self) -> set[Path]:
         return {file for path in self.paths for file in path.rglob("*")}
@@ -62,7 +65,7 @@ class ResticRepositories:
         before = self.labels()
         tags = f"--tag=quorate,keys=1,bytes={len(content)},memory=1"
         self.run("backup", "--stdin", "--stdin-filename=dump.rdb", "--host=cache", tags, f"--time={time}", stdin=content)
-        return next(each for each in self.labels() if each not in before)
+        return next(label for label in self.labels() if label not in before)
 
     def damage(self, pattern: str, number: int = 1) -> None:
         """Change one byte in each of these files."""
@@ -73,31 +76,31 @@ class ResticRepositories:
             file.write_bytes(content)
 
 
-async def quorate(group: RedisGroup, *words: str, code: int = 0) -> str:
+async def quorate(group: RedisGroup, *args: str, code: int = 0) -> str:
     """Run a quorate command, assert its exit code, and return its output."""
-    command = (sys.executable, "-m", "agent", *words, "--config", str(group.folder / "quorate.yaml"))
+    command = (sys.executable, "-m", "agent", *args, "--config", str(group.folder / "quorate.yaml"))
     process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE)
     try:
-        async with asyncio.timeout(3 * PATIENCE_S):
-            output, errors = (each.decode() for each in await process.communicate())
+        async with asyncio.timeout(3 * WAIT_LIMIT_S):
+            output, errors = (stream.decode() for stream in await process.communicate())
     except TimeoutError:
         process.kill()
-        raise AssertionError(f"{words} did not end\n{group.logs()}") from None
+        raise AssertionError(f"{args} did not end\n{group.logs()}") from None
     assert process.returncode == code, f"{output}\n{errors}\n{group.logs()}"
-    return output if "json" in words else output + errors
+    return output if "json" in args else output + errors
 
 
-async def document(group: RedisGroup, *words: str, code: int = 0) -> Any:
-    return json.loads(await quorate(group, *words, "--output", "json", code=code))
+async def document(group: RedisGroup, *args: str, code: int = 0) -> Any:
+    return json.loads(await quorate(group, *args, "--output", "json", code=code))
 
 
 async def replicate(group: RedisGroup, value: str) -> None:
     """Set the key `a` on the leader, and wait until every member has it."""
-    await group.ask(await group.whole(), "SET", "a", value)
-    await everybody_has(group, value)
+    await group.ask(await group.wait_healthy(), "SET", "a", value)
+    await wait_for_value(group, value)
 
 
-async def everybody_has(group: RedisGroup, value: str) -> None:
+async def wait_for_value(group: RedisGroup, value: str) -> None:
     await eventually_async(
-        lambda: all(group.said(name, "GET", "a").endswith(f"\n{value}\r\n") for name in group.ports), what=f"a = {value}"
+        lambda: all(group.raw_reply(name, "GET", "a").endswith(f"\n{value}\r\n") for name in group.ports), what=f"a = {value}"
     )

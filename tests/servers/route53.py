@@ -25,9 +25,9 @@ class Route53Server(OneProcess):
 
     def start(self) -> None:
         self.run(sys.executable, "-m", "tests.servers.route53", str(self.port))
-        eventually(self._answers, 30, f"moto answers; see {self.log_file}")
+        eventually(self._is_ready, 30, f"moto answers; see {self.log_file}")
 
-    def _answers(self) -> bool:
+    def _is_ready(self) -> bool:
         try:
             with socket.create_connection(("127.0.0.1", self.port), timeout=1):
                 return True
@@ -41,30 +41,30 @@ def change_as_documented(backend: Any, zone_id: str, changes: list[dict[str, Any
     from moto.route53.models import RecordSet  # noqa: PLC0415
 
     zone = backend.get_hosted_zone(zone_id)
-    there = {(each.name, each.type, each.set_identifier): each for each in zone.rrsets}
+    record_sets = {(record_set.name, record_set.type, record_set.set_identifier): record_set for record_set in zone.rrsets}
     for change in changes:
-        wanted = dict(change["ResourceRecordSet"])
-        wanted["Name"] = f"{wanted['Name'].rstrip('.')}."
-        wanted["ResourceRecords"] = [record["Value"] for record in wanted["ResourceRecords"]]
-        key = (wanted["Name"], wanted["Type"], wanted.get("SetIdentifier"))
-        named = f"resource record set [name='{key[0]}', type='{key[1]}']"
-        found = there.get(key)
-        if change["Action"] == "CREATE" and found is not None:
-            raise Route53ClientError("InvalidChangeBatch", f"[Tried to create {named} but it already exists]")
-        beside = [kind for name, kind, _ in there if name == key[0] and kind != key[1]]
-        if change["Action"] == "CREATE" and beside and "CNAME" in (*beside, key[1]):
-            raise Route53ClientError("InvalidChangeBatch", f"[{named} is not permitted as it conflicts with other records]")
+        requested = dict(change["ResourceRecordSet"])
+        requested["Name"] = f"{requested['Name'].rstrip('.')}."
+        requested["ResourceRecords"] = [record["Value"] for record in requested["ResourceRecords"]]
+        key = (requested["Name"], requested["Type"], requested.get("SetIdentifier"))
+        description = f"resource record set [name='{key[0]}', type='{key[1]}']"
+        existing = record_sets.get(key)
+        if change["Action"] == "CREATE" and existing is not None:
+            raise Route53ClientError("InvalidChangeBatch", f"[Tried to create {description} but it already exists]")
+        other_types = [kind for name, kind, _ in record_sets if name == key[0] and kind != key[1]]
+        if change["Action"] == "CREATE" and other_types and "CNAME" in (*other_types, key[1]):
+            raise Route53ClientError("InvalidChangeBatch", f"[{description} is not permitted as it conflicts with other records]")
         if change["Action"] == "DELETE":
-            if found is None:
-                raise Route53ClientError("InvalidChangeBatch", f"[Tried to delete {named} but it was not found]")
-            if (found.ttl, sorted(found.records)) != (wanted["TTL"], sorted(wanted["ResourceRecords"])):
+            if existing is None:
+                raise Route53ClientError("InvalidChangeBatch", f"[Tried to delete {description} but it was not found]")
+            if (existing.ttl, sorted(existing.records)) != (requested["TTL"], sorted(requested["ResourceRecords"])):
                 raise Route53ClientError(
-                    "InvalidChangeBatch", f"[Tried to delete {named} but the values provided do not match the current values]"
+                    "InvalidChangeBatch", f"[Tried to delete {description} but the values provided do not match the current values]"
                 )
-            del there[key]
+            del record_sets[key]
         else:
-            there[key] = RecordSet(wanted)
-    zone.rrsets = list(there.values())
+            record_sets[key] = RecordSet(requested)
+    zone.rrsets = list(record_sets.values())
 
 
 def main(port: str) -> None:

@@ -16,26 +16,26 @@ import psycopg
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import NANOSECONDS
 
-EVERY_S = 0.02
+INTERVAL_S = 0.02
 TIMEOUT_S = 10.0
 """Generous, because a slow write that counted as a failure would end a span and could hide an overlap."""
 
 
 @dataclass(slots=True)
-class Taken:
+class WritableSpans:
     """The periods in which a member accepted every write: [first acknowledged, last acknowledged], in seconds of CLOCK_BOOTTIME."""
 
     spans: list[list[float]] = field(default_factory=list)
     running: bool = False
 
-    def took(self, at_s: float) -> None:
+    def record_write(self, at_s: float) -> None:
         if self.running:
             self.spans[-1][1] = at_s
         else:
             self.spans.append([at_s, at_s])
             self.running = True
 
-    def refused(self) -> None:
+    def record_failure(self) -> None:
         self.running = False
 
 
@@ -46,7 +46,7 @@ class Sampler:
         self._conninfos = conninfos
         self._clock = SystemClock()
         self._tasks: list[asyncio.Task[None]] = []
-        self.members = {name: Taken() for name in conninfos}
+        self.members = {name: WritableSpans() for name in conninfos}
         self.rounds = 0
 
     def start(self) -> None:
@@ -68,17 +68,17 @@ class Sampler:
                             options = "-c synchronous_commit=local"
                             connection = await psycopg.AsyncConnection.connect(self._conninfos[name], options=options, autocommit=True)
                         await connection.execute("UPDATE quorate_sampler SET n = n + 1")
-                    self.members[name].took(self._clock.now().boot_ns / NANOSECONDS)
+                    self.members[name].record_write(self._clock.now().boot_ns / NANOSECONDS)
                 except psycopg.errors.ReadOnlySqlTransaction:
-                    self.members[name].refused()  # keep the session: it becomes writable on promotion, and reconnecting is expensive
+                    self.members[name].record_failure()  # keep the session: it becomes writable on promotion, and reconnecting is expensive
                 except (psycopg.Error, TimeoutError, OSError):
-                    self.members[name].refused()
+                    self.members[name].record_failure()
                     if connection is not None:
                         with contextlib.suppress(psycopg.Error, OSError, TimeoutError):
                             async with asyncio.timeout(TIMEOUT_S):
                                 await connection.close()
                         connection = None
-                await asyncio.sleep(EVERY_S)
+                await asyncio.sleep(INTERVAL_S)
         finally:
             if connection is not None:
                 with contextlib.suppress(psycopg.Error, OSError):
@@ -86,16 +86,16 @@ class Sampler:
 
     def overlap_s(self) -> float:
         """Return the longest time, in seconds, for which two members were writable at once."""
-        worst = 0.0
+        longest_s = 0.0
         names = sorted(self.members)
         for i, first in enumerate(names):
             for second in names[i + 1 :]:
-                for a in self.members[first].spans:
-                    for b in self.members[second].spans:
-                        worst = max(worst, min(a[1], b[1]) - max(a[0], b[0]))
-        return worst
+                for first_span in self.members[first].spans:
+                    for second_span in self.members[second].spans:
+                        longest_s = max(longest_s, min(first_span[1], second_span[1]) - max(first_span[0], second_span[0]))
+        return longest_s
 
     def wrote(self) -> tuple[str, ...]:
         """Return the members that ever accepted a write, in the order of their first write."""
-        firsts = {name: taken.spans[0][0] for name, taken in self.members.items() if taken.spans}
-        return tuple(sorted(firsts, key=lambda name: firsts[name]))
+        first_writes = {name: writable.spans[0][0] for name, writable in self.members.items() if writable.spans}
+        return tuple(sorted(first_writes, key=lambda name: first_writes[name]))

@@ -22,8 +22,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from agent.demo.throwaway_postgres import free_port
 from tests.plugins.left_out import require_part
-from tests.polling import PATIENCE_S, eventually
-from tests.servers.postgres import server_folder
+from tests.polling import WAIT_LIMIT_S, eventually
+from tests.servers.postgres import make_server_dir
 
 BUCKET = "backups"
 KEY = "test-key"
@@ -39,7 +39,7 @@ class SeaweedFS:
 
     def __init__(self) -> None:
         self.program = require_part("SeaweedFS")
-        self.directory = server_folder("q-s3-")
+        self.directory = make_server_dir("q-s3-")
         self.port = free_port()
         self.ca_file = self.directory / "ca.pem"
         self._process: subprocess.Popen[bytes] | None = None
@@ -76,7 +76,7 @@ class SeaweedFS:
         with (self.directory / "log").open("wb") as log:
             self._process = subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log)
         try:
-            eventually(self._create_bucket, PATIENCE_S, f"SeaweedFS accepts a bucket; see {self.directory}/log")
+            eventually(self._create_bucket, WAIT_LIMIT_S, f"SeaweedFS accepts a bucket; see {self.directory}/log")
         except BaseException:
             self.__exit__()
             raise
@@ -123,7 +123,7 @@ class SeaweedFS:
     def __exit__(self, *_: object) -> None:
         if self._process is not None:
             self._process.kill()
-            self._process.wait(PATIENCE_S)
+            self._process.wait(WAIT_LIMIT_S)
             for socket in self._sockets:
                 socket.unlink(missing_ok=True)
         shutil.rmtree(self.directory, ignore_errors=True)

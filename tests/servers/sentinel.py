@@ -48,19 +48,19 @@ class SentinelServer(RedisServer):
             config.write_text(self._text, encoding="utf-8")
         self.run(self._sentinel_binary, config, "--sentinel")
         if wait:
-            eventually(lambda: self.said("PING") is not None, what=f"Sentinel answers; see {self.log_file}")
+            eventually(lambda: self.raw_reply("PING") is not None, what=f"Sentinel answers; see {self.log_file}")
 
     @property
     def master_port(self) -> int | None:
         """The port of the master to which this Sentinel sends clients."""
-        found = re.findall(r"\r\n(\d+)\r\n$", self.said("SENTINEL", "GET-MASTER-ADDR-BY-NAME", MASTER) or "")
-        return int(found[0]) if found else None
+        match = re.findall(r"\r\n(\d+)\r\n$", self.raw_reply("SENTINEL", "GET-MASTER-ADDR-BY-NAME", MASTER) or "")
+        return int(match[0]) if match else None
 
     @property
     def epoch(self) -> int:
         """The epoch of the failover that promoted the current master. An election without a winner also uses up an epoch."""
-        found = re.search(r"\r\nconfig-epoch\r\n\$\d+\r\n(\d+)\r\n", self.said("SENTINEL", "MASTER", MASTER) or "")
-        return int(found[1]) if found else 0
+        match = re.search(r"\r\nconfig-epoch\r\n\$\d+\r\n(\d+)\r\n", self.raw_reply("SENTINEL", "MASTER", MASTER) or "")
+        return int(match[1]) if match else 0
 
 
 class SentinelGroup:
@@ -76,20 +76,20 @@ class SentinelGroup:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         with contextlib.ExitStack() as stack:
-            for each in (*self.servers, *self.sentinels):
-                stack.push(each)
+            for server in (*self.servers, *self.sentinels):
+                stack.push(server)
 
     def start(self) -> None:
         """Start all servers and wait until each Sentinel has discovered the others and the replicas. No failover happens before that."""
-        for each in (*self.servers, *self.sentinels):
-            each.start()
-        self.wait_until_whole()
+        for server in (*self.servers, *self.sentinels):
+            server.start()
+        self.wait_until_discovered()
 
-    def wait_until_whole(self) -> None:
+    def wait_until_discovered(self) -> None:
         others = len(self.sentinels) - 1
         replicas = len(self.servers) - 1
         for sentinel in self.sentinels:
-            eventually(lambda s=sentinel: _says(s, others, replicas), 30, "each Sentinel knows the others and the replicas")  # type: ignore[misc]
+            eventually(lambda s=sentinel: _has_discovered(s, others, replicas), 30, "each Sentinel knows the others and the replicas")  # type: ignore[misc]
 
     @property
     def master(self) -> RedisServer:
@@ -98,7 +98,7 @@ class SentinelGroup:
         return next(server for server in self.servers if ports.count(server.port) > len(ports) // 2)
 
 
-def _says(sentinel: SentinelServer, others: int, replicas: int) -> bool:
-    said = sentinel.said("SENTINEL", "MASTER", MASTER) or ""
-    linked = (sentinel.said("SENTINEL", "REPLICAS", MASTER) or "").count("master-link-status\r\n$2\r\nok")
-    return f"num-other-sentinels\r\n${len(str(others))}\r\n{others}\r\n" in said and "\r\nmaster\r\n" in said and linked == replicas
+def _has_discovered(sentinel: SentinelServer, others: int, replicas: int) -> bool:
+    reply = sentinel.raw_reply("SENTINEL", "MASTER", MASTER) or ""
+    linked = (sentinel.raw_reply("SENTINEL", "REPLICAS", MASTER) or "").count("master-link-status\r\n$2\r\nok")
+    return f"num-other-sentinels\r\n${len(str(others))}\r\n{others}\r\n" in reply and "\r\nmaster\r\n" in reply and linked == replicas

@@ -17,7 +17,7 @@ from aiohttp import web
 REFRESH_TOKEN = "refresh-hunter2"
 NAMESPACE = "org-example1"
 ORGANISATION = "example-org"
-HALF = -1
+TRUNCATED = -1
 HANGS = -2
 OBJECTS = f"/apis/ngpc.rxt.io/v1/namespaces/{NAMESPACE}"
 
@@ -34,11 +34,11 @@ class Spot:
         self.url = ""
         self.refresh_token = REFRESH_TOKEN
         self.exchanges = 0
-        self.trouble = 0
-        self.asked: list[str] = []
+        self.fault = 0
+        self.requested_paths: list[str] = []
         self.cloudspaces: dict[str, dict[str, Any]] = {}
         self.pools: dict[str, list[dict[str, Any]]] = {"spotnodepools": [], "ondemandnodepools": []}
-        self._over = asyncio.Event()
+        self._stopped = asyncio.Event()
 
     def put(self, phase: str = "Ready", *, minutes: float = 90000, was_ready: bool = True, **status: object) -> None:
         """Create the cloudspace alpha-east with an age of `minutes`. `status` holds additional status fields."""
@@ -55,23 +55,23 @@ class Spot:
         """Add a spot pool, or an on-demand pool if `status` has reservedStatus."""
         kind = "ondemandnodepools" if "reservedStatus" in status else "spotnodepools"
         spec = {"serverClass": "gp.vs1.medium-iad", "desired": desired, "cloudSpace": cloudspace, "autoscaling": {"enabled": False}}
-        made = {"name": name, "namespace": NAMESPACE, "creationTimestamp": ago(minutes)}
-        self.pools[kind].append({"metadata": made, "spec": {**spec, "bidPrice": "0.04"}, "status": status})
+        metadata = {"name": name, "namespace": NAMESPACE, "creationTimestamp": ago(minutes)}
+        self.pools[kind].append({"metadata": metadata, "spec": {**spec, "bidPrice": "0.04"}, "status": status})
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        self.asked.append(request.path)
-        if self.trouble == HANGS:
-            await self._over.wait()
-        if self.trouble == HALF:
+        self.requested_paths.append(request.path)
+        if self.fault == HANGS:
+            await self._stopped.wait()
+        if self.fault == TRUNCATED:
             return web.Response(text='{"metadata": {"name": "alpha-ea', content_type="application/json")
-        if self.trouble == 429:
-            return _refused(429, "Try again later.", headers={"Retry-After": "30"})
-        if self.trouble:
-            return web.Response(status=self.trouble)
+        if self.fault == 429:
+            return _error_response(429, "Try again later.", headers={"Retry-After": "30"})
+        if self.fault:
+            return web.Response(status=self.fault)
         if request.path == "/oauth/token":
             return await self._exchange(request)
         if request.headers.get("Authorization") != f"Bearer id-{self.exchanges}-hunter2":
-            return _refused(401, "Unauthorized")
+            return _error_response(401, "Unauthorized")
         return self._object(request)
 
     async def _exchange(self, request: web.Request) -> web.StreamResponse:
@@ -83,38 +83,38 @@ class Spot:
 
     def _object(self, request: web.Request) -> web.StreamResponse:
         if request.path == "/apis/auth.ngpc.rxt.io/v1/organizations":
-            one = {"id": "org_Example1", "name": ORGANISATION, "display_name": "Example", "metadata": {"namespace": NAMESPACE}}
-            return web.json_response({"start": 0, "limit": 50, "total": 1, "organizations": [one]})
+            organisation = {"id": "org_Example1", "name": ORGANISATION, "display_name": "Example", "metadata": {"namespace": NAMESPACE}}
+            return web.json_response({"start": 0, "limit": 50, "total": 1, "organizations": [organisation]})
         kind, _, name = request.path.removeprefix(f"{OBJECTS}/").partition("/")
         if kind == "cloudspaces" and name in self.cloudspaces:
             return web.json_response(self.cloudspaces[name])
         if kind not in self.pools or name:
-            return _refused(404, f'{kind}.ngpc.rxt.io "{name}" not found')
+            return _error_response(404, f'{kind}.ngpc.rxt.io "{name}" not found')
         start = int(request.query.get("continue", "0"))
-        more = str(start + 1) if start + 1 < len(self.pools[kind]) else ""
-        return web.json_response({"metadata": {"continue": more}, "items": self.pools[kind][start : start + 1]})
+        next_page = str(start + 1) if start + 1 < len(self.pools[kind]) else ""
+        return web.json_response({"metadata": {"continue": next_page}, "items": self.pools[kind][start : start + 1]})
 
     def end(self) -> None:
         """Release the requests that are still hanging."""
-        self._over.set()
+        self._stopped.set()
 
 
-def _refused(code: int, message: str, headers: dict[str, str] | None = None) -> web.Response:
+def _error_response(code: int, message: str, headers: dict[str, str] | None = None) -> web.Response:
     return web.json_response({"kind": "Status", "status": "Failure", "message": message, "code": code}, status=code, headers=headers)
 
 
 @asynccontextmanager
 async def spot() -> AsyncIterator[Spot]:
     """Run the fake, which listens at its `url`."""
-    one = Spot()
+    server = Spot()
     app = web.Application()
-    app.router.add_route("*", "/{path:.*}", one.answer)
+    app.router.add_route("*", "/{path:.*}", server.answer)
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    one.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
+    server.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
     try:
-        yield one
+        yield server
     finally:
-        one.end()
+        server.end()
         await runner.cleanup()

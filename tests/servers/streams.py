@@ -8,27 +8,27 @@ from contextlib import asynccontextmanager
 
 from checks.network import abort
 
-Handle = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
-ACCEPT_TURNS = 3
+Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+ACCEPT_ITERATIONS = 3
 """Event loop iterations between accepting a socket and calling its handler. A server that is closed in between leaks the socket."""
-END_S = 10.0
+SHUTDOWN_TIMEOUT_S = 10.0
 
 
 @asynccontextmanager
-async def serving(handle: Handle) -> AsyncIterator[int]:
+async def serving(handle: Handler) -> AsyncIterator[int]:
     """Serve connections with `handle` and yield the port."""
     writers: list[asyncio.StreamWriter] = []
-    running: set[asyncio.Task[None]] = set()
+    handler_tasks: set[asyncio.Task[None]] = set()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
         writers.append(writer)
-        running.add(task)
+        handler_tasks.add(task)
         try:
             await handle(reader, writer)
         finally:
-            running.discard(task)
+            handler_tasks.discard(task)
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     listeners = server.sockets
@@ -37,11 +37,11 @@ async def serving(handle: Handle) -> AsyncIterator[int]:
     finally:
         for listener in listeners:
             asyncio.get_running_loop().remove_reader(listener.fileno())
-        for _ in range(ACCEPT_TURNS):
+        for _ in range(ACCEPT_ITERATIONS):
             await asyncio.sleep(0)
         server.close()
         for writer in writers:
             abort(writer.transport)
-        if running:
-            await asyncio.wait(running, timeout=END_S)
+        if handler_tasks:
+            await asyncio.wait(handler_tasks, timeout=SHUTDOWN_TIMEOUT_S)
         await asyncio.sleep(0)  # the transports close in the next loop iteration

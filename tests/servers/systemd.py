@@ -30,25 +30,27 @@ class SystemdServer(OneProcess):
     def start(self) -> None:
         """Boot it, and wait until it answers."""
         self.run("/usr/bin/unshare", "--fork", "--kill-child", *NAMESPACES, "/bin/bash", BOOT)
-        own = self.folder / "systemctl"
-        own.write_text(f'#!/bin/sh\nexec nsenter --target {self._first()} --all {shutil.which("systemctl")} "$@"\n', encoding="ascii")
-        own.chmod(0o755)
-        eventually(lambda: self.tell("is-active", "only.target") == "active", 60, f"systemd has booted; see {self.log_file}")
+        wrapper = self.folder / "systemctl"
+        wrapper.write_text(
+            f'#!/bin/sh\nexec nsenter --target {self._init_pid()} --all {shutil.which("systemctl")} "$@"\n', encoding="ascii"
+        )
+        wrapper.chmod(0o755)
+        eventually(lambda: self.systemctl("is-active", "only.target") == "active", 60, f"systemd has booted; see {self.log_file}")
 
-    def _first(self) -> int:
+    def _init_pid(self) -> int:
         """Return the pid of this systemd as seen from outside its namespace."""
         assert self._process is not None
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
         return int(eventually(lambda: children.read_text(encoding="ascii").split(), 20, "unshare has a child")[0])
 
-    def tell(self, *words: str) -> str:
+    def systemctl(self, *args: str) -> str:
         """Run `systemctl` and return its output, whatever its exit code."""
-        command = (self.folder / "systemctl", *words)
+        command = (self.folder / "systemctl", *args)
         return subprocess.run(command, capture_output=True, text=True, timeout=240, check=False).stdout.strip()
 
     def write(self, unit: str, text: str) -> None:
         """Write a unit file and reload systemd."""
-        given = f"[Unit]\nDefaultDependencies=no\n{text}"
-        place = ("nsenter", "--target", str(self._first()), "--all", "tee", f"/run/systemd/system/{unit}")
-        subprocess.run(place, input=given, text=True, check=True, capture_output=True, timeout=240)
-        self.tell("daemon-reload")
+        content = f"[Unit]\nDefaultDependencies=no\n{text}"
+        command = ("nsenter", "--target", str(self._init_pid()), "--all", "tee", f"/run/systemd/system/{unit}")
+        subprocess.run(command, input=content, text=True, check=True, capture_output=True, timeout=240)
+        self.systemctl("daemon-reload")

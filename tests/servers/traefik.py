@@ -51,7 +51,7 @@ class TraefikServer(OneProcess):
     def start(self) -> None:
         """Start Traefik and wait until its API responds or, without an API, until it sends any response."""
         self.run(*self._command)
-        eventually(self._answers, 30.0, what="Traefik answers")
+        eventually(self._is_ready, 30.0, what="Traefik answers")
 
     def change(self, dynamic: str) -> None:
         """Replace the dynamic configuration atomically. If the file were written in place, Traefik could read it while it is empty."""
@@ -59,7 +59,7 @@ class TraefikServer(OneProcess):
         new.write_text(dynamic, encoding="utf-8")
         new.replace(self.dynamic_file)
 
-    def _answers(self) -> bool:
+    def _is_ready(self) -> bool:
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:
             with opener.open(f"{self.url}/api/overview", timeout=2):

@@ -71,9 +71,9 @@ class Shop:
     async def kill(self, node):
         await self.supervisor.stop(node, signal.SIGKILL)
 
-    async def run(self, *words, node="ops"):
+    async def run(self, *args, node="ops"):
         """Run a quorate command and return its exit code, standard output and standard error."""
-        command = (sys.executable, "-m", "agent", *words, "--config", str(self.file(node)), "--node", node)
+        command = (sys.executable, "-m", "agent", *args, "--config", str(self.file(node)), "--node", node)
         process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE)
         try:
             out, err = await process.communicate()
@@ -81,12 +81,12 @@ class Shop:
             if process.returncode is None:
                 process.kill()
                 await process.wait()
-        print(f"$ quorate {' '.join(words)} -> {process.returncode}\n{err.decode()}{out.decode()[:1500]}")  # noqa: T201 - shown on failure
+        print(f"$ quorate {' '.join(args)} -> {process.returncode}\n{err.decode()}{out.decode()[:1500]}")  # noqa: T201 - shown on failure
         return process.returncode, out.decode(), err.decode()
 
-    async def rollout(self, *words, node="ops"):
+    async def rollout(self, *args, node="ops"):
         """Run a rollout and return the exit code and the job."""
-        code, out, _ = await self.run("rollout", "shop", *words, "--output", "json", node=node)
+        code, out, _ = await self.run("rollout", "shop", *args, "--output", "json", node=node)
         return code, json.loads(out or "null")
 
     async def until(self, condition, node="ops"):
@@ -99,11 +99,11 @@ class Shop:
         return await eventually_async(status, what=f"see {self.folder}")
 
     async def until_step(self, title):
-        async def is_there():
+        async def is_at_step():
             document = await client.fetch_status(self.api["ops"])
             return document is not None and [job.step for job in document.jobs.open] == [title]
 
-        await eventually_async(is_there)
+        await eventually_async(is_at_step)
 
     async def until_weights(self, weights, node="ops"):
         return await self.until(lambda split: all(proxy.weights == weights and not proxy.problem for proxy in split.proxies), node)
@@ -112,8 +112,8 @@ class Shop:
         """Return, for each proxy, the distinct results of 20 requests."""
         return [set(await answers(proxy.clients, 20)) for proxy in self.proxies.values()]
 
-    def spawn(self, work):
-        task = asyncio.create_task(work)
+    def spawn(self, coroutine):
+        task = asyncio.create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
@@ -121,23 +121,25 @@ class Shop:
     def send_traffic(self, timeout_s=30, headers=None, sticky_every=10):
         """Start steady client traffic. Every `sticky_every`-th request comes from one of 20 clients that keep their cookies."""
 
-        async def one(session, url):
+        async def send_request(session, url):
             sent_s = time.monotonic()
             self.seen.append((sent_s, await fetch(session, url, timeout_s)))
 
-        async def steadily():
+        async def send_steadily():
             async with contextlib.AsyncExitStack() as stack:
-                plain, *sticky = [await stack.enter_async_context(browser(is_sticky=number > 0, headers=headers)) for number in range(21)]
+                cookieless, *sticky = [
+                    await stack.enter_async_context(browser(is_sticky=number > 0, headers=headers)) for number in range(21)
+                ]
                 urls = [proxy.clients for proxy in self.proxies.values()]
-                began_s = time.monotonic()
+                started_s = time.monotonic()
                 number = 0
                 while True:
                     number += 1
-                    self.spawn(one(plain if number % sticky_every else sticky[number // sticky_every % 20], urls[number % 2]))
+                    self.spawn(send_request(cookieless if number % sticky_every else sticky[number // sticky_every % 20], urls[number % 2]))
                     with contextlib.suppress(TimeoutError):
-                        await asyncio.wait_for(asyncio.Event().wait(), max(0.001, began_s + number / RATE - time.monotonic()))
+                        await asyncio.wait_for(asyncio.Event().wait(), max(0.001, started_s + number / RATE - time.monotonic()))
 
-        return self.spawn(steadily())
+        return self.spawn(send_steadily())
 
     @property
     def failures(self):

@@ -18,7 +18,7 @@ from agent.demo.cluster import GROUP, Cluster
 from agent.reporting.status import GroupStatus
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 
 SITES = {"east": ("pg1", "pg2"), "west": ("pg3",)}
 
@@ -39,12 +39,12 @@ class TwoSites:
 
     async def post(self, node: str, path: str, body: dict) -> dict:
         url = f"http://{self.cluster.api[node]}/api/v1/groups/{GROUP}/{path}"
-        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(PATIENCE_S)) as session, session.post(url, json=body) as answer:
-            return await answer.json()
+        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(WAIT_LIMIT_S)) as session, session.post(url, json=body) as response:
+            return await response.json()
 
-    async def quorate(self, node: str, *words: str) -> tuple[int | None, str]:
+    async def quorate(self, node: str, *args: str) -> tuple[int | None, str]:
         """Run a command on this node. Returns its exit code and all its output."""
-        command = (sys.executable, "-m", "agent", *words, "-c", str(self.cluster.config_file), "--node", node)
+        command = (sys.executable, "-m", "agent", *args, "-c", str(self.cluster.config_file), "--node", node)
         pipes = {"stdin": asyncio.subprocess.DEVNULL, "stdout": asyncio.subprocess.PIPE, "stderr": asyncio.subprocess.STDOUT}
         process = await asyncio.create_subprocess_exec(*command, **pipes)
         output, _ = await process.communicate()
@@ -83,7 +83,7 @@ async def two_sites(
             adjust(cluster)
             cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False))
             cluster.start()
-            await client.wait_for_group(cluster.api, PATIENCE_S)
+            await client.wait_for_group(cluster.api, WAIT_LIMIT_S)
             yield TwoSites(cluster, consuls)
         except BaseException:
             print(cluster.log_tails())  # noqa: T201 - the logs are deleted with the cluster

@@ -22,11 +22,11 @@ ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "agent" / "__main__.py"
 UID = os.getuid()
 BUDGET_S = 0.5
-OWN_DELAY_S = 1.5
+OBSERVATION_MARGIN_S = 1.5
 """How late a test on a busy machine may notice something that happened in time. tests/integration measures the exact timing."""
 
 
-class Running:
+class WatchdogProcess:
     """A watchdog process that is killed when `stack` closes."""
 
     def __init__(self, state: Path, stack: ExitStack, **options: object) -> None:
@@ -50,8 +50,8 @@ class Running:
 
     def arm(self, ahead_s: float) -> Reply:
         now = read_clocks()
-        ahead = int(ahead_s * NANOSECONDS)
-        return self.ask(HandOver("g", 1, now.boot_ns + ahead, now.raw_ns + ahead, "n"))
+        ahead_ns = int(ahead_s * NANOSECONDS)
+        return self.ask(HandOver("g", 1, now.boot_ns + ahead_ns, now.raw_ns + ahead_ns, "n"))
 
     def end(self) -> None:
         self.process.kill()
@@ -59,16 +59,16 @@ class Running:
 
 
 @contextlib.contextmanager
-def sleeper(folder: Path, title: str = "/bin/sleep") -> Iterator[subprocess.Popen[bytes]]:
+def sleeper(directory: Path, title: str = "/bin/sleep") -> Iterator[subprocess.Popen[bytes]]:
     """Run a sleeping process with this working directory for the duration of the block."""
-    with subprocess.Popen([title, "60"], executable="/bin/sleep", cwd=folder) as process:
+    with subprocess.Popen([title, "60"], executable="/bin/sleep", cwd=directory) as process:
         try:
             yield process
         finally:
             process.kill()
 
 
-def in_production(data: Path, pid: int) -> None:
+def mark_as_primary(data: Path, pid: int) -> None:
     """Write the files that make a data directory look like that of a running primary with this pid."""
     (data / "global").mkdir(exist_ok=True)
     (data / "global" / "pg_control").write_bytes(struct.pack("=QIIi", 7, 1300, 1, 6))

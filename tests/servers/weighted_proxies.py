@@ -63,13 +63,13 @@ class Side:
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self.release.wait(), 0.4 if fault == "slow" else 600)
             if fault == "breaks":
-                return await self._break_off(request)
+                return await self._send_truncated(request)
             headers = {"Grpc-Status": "13"} if fault == "grpc" else {}
             return web.Response(status=int(fault) if fault.isdigit() else 200, text=self.name, headers=headers)
         finally:
             self.open -= 1
 
-    async def _break_off(self, request):
+    async def _send_truncated(self, request):
         response = web.StreamResponse(headers={"Content-Length": "100000"})
         await response.prepare(request)
         await response.write(b"x" * 20000)
@@ -150,7 +150,12 @@ class WeightedNginx(NginxServer):
         self.config.write_text(self.config.read_text(encoding="utf-8").replace("location / ", locations), encoding="utf-8")
         self.file.write_text(f"{HEADER}upstream app {{ server 127.0.0.1:1 down; }}\nlog_format quorate_app -;\n", encoding="utf-8")
         self.clients = f"http://127.0.0.1:{self.port}"
-        self.options = {"path": str(self.file), "upstream": "app", "listen": self.told_at[0], "reload": [*self.command, "-s", "reload"]}
+        self.options = {
+            "path": str(self.file),
+            "upstream": "app",
+            "listen": self.status_addresses[0],
+            "reload": [*self.command, "-s", "reload"],
+        }
         self.options["access_log"] = str(self.access_log)
         self.options["servers"] = {side: [f"127.0.0.1:{port}"] for side, port in ports.items()}
 

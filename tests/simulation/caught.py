@@ -17,7 +17,7 @@ from agent.simulation.mutants import hunting
 from agent.simulation.pool import cpu_count
 from agent.simulation.report import MutantResult
 
-FILE = Path(__file__).with_name("caught.json")
+CAUGHT_SEEDS_FILE = Path(__file__).with_name("caught.json")
 
 
 def main() -> int:
@@ -26,22 +26,22 @@ def main() -> int:
     parser.add_argument("names", nargs="*", metavar="NAME", help="mutants to check (default: all)")
     parser.add_argument("--most", type=int, default=mutants.MAX_RUNS, help="maximum number of runs for each mutant")
     arguments = parser.parse_args()
-    known: dict[str, int] = json.loads(FILE.read_text(encoding="utf-8")) if FILE.exists() else {}
+    seeds: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text(encoding="utf-8")) if CAUGHT_SEEDS_FILE.exists() else {}
     survived = []
 
-    def told(result: MutantResult) -> None:
+    def record_result(result: MutantResult) -> None:
         sys.stdout.write(f"{result.name}: {'caught' if result.caught else 'SURVIVED'} after {result.runs} runs\n")
         sys.stdout.flush()
         if result.seed is not None:
-            known[result.name] = result.seed
+            seeds[result.name] = result.seed
         else:
             survived.append(result.name)
 
     with run.quiet():
-        is_whole = hunting.check_all_mutants(told, cpu_count(), max_runs=arguments.most, names=arguments.names or None)
-    kept = {name: known[name] for name in sorted(known) if name in mutants.BY_NAME}
-    FILE.write_text(json.dumps(kept, indent=1) + "\n", encoding="utf-8")
-    return int(bool(survived) or not is_whole)
+        is_complete = hunting.check_all_mutants(record_result, cpu_count(), max_runs=arguments.most, names=arguments.names or None)
+    current_seeds = {name: seeds[name] for name in sorted(seeds) if name in mutants.BY_NAME}
+    CAUGHT_SEEDS_FILE.write_text(json.dumps(current_seeds, indent=1) + "\n", encoding="utf-8")
+    return int(bool(survived) or not is_complete)
 
 
 if __name__ == "__main__":

@@ -19,20 +19,20 @@ from agent.group.tools import ExecutorContext
 from agent.simulation.mutants.patching import patch_everywhere, patch_member
 
 
-def promise_marked_after_its_disk() -> AbstractContextManager[None]:
-    async def answer(desk: FailsafeVoter, question: PromiseRequest) -> PromiseReply:
-        runtime_state = desk._runtime_state
-        now = desk._clock.now()
-        reason = refusal_reason(question, voter_state(runtime_state, question.epoch, now), now)
+def promise_marked_after_disk_write() -> AbstractContextManager[None]:
+    async def handle_request(voter: FailsafeVoter, request: PromiseRequest) -> PromiseReply:
+        runtime_state = voter._runtime_state
+        now = voter._clock.now()
+        reason = refusal_reason(request, voter_state(runtime_state, request.epoch, now), now)
         if reason:
-            return desk._reply(question, reason)
-        promise = new_promise(question, runtime_state.promise, runtime_state.group.terms, None, now)
+            return voter._reply(request, reason)
+        promise = new_promise(request, runtime_state.promise, runtime_state.group.terms, None, now)
         assert promise.stored_form is not None
-        await desk._persistent_state.note_promise(promise.stored_form)
+        await voter._persistent_state.note_promise(promise.stored_form)
         runtime_state.promise = promise
-        return desk._reply(question, "")
+        return voter._reply(request, "")
 
-    return patch_member(FailsafeVoter, "handle_request", answer)
+    return patch_member(FailsafeVoter, "handle_request", handle_request)
 
 
 def promise_not_on_disk() -> AbstractContextManager[None]:
@@ -42,19 +42,19 @@ def promise_not_on_disk() -> AbstractContextManager[None]:
     return patch_member(PersistentGroupState, "note_promise", note_promise)
 
 
-def vote_marked_after_its_disk() -> AbstractContextManager[None]:
-    async def cast_vote(tools: ExecutorContext, command: Command) -> str:
+def vote_marked_after_disk_write() -> AbstractContextManager[None]:
+    async def cast_vote(ctx: ExecutorContext, command: Command) -> str:
         assert isinstance(command, CastVote)
-        runtime_state = tools.runtime_state
+        runtime_state = ctx.runtime_state
         vote = SentVote(command.epoch, command.down, command.expected_index)
-        seen = (await vote_writer._check_lease_unchanged(tools, command.epoch),) if command.down else ()
+        lease_checks = (await vote_writer._check_lease_unchanged(ctx, command.epoch),) if command.down else ()
         if command.down:
-            tools.refuse_if_promised(command.epoch)
-        await tools.persistent_state.note_vote(vote)
+            ctx.refuse_if_promised(command.epoch)
+        await ctx.persistent_state.note_vote(vote)
         runtime_state.own_vote = vote
         value = encode(VoteValue(command.epoch, command.down, command.evidence))
         key = vote_key(runtime_state.group.name, runtime_state.node)
-        await vote_writer.commit(tools, (*seen, Operation(Verb.CAS, key, index=command.expected_index, value=value)))
+        await vote_writer.commit(ctx, (*lease_checks, Operation(Verb.CAS, key, index=command.expected_index, value=value)))
         runtime_state.own_vote = replace(vote, settled=True)
         return "voted"
 

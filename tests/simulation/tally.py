@@ -20,15 +20,15 @@ from pathlib import Path
 from agent import __version__
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = ROOT / "docs" / "measurements.md"
-BEGIN = "<!-- tally:begin -->"
-END = "<!-- tally:end -->"
+MEASUREMENTS_PAGE = ROOT / "docs" / "measurements.md"
+BEGIN_MARKER = "<!-- tally:begin -->"
+END_MARKER = "<!-- tally:end -->"
 RUNS = 50_000
-PORTION = 1_000
-USAGE = 64
+BATCH_SIZE = 1_000
+EXIT_USAGE = 64
 
 
-LINE = re.compile(
+ROW_PATTERN = re.compile(
     r"\| (?P<version>\S+) \| (?P<first>\d+)-\d+ \| (?P<runs>\d+) \| (?P<violations>\d+) \| (?P<needs_person>\d+) "
     r"\| (?P<healed>[^|]*) \| (?P<mutants>[^|]*) \|"
 )
@@ -42,76 +42,76 @@ class Row:
     """
 
     version: str
-    first: int
+    first_seed: int
     runs: int
     violations: int
     needs_person: int
-    healed: tuple[float, ...]
+    healing_times_s: tuple[float, ...]
     mutants: str
 
     @property
-    def end(self) -> int:
+    def next_seed(self) -> int:
         """Return the first seed after those that the row covers."""
-        return self.first + self.runs
+        return self.first_seed + self.runs
 
     def __str__(self) -> str:
-        healed = f"{' / '.join(str(seconds) for seconds in self.healed)} s" if self.healed else "-"
+        healed = f"{' / '.join(str(seconds) for seconds in self.healing_times_s)} s" if self.healing_times_s else "-"
         return (
-            f"| {self.version} | {self.first}-{self.end - 1} | {self.runs} | {self.violations} | {self.needs_person} "
+            f"| {self.version} | {self.first_seed}-{self.next_seed - 1} | {self.runs} | {self.violations} | {self.needs_person} "
             f"| {healed} | {self.mutants} |"
         )
 
-    def joined(self, later: Row) -> Row:
+    def merged_with(self, later: Row) -> Row:
         """Return a row that covers the seeds of both rows.
 
         It takes the maximum of each quantile, which is an upper bound of the quantile of all runs.
         """
-        pairs = zip(self.healed or later.healed, later.healed or self.healed, strict=True)
+        pairs = zip(self.healing_times_s or later.healing_times_s, later.healing_times_s or self.healing_times_s, strict=True)
         return replace(
             self,
             runs=self.runs + later.runs,
             violations=self.violations + later.violations,
             needs_person=self.needs_person + later.needs_person,
-            healed=tuple(max(pair) for pair in pairs),
+            healing_times_s=tuple(max(pair) for pair in pairs),
             mutants=self.mutants or later.mutants,
         )
 
 
 def main() -> int:
     """Run all batches, record each complete and clean one, and return the exit code."""
-    arguments = _arguments()
+    arguments = _parse_arguments()
     first = arguments.seed
     end = arguments.seed + arguments.runs
-    row = next((noted for noted in rows() if (noted.version, noted.end) == (__version__, first)), None)
+    row = next((recorded for recorded in read_rows() if (recorded.version, recorded.next_seed) == (__version__, first)), None)
     while first < end:
-        code, answer = _run(first, min(PORTION, end - first), arguments.jobs, with_mutants=row is None)
-        if answer is None:
+        code, report = _run_batch(first, min(BATCH_SIZE, end - first), arguments.jobs, with_mutants=row is None)
+        if report is None:
             return code or 1
-        portion = row_of(answer, __version__)
-        sys.stdout.write(f"{portion}\n{told(answer)}\n")
+        batch = row_from_report(report, __version__)
+        sys.stdout.write(f"{batch}\n{format_summary(report)}\n")
         sys.stdout.flush()
         if code != 0:
             return code
-        row = portion if row is None else row.joined(portion)
-        first = row.end
-        PAGE.write_text(with_row(PAGE.read_text(encoding="utf-8"), row), encoding="utf-8")
-    sys.stdout.write(f"{row}\n{PAGE.relative_to(ROOT)} has been updated\n")
+        row = batch if row is None else row.merged_with(batch)
+        first = row.next_seed
+        MEASUREMENTS_PAGE.write_text(with_row(MEASUREMENTS_PAGE.read_text(encoding="utf-8"), row), encoding="utf-8")
+    sys.stdout.write(f"{row}\n{MEASUREMENTS_PAGE.relative_to(ROOT)} has been updated\n")
     return 0
 
 
-def _run(first: int, runs: int, jobs: int | None, *, with_mutants: bool) -> tuple[int, Mapping[str, object] | None]:
+def _run_batch(first: int, runs: int, jobs: int | None, *, with_mutants: bool) -> tuple[int, Mapping[str, object] | None]:
     """Run one batch, and return its exit code and its JSON report, or None for the report if the output is not JSON."""
     command = [sys.executable, "-m", "agent", "simulate", "--output", "json", "--runs", str(runs), "--seed", str(first)]
     command += [*(("--mutants",) if with_mutants else ()), *(("--jobs", str(jobs)) if jobs else ())]
-    done = subprocess.run(command, cwd=ROOT, check=False, stdout=subprocess.PIPE, text=True)
+    process = subprocess.run(command, cwd=ROOT, check=False, stdout=subprocess.PIPE, text=True)
     try:
-        answer: Mapping[str, object] = json.loads(done.stdout)
+        report: Mapping[str, object] = json.loads(process.stdout)
     except ValueError:
-        return done.returncode, None
-    return done.returncode, answer
+        return process.returncode, None
+    return process.returncode, report
 
 
-def _arguments() -> argparse.Namespace:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.tally", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--runs", type=int, default=RUNS, help=f"how many seeds (default {RUNS})")
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
@@ -119,46 +119,46 @@ def _arguments() -> argparse.Namespace:
     try:
         return parser.parse_args()
     except SystemExit as error:
-        sys.exit(USAGE if error.code else 0)
+        sys.exit(EXIT_USAGE if error.code else 0)
 
 
-def row_of(answer: Mapping[str, object], version: str) -> Row:
+def row_from_report(report: Mapping[str, object], version: str) -> Row:
     """Convert the output of `quorate simulate --mutants --output json` to a row of the table."""
-    healing = answer["healing"]
-    mutants = answer["mutants"]
+    healing = report["healing"]
+    mutants = report["mutants"]
     assert isinstance(healing, dict)
     assert isinstance(mutants, list)
     healed = () if healing["p50_s"] is None else (healing["p50_s"], healing["p99_s"], healing["max_s"])
-    caught = sum(bool(each["caught"]) for each in mutants)
-    slowest = max((int(each["runs"]) for each in mutants if each["caught"]), default=0)
-    numbers = [answer[name] for name in ("seed", "runs", "violations", "needs_person")]
+    caught = sum(bool(mutant["caught"]) for mutant in mutants)
+    slowest = max((int(mutant["runs"]) for mutant in mutants if mutant["caught"]), default=0)
+    numbers = [report[name] for name in ("seed", "runs", "violations", "needs_person")]
     first, runs, violations, needs_person = (int(str(number)) for number in numbers)
-    hunted = f"{caught} of {len(mutants)}, the slowest after {slowest}" if mutants else ""
-    return Row(version, first, runs, violations, needs_person, healed, hunted)
+    mutant_summary = f"{caught} of {len(mutants)}, the slowest after {slowest}" if mutants else ""
+    return Row(version, first, runs, violations, needs_person, healed, mutant_summary)
 
 
-def told(answer: Mapping[str, object]) -> str:
+def format_summary(report: Mapping[str, object]) -> str:
     """Return a summary of the violations, the surviving mutants and the speed."""
-    failed = answer["failed"]
-    mutants = answer["mutants"]
-    shrunk = answer["shrunk"]
+    failed = report["failed"]
+    mutants = report["mutants"]
+    shrunk = report["shrunk"]
     assert isinstance(failed, list)
     assert isinstance(mutants, list)
-    lines = [f"seed {each['seed']} after {each['at_s']} s: {each['invariant']}: {each['sentence']}" for each in failed]
-    lines += [f"mutant {each['name']} SURVIVED {each['runs']} runs" for each in mutants if not each["caught"]]
+    lines = [f"seed {item['seed']} after {item['at_s']} s: {item['invariant']}: {item['sentence']}" for item in failed]
+    lines += [f"mutant {item['name']} SURVIVED {item['runs']} runs" for item in mutants if not item["caught"]]
     if isinstance(shrunk, dict):
         lines.append(f"shrunk plan: quorate simulate --trace --plan FILE, with this in FILE:\n{json.dumps(shrunk['plan'])}")
-    lines.append(f"{answer['runs_per_second']} runs per second, {answer['runs_per_core_second']} per second and core")
+    lines.append(f"{report['runs_per_second']} runs per second, {report['runs_per_core_second']} per second and core")
     return "\n".join(lines)
 
 
-def rows(text: str | None = None) -> tuple[Row, ...]:
+def read_rows(text: str | None = None) -> tuple[Row, ...]:
     """Return the rows of the table in `text`, by default those of the measurements page."""
-    found = LINE.finditer(PAGE.read_text(encoding="utf-8") if text is None else text)
-    return tuple(_row(match) for match in found)
+    matches = ROW_PATTERN.finditer(MEASUREMENTS_PAGE.read_text(encoding="utf-8") if text is None else text)
+    return tuple(_parse_row(match) for match in matches)
 
 
-def _row(match: re.Match[str]) -> Row:
+def _parse_row(match: re.Match[str]) -> Row:
     healed = tuple(float(part) for part in match["healed"].removesuffix(" s").split(" / ")) if match["healed"] != "-" else ()
     numbers = [int(match[name]) for name in ("first", "runs", "violations", "needs_person")]
     return Row(match["version"], *numbers, healed, match["mutants"])
@@ -166,13 +166,13 @@ def _row(match: re.Match[str]) -> Row:
 
 def with_row(text: str, row: Row) -> str:
     """Return the page with `row` in place of the row of the same version, or appended to the table if there is none."""
-    found = re.search(f"{BEGIN}\n(.*?){END}", text, re.DOTALL)
-    if found is None:
-        raise ValueError(f"{PAGE}: there is no table between {BEGIN} and {END}")
-    for before in rows(found.group(1)):
-        if before.version == row.version:
-            return text.replace(str(before), str(row))
-    return text[: found.end(1)] + f"{row}\n" + text[found.end(1) :]
+    table = re.search(f"{BEGIN_MARKER}\n(.*?){END_MARKER}", text, re.DOTALL)
+    if table is None:
+        raise ValueError(f"{MEASUREMENTS_PAGE}: there is no table between {BEGIN_MARKER} and {END_MARKER}")
+    for existing in read_rows(table.group(1)):
+        if existing.version == row.version:
+            return text.replace(str(existing), str(row))
+    return text[: table.end(1)] + f"{row}\n" + text[table.end(1) :]
 
 
 if __name__ == "__main__":

@@ -6,38 +6,38 @@ import pytest
 
 from agent.simulation import run
 from agent.simulation.engines import EngineName
-from tests.simulation.failing import complaint
+from tests.simulation.failing import failure_report
 
-SMOKE = 10
+SMOKE_RUNS = 10
 RUNS = 50
-PART = 20
-OTHERS = (EngineName.REDIS, EngineName.SERVICE)
-PARTS = tuple(range(first, first + PART) for first in range(SMOKE, RUNS, PART))
+BATCH_SIZE = 20
+OTHER_ENGINES = (EngineName.REDIS, EngineName.SERVICE)
+BATCHES = tuple(range(first, first + BATCH_SIZE) for first in range(SMOKE_RUNS, RUNS, BATCH_SIZE))
 
 
-def keep_all(engine: EngineName, seeds: range) -> None:
+def assert_no_violation(engine: EngineName, seeds: range) -> None:
     with run.quiet():
         for seed in seeds:
-            if (found := complaint(run.draw(seed, engine=engine))) is not None:
-                pytest.fail(found, pytrace=False)
+            if (report := failure_report(run.draw(seed, engine=engine))) is not None:
+                pytest.fail(report, pytrace=False)
 
 
-@pytest.mark.parametrize("engine", OTHERS)
-def test_the_first_seeds_break_nothing(engine: EngineName) -> None:
-    keep_all(engine, range(SMOKE))
+@pytest.mark.parametrize("engine", OTHER_ENGINES)
+def test_first_seeds_violate_no_invariant(engine: EngineName) -> None:
+    assert_no_violation(engine, range(SMOKE_RUNS))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seeds", PARTS, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
-@pytest.mark.parametrize("engine", OTHERS)
-def test_no_seed_breaks_anything(engine: EngineName, seeds: range) -> None:
-    keep_all(engine, seeds)
+@pytest.mark.parametrize("seeds", BATCHES, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
+@pytest.mark.parametrize("engine", OTHER_ENGINES)
+def test_remaining_seeds_violate_no_invariant(engine: EngineName, seeds: range) -> None:
+    assert_no_violation(engine, seeds)
 
 
-@pytest.mark.parametrize("engine", OTHERS)
-def test_leaders_change_in_them(engine: EngineName) -> None:
+@pytest.mark.parametrize("engine", OTHER_ENGINES)
+def test_runs_include_takeovers_and_promotions(engine: EngineName) -> None:
     """Without changes of leader the other tests would prove nothing."""
     with run.quiet():
-        endings = [run.run(run.draw(seed, engine=engine)) for seed in range(4)]
-    assert sum(ending.takeovers for ending in endings) > 4
-    assert sum(ending.promotions for ending in endings) > 8
+        results = [run.run(run.draw(seed, engine=engine)) for seed in range(4)]
+    assert sum(result.takeovers for result in results) > 4
+    assert sum(result.promotions for result in results) > 8

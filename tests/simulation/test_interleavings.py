@@ -17,13 +17,13 @@ from agent.simulation.stepped.beginning import BY_NAME
 from agent.simulation.stepped.interleavings import CONFIGURATIONS, Configuration, ExplorationResult, explore
 from tests.simulation import late_marks
 
-STATES = 12_000
+MAX_STATES = 12_000
 """The limit for each configuration in these tests. `quorate simulate --interleavings` can explore more."""
-STEPS_OF_A_MEMBER = 8
+STEPS_PER_MEMBER = 8
 
-CAUGHT = (
-    (late_marks.promise_marked_after_its_disk, "vote against promise", "vote-or-promise"),
-    (late_marks.vote_marked_after_its_disk, "vote against promise", "vote-or-promise"),
+MUTANT_CASES = (
+    (late_marks.promise_marked_after_disk_write, "vote against promise", "vote-or-promise"),
+    (late_marks.vote_marked_after_disk_write, "vote against promise", "vote-or-promise"),
     (mutants_promises.acknowledges_despite_vote.apply, "vote against promise", "vote-or-promise"),
     (mutants_promises.acknowledgement_is_ignored.apply, "vote against promise", "vote-or-promise"),
     (mutants_lease.no_fence_budget.apply, "taking over", "single-writer"),
@@ -32,34 +32,36 @@ CAUGHT = (
 )
 
 
-def line(found: ExplorationResult) -> str:
-    how = "everything" if found.is_complete else f"every schedule of {found.depth} steps"
-    return f"{found.configuration}: {how}; {found.states} states, {found.transitions} steps taken, deepest {dict(found.steps)}"
+def format_result(result: ExplorationResult) -> str:
+    coverage = "everything" if result.is_complete else f"every schedule of {result.depth} steps"
+    return f"{result.configuration}: {coverage}; {result.states} states, {result.transitions} steps taken, deepest {dict(result.steps)}"
 
 
 @pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=lambda configuration: configuration.name)
-def test_no_order_of_steps_breaks_anything(configuration: Configuration) -> None:
-    found = explore(configuration, STATES)
-    sys.stdout.write(f"{line(found)}\n")
-    assert found.violation is None, "\n".join(("", found.violation.sentence, *found.violation.schedule))
-    assert found.is_complete or found.states > STATES
+def test_no_order_of_steps_violates_an_invariant(configuration: Configuration) -> None:
+    result = explore(configuration, MAX_STATES)
+    sys.stdout.write(f"{format_result(result)}\n")
+    assert result.violation is None, "\n".join(("", result.violation.sentence, *result.violation.schedule))
+    assert result.is_complete or result.states > MAX_STATES
 
 
-def test_eight_steps_of_each_of_two_members_are_reached() -> None:
-    found = explore(BY_NAME["taking over"], 4 * STATES)
-    assert found.depth >= 2 * STEPS_OF_A_MEMBER
-    assert min(found.steps.values()) >= STEPS_OF_A_MEMBER, line(found)
+def test_exploration_reaches_eight_steps_for_each_of_two_members() -> None:
+    result = explore(BY_NAME["taking over"], 4 * MAX_STATES)
+    assert result.depth >= 2 * STEPS_PER_MEMBER
+    assert min(result.steps.values()) >= STEPS_PER_MEMBER, format_result(result)
 
 
-@pytest.mark.parametrize(("rule", "configuration", "invariant"), CAUGHT, ids=[rule.__name__ for rule, _, _ in CAUGHT])
-def test_a_rule_taken_away_is_missed(rule: Callable[[], AbstractContextManager[None]], configuration: str, invariant: str) -> None:
-    with rule():
-        found = explore(BY_NAME[configuration], STATES)
-    assert found.violation is not None
-    assert found.violation.invariant == invariant
-    assert len(found.violation.schedule) <= found.depth + 1
+@pytest.mark.parametrize(("mutant", "configuration", "invariant"), MUTANT_CASES, ids=[mutant.__name__ for mutant, _, _ in MUTANT_CASES])
+def test_removing_a_safety_rule_causes_a_violation(
+    mutant: Callable[[], AbstractContextManager[None]], configuration: str, invariant: str
+) -> None:
+    with mutant():
+        result = explore(BY_NAME[configuration], MAX_STATES)
+    assert result.violation is not None
+    assert result.violation.invariant == invariant
+    assert len(result.violation.schedule) <= result.depth + 1
 
 
-def test_the_same_search_finds_the_same() -> None:
+def test_exploration_is_deterministic() -> None:
     first, second = (explore(BY_NAME["vote against promise"], 2000) for _ in range(2))
     assert (first.states, first.transitions, first.steps) == (second.states, second.transitions, second.steps)

@@ -16,15 +16,15 @@ from agent.simulation.directed.schedule import DirectedSchedule
 from agent.simulation.mutants import catalogue as mutants
 from agent.simulation.mutants import hunting
 from agent.simulation.mutants.mutant import Mutant
-from tests.simulation.caught import FILE
+from tests.simulation.caught import CAUGHT_SEEDS_FILE
 
-KNOWN: dict[str, int] = json.loads(FILE.read_text(encoding="utf-8"))
-SMOKE = tuple(mutant for mutant in mutants.MUTANTS if KNOWN.get(mutant.name) == 0)[:4]
+CAUGHT_SEEDS: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text(encoding="utf-8"))
+SMOKE_MUTANTS = tuple(mutant for mutant in mutants.MUTANTS if CAUGHT_SEEDS.get(mutant.name) == 0)[:4]
 
 
 def assert_caught(mutant: Mutant) -> None:
     with run.quiet():
-        seed = KNOWN.get(mutant.name)
+        seed = CAUGHT_SEEDS.get(mutant.name)
         if seed is not None and mutants.run_mutated(mutant, seed).violation == mutant.invariant:
             return
         result = hunting.check_mutant(mutant.name)
@@ -32,35 +32,35 @@ def assert_caught(mutant: Mutant) -> None:
         pytest.fail(f"{mutant.name} survived {result.runs} runs: {mutant.sentence} {mutant.invariant} should have broken", pytrace=False)
 
 
-@pytest.mark.parametrize("mutant", SMOKE, ids=lambda mutant: mutant.name)
-def test_some_mutants_are_caught_at_once(mutant: Mutant) -> None:
+@pytest.mark.parametrize("mutant", SMOKE_MUTANTS, ids=lambda mutant: mutant.name)
+def test_some_mutants_are_caught_by_the_first_seed(mutant: Mutant) -> None:
     assert_caught(mutant)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("mutant", [each for each in mutants.MUTANTS if each not in SMOKE], ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize("mutant", [mutant for mutant in mutants.MUTANTS if mutant not in SMOKE_MUTANTS], ids=lambda mutant: mutant.name)
 def test_every_mutant_is_caught(mutant: Mutant) -> None:
     assert_caught(mutant)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("schedule", directed.SCHEDULES, ids=lambda schedule: schedule.name)
-def test_the_whole_agent_passes_each_directed_schedule(schedule: DirectedSchedule) -> None:
+def test_unmodified_agent_passes_each_directed_schedule(schedule: DirectedSchedule) -> None:
     with run.quiet():
         world = directed.build_world(schedule, 0, keeps_trace=True)
-        ending = run.run_world(world)
-        if ending.violation is not None:
-            told = f"{schedule.name} ({schedule.sentence}): {ending.violation}: {ending.sentence}"
-            pytest.fail(f"{told}\n\n{trace.format_failure(world)}", pytrace=False)
+        result = run.run_world(world)
+        if result.violation is not None:
+            summary = f"{schedule.name} ({schedule.sentence}): {result.violation}: {result.sentence}"
+            pytest.fail(f"{summary}\n\n{trace.format_failure(world)}", pytrace=False)
 
 
-def test_there_are_thirty_and_each_names_its_own_rule() -> None:
+def test_there_are_at_least_thirty_distinct_mutants() -> None:
     assert len(mutants.MUTANTS) >= 30
     assert len(mutants.BY_NAME) == len(mutants.MUTANTS)
     assert len({mutant.sentence for mutant in mutants.MUTANTS}) == len(mutants.MUTANTS)
     assert all(mutant.schedule is None or mutant.schedule in directed.BY_NAME for mutant in mutants.MUTANTS)
 
 
-def test_what_is_known_is_about_mutants_that_are_there() -> None:
-    assert set(KNOWN) <= set(mutants.BY_NAME)
+def test_recorded_seeds_refer_only_to_existing_mutants() -> None:
+    assert set(CAUGHT_SEEDS) <= set(mutants.BY_NAME)

@@ -9,24 +9,24 @@ import pytest
 from agent.simulation import faults, run
 from agent.simulation.plan import Plan
 from agent.toolkit import codec
-from tests.simulation.failing import PLANS, complaint
+from tests.simulation.failing import PLANS, failure_report
 
-FILES = sorted(PLANS.glob("*.json"))
-
-
-def test_there_are_some() -> None:
-    assert FILES
+PLAN_FILES = sorted(PLANS.glob("*.json"))
 
 
-@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
-def test_what_broke_once_holds(file: Path) -> None:
+def test_saved_plans_exist() -> None:
+    assert PLAN_FILES
+
+
+@pytest.mark.parametrize("file", PLAN_FILES, ids=lambda file: file.stem)
+def test_saved_plan_violates_no_invariant(file: Path) -> None:
     with run.quiet():
-        found = complaint(codec.loads(Plan, file.read_bytes()), tries=0)
-    if found is not None:
-        pytest.fail(found, pytrace=False)
+        report = failure_report(codec.loads(Plan, file.read_bytes()), tries=0)
+    if report is not None:
+        pytest.fail(report, pytrace=False)
 
 
-@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
-def test_a_plan_is_readable_and_knows_its_faults(file: Path) -> None:
+@pytest.mark.parametrize("file", PLAN_FILES, ids=lambda file: file.stem)
+def test_saved_plan_parses_and_uses_only_known_faults(file: Path) -> None:
     plan = codec.loads(Plan, file.read_bytes())
     assert {fault.kind for fault in plan.faults} <= set(faults.KINDS)

@@ -16,7 +16,7 @@ from agent.simulation.pool import parallel_map
 
 SEEDS = (2, 5, 7)
 
-DIGESTS = """
+DIGEST_SCRIPT = """
 import sys
 from tests.simulation.test_run import digest_of
 from agent.simulation import run
@@ -28,47 +28,49 @@ with run.quiet():
 
 def digest_of(seed: int) -> str:
     """Return a digest of the seed's whole trace and of its result."""
-    _, ending = run.run_traced(run.draw(seed))
-    told = "\n".join(map(str, ending.trace))
-    return f"{seed} {hashlib.sha256(told.encode()).hexdigest()} {len(ending.trace)} {ending.events} {ending.at_s!r} {ending.healed_s!r}"
+    _, result = run.run_traced(run.draw(seed))
+    trace_text = "\n".join(map(str, result.trace))
+    return (
+        f"{seed} {hashlib.sha256(trace_text.encode()).hexdigest()} {len(result.trace)} {result.events} {result.at_s!r} {result.healed_s!r}"
+    )
 
 
-def digests_elsewhere(hash_seed: str, seeds: Sequence[int]) -> list[str]:
+def digests_in_subprocess(hash_seed: str, seeds: Sequence[int]) -> list[str]:
     """Return the digests from a new interpreter, whose hash seed changes the order of sets of strings."""
-    done = subprocess.run(
-        [sys.executable, "-c", DIGESTS, *map(str, seeds)],
+    process = subprocess.run(
+        [sys.executable, "-c", DIGEST_SCRIPT, *map(str, seeds)],
         env=os.environ | {"PYTHONHASHSEED": hash_seed},
         check=True,
         capture_output=True,
         text=True,
     )
-    return done.stdout.splitlines()
+    return process.stdout.splitlines()
 
 
 @pytest.mark.slow
-def test_one_seed_is_one_run_in_any_interpreter() -> None:
-    here = digests_elsewhere("1", SEEDS)
-    assert len(set(here)) == len(SEEDS), "traces of different seeds are different"
-    assert digests_elsewhere("2", SEEDS[::-1]) == here[::-1], "a run depends on the order of sets, or on the runs before it"
+def test_seed_produces_the_same_run_in_any_interpreter() -> None:
+    digests = digests_in_subprocess("1", SEEDS)
+    assert len(set(digests)) == len(SEEDS), "traces of different seeds are different"
+    assert digests_in_subprocess("2", SEEDS[::-1]) == digests[::-1], "a run depends on the order of sets, or on the runs before it"
 
 
-def test_the_number_of_processes_changes_nothing() -> None:
+def test_result_does_not_depend_on_the_number_of_processes() -> None:
     command = [sys.executable, "-m", "agent", "simulate", "--runs", "4", "--seed", "20", "--output", "json"]
-    told = []
+    reports = []
     for jobs in ("1", "3"):
-        done = subprocess.run([*command, "--jobs", jobs], check=True, capture_output=True, text=True)
-        answer = json.loads(done.stdout)
-        told.append({name: value for name, value in answer.items() if "second" not in name})
-    assert told[0] == told[1]
-    assert told[0]["runs"] == 4
+        process = subprocess.run([*command, "--jobs", jobs], check=True, capture_output=True, text=True)
+        report = json.loads(process.stdout)
+        reports.append({name: value for name, value in report.items() if "second" not in name})
+    assert reports[0] == reports[1]
+    assert reports[0]["runs"] == 4
 
 
-def test_a_trace_is_not_part_of_the_run() -> None:
+def test_tracing_does_not_change_the_run() -> None:
     with run.quiet():
-        plain = run.run(run.draw(6))
+        untraced = run.run(run.draw(6))
         (_, traced) = run.run_traced(run.draw(6))
-    assert (plain.events, plain.at_s, plain.healed_s) == (traced.events, traced.at_s, traced.healed_s)
+    assert (untraced.events, untraced.at_s, untraced.healed_s) == (traced.events, traced.at_s, traced.healed_s)
 
 
-def test_work_is_spread_over_processes_and_all_is_done() -> None:
+def test_parallel_map_processes_every_item() -> None:
     assert sorted(parallel_map(abs, range(-20, 0), 3)) == list(range(1, 21))

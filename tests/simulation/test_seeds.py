@@ -8,27 +8,27 @@ from __future__ import annotations
 import pytest
 
 from agent.simulation import run
-from tests.simulation.failing import complaint
+from tests.simulation.failing import failure_report
 
 RUNS = 200
-SMOKE = 20
-PART = 30
-PARTS = tuple(range(first, min(first + PART, RUNS)) for first in range(SMOKE, RUNS, PART))
+SMOKE_RUNS = 20
+BATCH_SIZE = 30
+BATCHES = tuple(range(first, min(first + BATCH_SIZE, RUNS)) for first in range(SMOKE_RUNS, RUNS, BATCH_SIZE))
 """Each batch is a separate test, so that the batches can run in parallel."""
 
 
-def keep_all(seeds: range) -> None:
+def assert_no_violation(seeds: range) -> None:
     with run.quiet():
         for seed in seeds:
-            if (found := complaint(run.draw(seed))) is not None:
-                pytest.fail(found, pytrace=False)
+            if (report := failure_report(run.draw(seed))) is not None:
+                pytest.fail(report, pytrace=False)
 
 
-def test_the_first_seeds_break_nothing() -> None:
-    keep_all(range(SMOKE))
+def test_first_seeds_violate_no_invariant() -> None:
+    assert_no_violation(range(SMOKE_RUNS))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seeds", PARTS, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
-def test_no_seed_breaks_anything(seeds: range) -> None:
-    keep_all(seeds)
+@pytest.mark.parametrize("seeds", BATCHES, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
+def test_remaining_seeds_violate_no_invariant(seeds: range) -> None:
+    assert_no_violation(seeds)

@@ -11,7 +11,7 @@ import pytest
 from agent.decision import lease
 from agent.decision.lease import CountedVote, LeaseRecord, LeaseState, Terms
 from agent.decision.transaction import Entry
-from tests.simulation.without_operation import OPERATIONS, without
+from tests.simulation.without_operation import OPERATIONS, takeover_without
 
 RECORD = LeaseRecord(
     group="g",
@@ -26,32 +26,32 @@ RECORD = LeaseRecord(
     votes_needed=2,
 )
 
-WITHIN_S = 60.0
+SLOW_THRESHOLD_S = 60.0
 """A search that takes longer than this is reported."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_an_operation_less_is_noticed(operation: str) -> None:
-    began_s = time.monotonic()
+def test_omitting_an_operation_causes_a_violation(operation: str) -> None:
+    started_s = time.monotonic()
     command = [sys.executable, "-m", "tests.simulation.without_operation", operation]
-    done = subprocess.run(command, check=False, capture_output=True, text=True)
-    took_s = time.monotonic() - began_s
-    assert done.returncode == 1, f"no violation within {took_s:.0f} s: {done.stdout}{done.stderr}"
-    assert done.stderr == ""
-    for word in (" breaks ", "Each line is an event", "Consul (led by", "h1: service"):
-        assert word in done.stdout, done.stdout
-    if took_s > WITHIN_S:
-        sys.stdout.write(f"without {operation}: detected after {took_s:.0f} s\n")
+    process = subprocess.run(command, check=False, capture_output=True, text=True)
+    elapsed_s = time.monotonic() - started_s
+    assert process.returncode == 1, f"no violation within {elapsed_s:.0f} s: {process.stdout}{process.stderr}"
+    assert process.stderr == ""
+    for fragment in (" breaks ", "Each line is an event", "Consul (led by", "h1: service"):
+        assert fragment in process.stdout, process.stdout
+    if elapsed_s > SLOW_THRESHOLD_S:
+        sys.stdout.write(f"without {operation}: detected after {elapsed_s:.0f} s\n")
 
 
-def test_one_operation_is_left_out_and_the_others_stay() -> None:
+def test_exactly_the_named_operation_is_omitted() -> None:
     entry = Entry(b"", 7, "s1")
     votes = (CountedVote("h2", 3), CountedVote("h3", 4))
-    whole = lease.takeover_transaction(RECORD, "s2", entry, votes)
-    for name, is_it in OPERATIONS.items():
-        less = without(name)(RECORD, "s2", entry, votes)
-        left_out = [each for each in whole if each not in less]
-        assert len(less) == len(whole) - 1
-        assert [is_it(each, lease.lease_key(RECORD.group)) for each in left_out] == [True]
-    assert len(whole) == len(OPERATIONS) + 1, "two votes, one operation of each other kind"
+    complete = lease.takeover_transaction(RECORD, "s2", entry, votes)
+    for name, matches in OPERATIONS.items():
+        reduced = takeover_without(name)(RECORD, "s2", entry, votes)
+        omitted = [operation for operation in complete if operation not in reduced]
+        assert len(reduced) == len(complete) - 1
+        assert [matches(operation, lease.lease_key(RECORD.group)) for operation in omitted] == [True]
+    assert len(complete) == len(OPERATIONS) + 1, "two votes, one operation of each other kind"

@@ -18,9 +18,9 @@ from agent.simulation import run, trace
 from agent.simulation.directed import catalogue as directed
 from agent.simulation.mutants import patching
 from agent.simulation.pool import cpu_count, parallel_map
-from tests.simulation.failing import LAST_LINES, complaint
+from tests.simulation.failing import TRACE_TAIL_LINES, failure_report
 
-VARIANTS = 3
+VARIANTS_PER_SCHEDULE = 3
 SEEDS = 400
 
 OPERATIONS: dict[str, Callable[[Operation, str], bool]] = {
@@ -39,59 +39,61 @@ CAUGHT_BY = {
 }
 """The directed schedule that detects each omission. It is tried first, because the others take longer to find the same violation."""
 
-Try = tuple[str | None, int]
+Attempt = tuple[str | None, int]
 """The name of a directed schedule, or None for the seed's random plan, and a seed."""
 
 
 def main(name: str) -> int:
     """Search for a violation, and return the exit code."""
-    tries: list[Try] = [(CAUGHT_BY[name], 0)]
-    tries += [(schedule.name, seed) for seed in range(VARIANTS) for schedule in directed.SCHEDULES]
-    tries += [(None, seed) for seed in range(SEEDS)]
+    attempts: list[Attempt] = [(CAUGHT_BY[name], 0)]
+    attempts += [(schedule.name, seed) for seed in range(VARIANTS_PER_SCHEDULE) for schedule in directed.SCHEDULES]
+    attempts += [(None, seed) for seed in range(SEEDS)]
     with (
         run.quiet(),
-        patching.patch_everywhere(lease.takeover_transaction, without(name)),
-        closing(parallel_map(broken_in, tries, cpu_count())) as found,
+        patching.patch_everywhere(lease.takeover_transaction, takeover_without(name)),
+        closing(parallel_map(attempt_if_failing, attempts, cpu_count())) as results,
     ):
-        failed = next((each for each in found if each is not None), None)
+        failed = next((result for result in results if result is not None), None)
     if failed is None:
         return 0
-    with run.quiet(), patching.patch_everywhere(lease.takeover_transaction, without(name)):
-        sys.stdout.write(f"{told(failed)}\n")
+    with run.quiet(), patching.patch_everywhere(lease.takeover_transaction, takeover_without(name)):
+        sys.stdout.write(f"{format_failure(failed)}\n")
     return 1
 
 
-def without(name: str) -> Callable[..., Transaction]:
+def takeover_without(name: str) -> Callable[..., Transaction]:
     """Return a version of `lease.takeover_transaction` that omits the first operation of the named type."""
-    real = lease.takeover_transaction
-    is_left_out = OPERATIONS[name]
+    original = lease.takeover_transaction
+    is_omitted = OPERATIONS[name]
 
-    @functools.wraps(real)
+    @functools.wraps(original)
     def takeover(record: LeaseRecord, session: str, entry: Entry, votes: tuple[CountedVote, ...]) -> Transaction:
-        whole = real(record, session, entry, votes)
-        left_out = next((number for number, each in enumerate(whole) if is_left_out(each, lease.lease_key(record.group))), None)
-        return whole if left_out is None else (*whole[:left_out], *whole[left_out + 1 :])
+        complete = original(record, session, entry, votes)
+        omitted_index = next(
+            (index for index, operation in enumerate(complete) if is_omitted(operation, lease.lease_key(record.group))), None
+        )
+        return complete if omitted_index is None else (*complete[:omitted_index], *complete[omitted_index + 1 :])
 
     return takeover
 
 
-def broken_in(attempt: Try) -> Try | None:
+def attempt_if_failing(attempt: Attempt) -> Attempt | None:
     """Run the attempt, and return it if it violates an invariant, or else None."""
     schedule, seed = attempt
-    ending = run.run(run.draw(seed)) if schedule is None else directed.run_schedule(directed.BY_NAME[schedule], seed)
-    return None if ending.violation is None else attempt
+    result = run.run(run.draw(seed)) if schedule is None else directed.run_schedule(directed.BY_NAME[schedule], seed)
+    return None if result.violation is None else attempt
 
 
-def told(attempt: Try) -> str:
+def format_failure(attempt: Attempt) -> str:
     """Run the failing attempt again, and return a report with its trace."""
     schedule, seed = attempt
     if schedule is None:
-        return complaint(run.draw(seed)) or "the violation could not be reproduced"
+        return failure_report(run.draw(seed)) or "the violation could not be reproduced"
     world = directed.build_world(directed.BY_NAME[schedule], seed, keeps_trace=True)
-    ending = run.run_world(world)
-    story = directed.BY_NAME[schedule].sentence
-    how = f"schedule {schedule} ({story}), variant {seed}, breaks {ending.violation} at {ending.at_s:.3f} s: {ending.sentence}"
-    return f"{how}\n\n{trace.format_failure(world, LAST_LINES)}"
+    result = run.run_world(world)
+    description = directed.BY_NAME[schedule].sentence
+    summary = f"schedule {schedule} ({description}), variant {seed}, breaks {result.violation} at {result.at_s:.3f} s: {result.sentence}"
+    return f"{summary}\n\n{trace.format_failure(world, TRACE_TAIL_LINES)}"
 
 
 if __name__ == "__main__":

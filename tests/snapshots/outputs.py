@@ -80,9 +80,9 @@ def paused() -> View:
 
 
 def crashed(view: View) -> View:
-    own = replace(view.members["pg1"], state=ServiceState.DOWN, last_error="FATAL: could not write to file: Input/output error")
+    local_member = replace(view.members["pg1"], state=ServiceState.DOWN, last_error="FATAL: could not write to file: Input/output error")
     service = ServiceView(ServiceState.DOWN, polled_at=NOW, since=NOW.after(-2.0), position=view.service.position, sealed=True)
-    return replace(view, service=service, members={**view.members, "pg1": own})
+    return replace(view, service=service, members={**view.members, "pg1": local_member})
 
 
 def unreachable(view: View, name: str) -> View:
@@ -97,8 +97,8 @@ def stalled() -> View:
 
 def as_standby(view: View) -> View:
     """Return the same group as pg2 sees it."""
-    own = view.members["pg2"]
-    service = ServiceView(ServiceState.STANDBY, polled_at=NOW, position=own.position, upstream="pg1", receiving=True, sealed=True)
+    local_member = view.members["pg2"]
+    service = ServiceView(ServiceState.STANDBY, polled_at=NOW, position=local_member.position, upstream="pg1", receiving=True, sealed=True)
     return replace(view, node="pg2", held_lease=None, service=service, fences=FenceView(view.fences.available, watchdog_alive=True))
 
 
@@ -113,13 +113,13 @@ def with_member(view: View, name: str, **changes: Any) -> View:
     return replace(view, members={**view.members, name: replace(view.members[name], **changes)})
 
 
-def current(view: View) -> View:
+def with_current_agents(view: View) -> View:
     """Return the view with agents that support orders and have been running for a while. The standbys of a paused group do not stream."""
     assert view.lease.record is not None
     is_paused = view.lease.record.paused
     for name, member in view.members.items():
-        known = NodeEpochState(3, 2, view.lease.record.voters, was_primary=name == "pg1", leads=name == "pg1" and not is_paused)
-        view = with_member(view, name, epoch_state=known, receiving=member.receiving and not is_paused, last_write_wall_s=WALL_S - 80)
+        epoch_state = NodeEpochState(3, 2, view.lease.record.voters, was_primary=name == "pg1", leads=name == "pg1" and not is_paused)
+        view = with_member(view, name, epoch_state=epoch_state, receiving=member.receiving and not is_paused, last_write_wall_s=WALL_S - 80)
     assert view.lease.observed_lease is not None
     observed_lease = replace(view.lease.observed_lease, since=NOW.after(-75.0)) if is_paused else view.lease.observed_lease
     return replace(
@@ -131,7 +131,7 @@ def current(view: View) -> View:
 
 def lost_primary(sync_set: tuple[str, ...]) -> View:
     """Return a view in which the lease has expired and every other voter sees the primary down."""
-    view = unreachable(as_standby(current(healthy())), "pg1")
+    view = unreachable(as_standby(with_current_agents(healthy())), "pg1")
     assert view.lease.record is not None
     assert view.lease.observed_lease is not None
     lease = replace(
@@ -142,18 +142,20 @@ def lost_primary(sync_set: tuple[str, ...]) -> View:
     for name in ("pg2", "pg3"):
         view = with_member(view, name, receiving=False, upstream=None, stopped_for_epoch=3)
     votes = {name: VoteView(name, 8, 3, down=True) for name in ("pg2", "pg3", "edge1")}
-    look = Observation("pg1", 3, writable=False, since=NOW.after(-75.0), probed_at=NOW, sentence="PostgreSQL refuses connections")
-    return replace(view, lease=lease, votes=votes, observation=look)
+    observation = Observation("pg1", 3, writable=False, since=NOW.after(-75.0), probed_at=NOW, sentence="PostgreSQL refuses connections")
+    return replace(view, lease=lease, votes=votes, observation=observation)
 
 
 def emptied_coordinator() -> View:
     """Return a view in which the coordinator has lost its data and the primary continues in failsafe mode."""
-    view = as_standby(current(healthy()))
+    view = as_standby(with_current_agents(healthy()))
     return replace(view, lease=LeaseView(exists=False), highest_epoch=3, coordination=replace(view.coordination, went_back=True))
 
 
 def diverged() -> View:
-    view = with_member(current(healthy()), "pg3", diverged=Divergence("it has 3.1 MiB of writes that pg1 lacks", None, 3_250_000))
+    view = with_member(
+        with_current_agents(healthy()), "pg3", diverged=Divergence("it has 3.1 MiB of writes that pg1 lacks", None, 3_250_000)
+    )
     return with_member(
         with_member(view, "pg3", upstream=None, receiving=False), "pg2", rebuild=RebuildProgress("copying", 1 << 30, 4 << 30)
     )
@@ -161,7 +163,7 @@ def diverged() -> View:
 
 def in_two_sites() -> View:
     """Return a group in two sites as seen by pg3, the only node of the standby site."""
-    view = current(healthy())
+    view = with_current_agents(healthy())
     assert view.lease.record is not None
     group = replace(view.group, sites=Sites({"pg1": "east", "pg2": "east", "edge1": "east", "pg3": "west"})).with_active_site("east")
     lease = samples.lease(replace(view.lease.record, voters=group.voters, votes_needed=2))
@@ -173,14 +175,14 @@ def in_two_sites() -> View:
 def without_active_site(silent_s: float = 75.0, silent: tuple[str, ...] = ("pg1", "pg2", "edge1")) -> View:
     """Return a view in which the active site's coordinator is down, and the `silent` nodes send no heartbeats to the other one."""
     view = with_member(in_two_sites(), "pg3", receiving=not silent)
-    then = NOW.after(-silent_s)
+    last_contact = NOW.after(-silent_s)
     assert view.standby_site is not None
     assert view.lease.observed_lease is not None
-    stale = {name: replace(member, heartbeat_at=then) for name, member in view.members.items() if name != "pg3"}
+    stale = {name: replace(member, heartbeat_at=last_contact) for name, member in view.members.items() if name != "pg3"}
     return replace(
         view,
-        coordination=replace(view.coordination, last_read_at=then),
-        lease=replace(view.lease, observed_lease=replace(view.lease.observed_lease, since=then)),
+        coordination=replace(view.coordination, last_read_at=last_contact),
+        lease=replace(view.lease, observed_lease=replace(view.lease.observed_lease, since=last_contact)),
         members={**view.members, **stale},
         standby_site=replace(view.standby_site, members={**view.members, **{name: stale[name] for name in silent}}),
     )
@@ -214,18 +216,20 @@ def incidents() -> dict[str, View]:
 
 def _document(view: View, decision: Decision) -> StatusDocument:
     """Return the status as the agent composes it, having seen the group healthy until two seconds ago."""
-    outlook = decision.forecast
+    forecast = decision.forecast
     watch = GroupWatch()
     earlier = healthy()
-    group = build_group_status(view, decision.situation.value, state_report(view, decision), "", outlook.blocking, NOW)
-    blockers = tuple(reason.blocker.value for reason in outlook.reasons)
-    group = replace(group, blockers=blockers, reasons=reason_statuses(outlook.reasons), sync_wait=sync_wait_status(decision.sync_wait, NOW))
+    group = build_group_status(view, decision.situation.value, state_report(view, decision), "", forecast.blocking, NOW)
+    blockers = tuple(reason.blocker.value for reason in forecast.reasons)
+    group = replace(
+        group, blockers=blockers, reasons=reason_statuses(forecast.reasons), sync_wait=sync_wait_status(decision.sync_wait, NOW)
+    )
     watch.observe(replace(earlier, service=replace(earlier.service, polled_at=NOW.after(-2.0))), None, NOW.after(-2.0), WALL_S - 2)
     watch.observe(view, decision.sync_wait, NOW, WALL_S)
     base = samples.document()
     is_up = view.standby_site is not None or not decision.context.is_coordinator_unreachable
     coordination = replace(base.coordination, description="Consul at 192.0.2.10:8500", up=is_up)
-    groups = (watch.complete_status(group, view, outlook.candidates, NOW, advice(decision.context, WALL_S)),)
+    groups = (watch.complete_status(group, view, forecast.candidates, NOW, advice(decision.context, WALL_S)),)
     return replace(base, node=view.node, coordination=coordination, groups=groups, gates=(), ha=None)
 
 
@@ -291,4 +295,4 @@ def outputs() -> dict[str, str]:
     lines["details"] = _details()
     lines["notification"] = _notification()
     lines["history"] = iter(("$ quorate history", *_printed(history(_history(), 160), 160)))
-    return {f"{name}.txt": "\n".join(line.rstrip() for line in each).rstrip() + "\n" for name, each in lines.items()}
+    return {f"{name}.txt": "\n".join(line.rstrip() for line in snapshot_lines).rstrip() + "\n" for name, snapshot_lines in lines.items()}

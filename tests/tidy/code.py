@@ -42,7 +42,7 @@ class Module:
     def is_package(self) -> bool:
         return self.path.endswith("__init__.py")
 
-    def at(self, node: ast.AST) -> str:
+    def location(self, node: ast.AST) -> str:
         """Return `path:line` of a node, for messages."""
         return f"{self.path}:{getattr(node, 'lineno', 1)}"
 
@@ -65,17 +65,17 @@ def files() -> tuple[str, ...]:
 
     It walks the tree instead of running git, which would refuse a checkout that another user owns.
     """
-    found = []
-    for folder, folders, names in os.walk(ROOT):
-        folders[:] = sorted(name for name in folders if not is_ignored(name))
-        found += [str((Path(folder) / name).relative_to(ROOT)) for name in sorted(names) if not is_ignored(name)]
-    return tuple(found)
+    paths = []
+    for directory, directories, names in os.walk(ROOT):
+        directories[:] = sorted(name for name in directories if not is_ignored(name))
+        paths += [str((Path(directory) / name).relative_to(ROOT)) for name in sorted(names) if not is_ignored(name)]
+    return tuple(paths)
 
 
 @functools.cache
-def modules(*folders: str) -> tuple[Module, ...]:
+def modules(*directories: str) -> tuple[Module, ...]:
     """Return the non-empty Python modules below these directories."""
-    paths = [path for path in files() if path.endswith(".py") and path.split("/")[0] in folders]
+    paths = [path for path in files() if path.endswith(".py") and path.split("/")[0] in directories]
     return tuple(module for module in map(module_at, paths) if module.text.strip())
 
 
@@ -114,7 +114,7 @@ def functions(module: Module) -> Iterator[Function]:
             yield node
 
 
-def length(function: Function) -> int:
+def line_count(function: Function) -> int:
     """Return the number of lines of a function, excluding its docstring."""
     assert function.end_lineno is not None
     lines = function.end_lineno - function.lineno + 1
@@ -132,10 +132,10 @@ def imports(module: Module) -> Iterator[tuple[ast.AST, str]]:
         elif isinstance(node, ast.ImportFrom):
             base = _absolute(module, node)
             names = {f"{base}.{alias.name}" for alias in node.names}
-            yield from ((node, name if _is_ours(name) else base) for name in sorted(names))
+            yield from ((node, name if _is_project_module(name) else base) for name in sorted(names))
 
 
-def _is_ours(name: str) -> bool:
+def _is_project_module(name: str) -> bool:
     path = ROOT / name.replace(".", "/")
     return path.with_suffix(".py").is_file() or (path / "__init__.py").is_file()
 
@@ -162,26 +162,26 @@ def dotted(node: ast.AST) -> str:
     return ""
 
 
-def origins(module: Module) -> dict[str, str]:
+def import_origins(module: Module) -> dict[str, str]:
     """Map each imported name to its origin, such as {"sleep": "time.sleep"} after `from time import sleep`."""
-    known: dict[str, str] = {}
+    imported: dict[str, str] = {}
     for node in module.nodes:
         if isinstance(node, ast.Import):
-            known |= {
+            imported |= {
                 alias.asname or alias.name.split(".")[0]: alias.name if alias.asname else alias.name.split(".")[0] for alias in node.names
             }
         elif isinstance(node, ast.ImportFrom) and node.level == 0:
-            known |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
-    return known
+            imported |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
+    return imported
 
 
-def real_name(node: ast.AST, known: dict[str, str]) -> str:
+def resolved_name(node: ast.AST, imported: dict[str, str]) -> str:
     """Return an expression's dotted name with import aliases resolved, or an empty string if it does not start with an import."""
     first, dot, rest = dotted(node).partition(".")
-    return f"{known[first]}{dot}{rest}" if first in known else ""
+    return f"{imported[first]}{dot}{rest}" if first in imported else ""
 
 
-def want_none(complaints: Iterable[str]) -> None:
+def assert_no_problems(problems: Iterable[str]) -> None:
     """Fail the test if there are any problems, and list them one per line."""
-    if found := list(complaints):
-        pytest.fail("\n".join(found), pytrace=False)
+    if messages := list(problems):
+        pytest.fail("\n".join(messages), pytrace=False)

@@ -12,10 +12,10 @@ from tests.tidy import code, rules
 MEDIAN_FUNCTION_LINES = 7
 
 
-def measure(*folders: str) -> str:
+def measure(*directories: str) -> str:
     """Return a line with the number and length of the functions and modules in these directories."""
-    modules = code.modules(*folders)
-    functions = sorted(code.length(function) for module in modules for function in code.functions(module))
+    modules = code.modules(*directories)
+    functions = sorted(code.line_count(function) for module in modules for function in code.functions(module))
     lines = sorted(module.text.count("\n") for module in modules)
     return (
         f"{len(functions)} functions: median {statistics.median(functions):.0f}, p90 {functions[len(functions) * 9 // 10]},"
@@ -26,7 +26,10 @@ def measure(*folders: str) -> str:
 
 def main() -> None:
     """Print the statistics of the product and of the tests."""
-    print(f"code size (median function {MEDIAN_FUNCTION_LINES}, at most {rules.FUNCTION_LINES}; modules at most {rules.MODULE_LINES}):")
+    print(
+        f"code size (median function {MEDIAN_FUNCTION_LINES}, at most {rules.MAX_FUNCTION_LINES}; "
+        f"modules at most {rules.MAX_MODULE_LINES}):"
+    )
     print(f"  product  {measure(*code.PRODUCT)}")
     print(f"  tests    {measure('tests')}")
 

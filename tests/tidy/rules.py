@@ -12,25 +12,25 @@ from collections.abc import Callable, Iterator
 from tests.tidy import code
 from tests.tidy.code import Module
 
-FUNCTION_LINES = 60
-MODULE_LINES = 800
+MAX_FUNCTION_LINES = 60
+MAX_MODULE_LINES = 800
 
-CLOCK_HOMES = ("agent/toolkit/clock.py", "agent/watchdog/", "agent/simulation/")
+MAY_READ_CLOCKS = ("agent/toolkit/clock.py", "agent/watchdog/", "agent/simulation/")
 CLOCK_READERS = re.compile(
     r"time\.(time|monotonic|perf_counter|process_time|thread_time|clock_gettime)(_ns)?"
     r"|(datetime\.)?datetime\.(now|utcnow|today)|(datetime\.)?date\.today"
     r"|random(\..+)?|secrets(\..+)?|uuid\.uuid[14]|os\.urandom|os\.getrandom"
 )
-CHECKS_READ = {"time.monotonic", "time.time"}
+CLOCKS_FOR_CHECKS = {"time.monotonic", "time.time"}
 """A check has no Clock, so that plugins do not depend on the agent. It needs the wall clock for certificate expiry."""
-PRINT_HOMES = ("agent/cli/", "agent/__main__.py", "agent/watchdog/__main__.py")
+MAY_PRINT = ("agent/cli/", "agent/__main__.py", "agent/watchdog/__main__.py")
 SKIPS = re.compile(
     r"pytest\.(skip|xfail|importorskip|mark\.(skip|skipif|xfail))|unittest\.(skip|skipIf|skipUnless|SkipTest|case\.SkipTest)"
 )
-SKIP_HOME = "tests/plugins/left_out.py"
-GIVERS = re.compile(r"(os|shutil)\.[fl]?chown")
-GIVING_HOMES = ("actions/ownership.py", "tests/servers/giving.py")
-WAIT_HOMES = ("tests/polling.py", "tests/lab/")
+SKIP_MODULE = "tests/plugins/left_out.py"
+CHOWN_FUNCTIONS = re.compile(r"(os|shutil)\.[fl]?chown")
+MAY_CHOWN = ("actions/ownership.py", "tests/servers/giving.py")
+MAY_SLEEP = ("tests/polling.py", "tests/lab/")
 
 Rule = Callable[[Module], Iterator[str]]
 
@@ -38,17 +38,17 @@ Rule = Callable[[Module], Iterator[str]]
 def short_functions(module: Module) -> Iterator[str]:
     """A function has at most 60 lines without its docstring."""
     for function in code.functions(module):
-        if (lines := code.length(function)) > FUNCTION_LINES:
-            yield f"{module.at(function)}: {function.name} has {lines} lines; {FUNCTION_LINES} at most"
+        if (lines := code.line_count(function)) > MAX_FUNCTION_LINES:
+            yield f"{module.location(function)}: {function.name} has {lines} lines; {MAX_FUNCTION_LINES} at most"
 
 
 def short_modules(module: Module) -> Iterator[str]:
     """A module of the product has at most 800 lines."""
-    if (lines := module.text.count("\n")) > MODULE_LINES:
-        yield f"{module.path}: {lines} lines; {MODULE_LINES} at most"
+    if (lines := module.text.count("\n")) > MAX_MODULE_LINES:
+        yield f"{module.path}: {lines} lines; {MAX_MODULE_LINES} at most"
 
 
-def docstring_on_top(module: Module) -> Iterator[str]:
+def module_docstring(module: Module) -> Iterator[str]:
     """Every module has a docstring, except unit test files, whose name is enough."""
     is_unit_test = module.path.startswith("tests/unit/") and "/test_" in module.path
     if not is_unit_test and not ast.get_docstring(module.tree):
@@ -60,34 +60,34 @@ def public_docstrings(module: Module) -> Iterator[str]:
     for node in module.tree.body:
         is_public = isinstance(node, (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)) and not node.name.startswith("_")
         if is_public and not ast.get_docstring(node):  # type: ignore[arg-type]  # is_public checked the type
-            yield f"{module.at(node)}: {node.name} is part of a contract and has no docstring"  # type: ignore[attr-defined]
+            yield f"{module.location(node)}: {node.name} is part of a contract and has no docstring"  # type: ignore[attr-defined]
 
 
 def no_clocks(module: Module) -> Iterator[str]:
     """Only agent/toolkit/clock.py, the watchdog and the simulator use clocks or randomness. A check may use time.monotonic."""
-    if module.path.startswith(CLOCK_HOMES):
+    if module.path.startswith(MAY_READ_CLOCKS):
         return
-    known = code.origins(module)
+    imported = code.import_origins(module)
     for node in module.nodes:
-        name = code.real_name(node, known) if isinstance(node, (ast.Attribute, ast.Name)) and isinstance(node.ctx, ast.Load) else ""
-        if CLOCK_READERS.fullmatch(name) and not (module.path.startswith("checks/") and name in CHECKS_READ):
-            yield f"{module.at(node)}: {name}: take a Clock instead (agent/toolkit/clock.py)"
+        name = code.resolved_name(node, imported) if isinstance(node, (ast.Attribute, ast.Name)) and isinstance(node.ctx, ast.Load) else ""
+        if CLOCK_READERS.fullmatch(name) and not (module.path.startswith("checks/") and name in CLOCKS_FOR_CHECKS):
+            yield f"{module.location(node)}: {name}: take a Clock instead (agent/toolkit/clock.py)"
         if (
             isinstance(node, ast.Call)
             and isinstance(node.func, ast.Attribute)
             and node.func.attr == "time"
             and not (node.args or node.keywords)
         ):
-            yield f"{module.at(node)}: an event loop's time(): take a Clock instead (agent/toolkit/clock.py)"
+            yield f"{module.location(node)}: an event loop's time(): take a Clock instead (agent/toolkit/clock.py)"
 
 
 def no_prints(module: Module) -> Iterator[str]:
     """Only the command line and the watchdog's entry point may print."""
-    if module.path.startswith(PRINT_HOMES):
+    if module.path.startswith(MAY_PRINT):
         return
     for node in module.nodes:
         if isinstance(node, ast.Call) and code.called_name(node) == "print":
-            yield f"{module.at(node)}: print: log it, or return it"
+            yield f"{module.location(node)}: print: log it, or return it"
 
 
 def no_swallowed_errors(module: Module) -> Iterator[str]:
@@ -99,10 +99,10 @@ def no_swallowed_errors(module: Module) -> Iterator[str]:
         ):
             caught = node.type.elts if isinstance(node.type, ast.Tuple) else [node.type]
             if any(kind is None or code.dotted(kind) in broad for kind in caught):
-                yield f"{module.at(node)}: an error of any kind is swallowed"
+                yield f"{module.location(node)}: an error of any kind is swallowed"
         suppressed = node.args if isinstance(node, ast.Call) and code.called_name(node).endswith("suppress") else []
         if any(code.dotted(kind) in broad - {""} for kind in suppressed):
-            yield f"{module.at(node)}: an error of any kind is swallowed"
+            yield f"{module.location(node)}: an error of any kind is swallowed"
 
 
 def _is_ellipsis(node: ast.stmt) -> bool:
@@ -111,40 +111,43 @@ def _is_ellipsis(node: ast.stmt) -> bool:
 
 def no_fixed_sleeps(module: Module) -> Iterator[str]:
     """Tests poll (tests/polling.py) or move a fake clock; only the lab may wait for real time to pass."""
-    if module.path.startswith(WAIT_HOMES):
+    if module.path.startswith(MAY_SLEEP):
         return
-    known = code.origins(module)
+    imported = code.import_origins(module)
     for node in module.nodes:
-        name = code.real_name(node.func, known) if isinstance(node, ast.Call) else ""
-        if name == "time.sleep" or (name == "asyncio.sleep" and isinstance(node, ast.Call) and _waits(node)):
-            yield f"{module.at(node)}: {name}: use tests.polling (eventually, eventually_async), or an Event that is never set"
+        name = code.resolved_name(node.func, imported) if isinstance(node, ast.Call) else ""
+        if name == "time.sleep" or (name == "asyncio.sleep" and isinstance(node, ast.Call) and _has_nonzero_delay(node)):
+            yield f"{module.location(node)}: {name}: use tests.polling (eventually, eventually_async), or an Event that is never set"
 
 
-def _waits(call: ast.Call) -> bool:
+def _has_nonzero_delay(call: ast.Call) -> bool:
     return bool(call.args) and isinstance(call.args[0], ast.Constant) and bool(call.args[0].value)
 
 
 def no_silent_skips(module: Module) -> Iterator[str]:
     """Tests may be skipped only through tests/plugins/left_out.py, so that every skip is reported."""
-    if module.path == SKIP_HOME:
+    if module.path == SKIP_MODULE:
         return
-    known = code.origins(module)
+    imported = code.import_origins(module)
     for node in module.nodes:
-        if isinstance(node, (ast.Attribute, ast.Name)) and SKIPS.fullmatch(code.real_name(node, known)):
-            yield f"{module.at(node)}: {code.real_name(node, known)}: use left_out, require_part or does_not_apply of {SKIP_HOME}"
+        if isinstance(node, (ast.Attribute, ast.Name)) and SKIPS.fullmatch(code.resolved_name(node, imported)):
+            yield (
+                f"{module.location(node)}: {code.resolved_name(node, imported)}: use left_out, "
+                f"require_part or does_not_apply of {SKIP_MODULE}"
+            )
 
 
-def no_gifts(module: Module) -> Iterator[str]:
+def no_direct_chown(module: Module) -> Iterator[str]:
     """Only actions/ownership.py may change file owners, because it does not follow symbolic links."""
-    if module.path in GIVING_HOMES:
+    if module.path in MAY_CHOWN:
         return
-    known = code.origins(module)
+    imported = code.import_origins(module)
     for node in module.nodes:
-        if isinstance(node, (ast.Attribute, ast.Name)) and GIVERS.fullmatch(name := code.real_name(node, known)):
-            yield f"{module.at(node)}: {name}: use set_owner or set_path_owner of {GIVING_HOMES[0]}"
+        if isinstance(node, (ast.Attribute, ast.Name)) and CHOWN_FUNCTIONS.fullmatch(name := code.resolved_name(node, imported)):
+            yield f"{module.location(node)}: {name}: use set_owner or set_path_owner of {MAY_CHOWN[0]}"
 
 
-EVERYWHERE: tuple[Rule, ...] = (short_functions, docstring_on_top, no_swallowed_errors, no_gifts)
+EVERYWHERE: tuple[Rule, ...] = (short_functions, module_docstring, no_swallowed_errors, no_direct_chown)
 """The rules for every Python file."""
 IN_PRODUCT: tuple[Rule, ...] = (short_modules, no_clocks, no_prints)
 """The rules for the installed packages."""

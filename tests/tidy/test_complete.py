@@ -22,50 +22,52 @@ METRIC_NAME = re.compile(r"quorate_[a-z][a-z0-9_]*[a-z0-9]")
 
 def commands() -> set[type[Command]]:
     """Return all command types."""
-    found = (value for value in vars(command).values() if isinstance(value, type) and issubclass(value, Command))
-    return {each for each in found if each is not Command}
+    types = (value for value in vars(command).values() if isinstance(value, type) and issubclass(value, Command))
+    return {entry for entry in types if entry is not Command}
 
 
 def metrics() -> set[str]:
     """Return the names of the built-in measurements and of the metric table. Those are whole string literals, so a search finds them."""
-    measured = {describe(kind, each).metric for kind in known_kinds() for each in (HEADROOM, *load_kind(kind).measurements)}
+    measured = {describe(kind, entry).metric for kind in known_kinds() for entry in (HEADROOM, *load_kind(kind).measurements)}
     nodes = ast.walk(code.module(METRICS).tree)
     return measured | {
         node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str) and METRIC_NAME.fullmatch(node.value)
     }
 
 
-def texts(*folders: str) -> Iterator[str]:
-    return (code.text_of(path) for path in code.files() if path.startswith(folders))
+def texts(*directories: str) -> Iterator[str]:
+    return (code.text_of(path) for path in code.files() if path.startswith(directories))
 
 
 def test_every_command_has_an_executor() -> None:
-    code.want_none(
-        f"{each.__name__}: no entry in EXECUTORS" for each in sorted(commands() - set(EXECUTORS), key=lambda each: each.__name__)
+    code.assert_no_problems(
+        f"{entry.__name__}: no entry in EXECUTORS" for entry in sorted(commands() - set(EXECUTORS), key=lambda entry: entry.__name__)
     )
     assert set(EXECUTORS) == commands()
 
 
 def test_every_command_is_a_frozen_value_with_a_resource() -> None:
-    for each in commands():
-        assert dataclasses.is_dataclass(each), each
-        assert each.__dataclass_params__.frozen, each  # type: ignore[attr-defined]  # an internal attribute of dataclasses
-        assert isinstance(each.resource, Resource), each
+    for entry in commands():
+        assert dataclasses.is_dataclass(entry), entry
+        assert entry.__dataclass_params__.frozen, entry  # type: ignore[attr-defined]  # an internal attribute of dataclasses
+        assert isinstance(entry.resource, Resource), entry
 
 
 def test_every_situation_has_a_runbook_heading() -> None:
     headings = re.findall(r"^#+ .*$", code.existing_text(RUNBOOK), re.MULTILINE)
-    said = {word for heading in headings for word in re.findall(r"\w+", heading)}
-    code.want_none(f"{RUNBOOK}: no heading with `{each.value}`" for each in (*Situation, *SentinelSituation) if each.value not in said)
+    heading_words = {word for heading in headings for word in re.findall(r"\w+", heading)}
+    code.assert_no_problems(
+        f"{RUNBOOK}: no heading with `{entry.value}`" for entry in (*Situation, *SentinelSituation) if entry.value not in heading_words
+    )
 
 
 def test_every_situation_has_a_scenario() -> None:
-    told = "\n".join(texts("tests/scenarios/"))
-    named = {each for each in Situation if re.search(rf"\b{each.value}\b|\bSituation\.{each.name}\b", told)}
-    code.want_none(f"tests/scenarios: none with the situation `{each.value}`" for each in Situation if each not in named)
+    scenario_text = "\n".join(texts("tests/scenarios/"))
+    covered = {entry for entry in Situation if re.search(rf"\b{entry.value}\b|\bSituation\.{entry.name}\b", scenario_text)}
+    code.assert_no_problems(f"tests/scenarios: none with the situation `{entry.value}`" for entry in Situation if entry not in covered)
 
 
 def test_alerts_and_panels_read_only_metrics_that_exist() -> None:
-    read = {name for text in texts("alerts/", "grafana/") for name in METRIC_NAME.findall(text)}
-    known = {f"{name}{suffix}" for name in metrics() for suffix in ("", "_total", "_bucket", "_sum", "_count", "_created")}
-    code.want_none(f"{name}: queried by an alert or a panel, but never exported" for name in sorted(read - known))
+    queried = {name for text in texts("alerts/", "grafana/") for name in METRIC_NAME.findall(text)}
+    exported = {f"{name}{suffix}" for name in metrics() for suffix in ("", "_total", "_bucket", "_sum", "_count", "_created")}
+    code.assert_no_problems(f"{name}: queried by an alert or a panel, but never exported" for name in sorted(queried - exported))

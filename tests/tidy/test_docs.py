@@ -14,28 +14,28 @@ from checks.base import AnyCheck, Level, RunLog, Status
 from checks.findings import Cause
 from checks.measuring import measure
 from tests.tidy import code
-from tests.tidy.written import kinds
+from tests.tidy.written import check_types
 
 PAGES = tuple(path for path in code.files() if path.endswith(".md"))
 LINK = re.compile(r"\]\(([^()\s]+)\)|<img src=\"([^\"]+)\"")
-NAMED = re.compile(r"[\w./-]*\w\.md\b")
+PAGE_NAME = re.compile(r"[\w./-]*\w\.md\b")
 ROUTE = re.compile(r'"(GET|POST)", "(/[^"]*)"')
 API = "docs/api.md"
-OWN = {"/static/{name}", "/api/v1/peers/{group}/promise"}
+INTERNAL_ROUTES = {"/static/{name}", "/api/v1/peers/{group}/promise"}
 """Routes that are not part of the public API."""
 
 
 def anchors(text: str) -> set[str]:
     """Return the anchors of a page's headings."""
     prose = re.sub(r"^```.*?^```", "", text, flags=re.DOTALL | re.MULTILINE)
-    found: set[str] = set()
+    names: set[str] = set()
     for heading in re.findall(r"^#+ (.+)$", prose, re.MULTILINE):
         name = re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
-        found.add(name if name not in found else f"{name}-1")
-    return found
+        names.add(name if name not in names else f"{name}-1")
+    return names
 
 
-def place(page: str, target: str) -> str:
+def resolve_link(page: str, target: str) -> str:
     """Return the path of the file to which a link on the page points."""
     parts: list[str] = []
     for part in (PurePosixPath(page).parent / target).parts if target else PurePosixPath(page).parts:
@@ -48,53 +48,55 @@ def dead_links(page: str) -> Iterator[str]:
         if "://" in target:
             continue
         path, _, anchor = target.partition("#")
-        there = place(page, path)
-        if not (code.ROOT / there).exists():
-            yield f"{page}: {target}: there is no {there}"
-        elif anchor and anchor not in anchors(code.text_of(there)):
-            yield f"{page}: {target}: {there} has no such heading"
+        destination = resolve_link(page, path)
+        if not (code.ROOT / destination).exists():
+            yield f"{page}: {target}: there is no {destination}"
+        elif anchor and anchor not in anchors(code.text_of(destination)):
+            yield f"{page}: {target}: {destination} has no such heading"
 
 
 @pytest.mark.parametrize("page", PAGES)
-def test_links_lead_somewhere(page: str) -> None:
-    code.want_none(dead_links(page))
+def test_page_has_no_dead_links(page: str) -> None:
+    code.assert_no_problems(dead_links(page))
 
 
 def test_the_runbook_has_a_heading_for_every_alert() -> None:
-    wanted = set(re.findall(r"alerts/README\.md#([\w-]+)", code.text_of("alerts/quorate.rules.yml")))
-    assert wanted
-    assert not wanted - anchors(code.text_of("alerts/README.md"))
+    referenced = set(re.findall(r"alerts/README\.md#([\w-]+)", code.text_of("alerts/quorate.rules.yml")))
+    assert referenced
+    assert not referenced - anchors(code.text_of("alerts/README.md"))
 
 
-def test_no_file_names_a_page_that_is_not_here() -> None:
+def test_no_file_refers_to_a_missing_page() -> None:
     names = {PurePosixPath(page).name for page in PAGES}
-    code.want_none(
-        f"{path}: {named} is not part of the repository"
+    code.assert_no_problems(
+        f"{path}: {page_name} is not part of the repository"
         for path in code.files()
         if path.endswith((".md", ".py", ".yaml", ".yml", ".toml", ".service", ".target", ".hcl")) and path != "tests/tidy/test_docs.py"
-        for named in set(NAMED.findall(code.text_of(path)))
-        if PurePosixPath(named).name not in names
+        for page_name in set(PAGE_NAME.findall(code.text_of(path)))
+        if PurePosixPath(page_name).name not in names
     )
 
 
 def test_the_readme_lists_every_page() -> None:
     linked = set(re.findall(r"\((docs/[\w-]+\.md)\)", code.text_of("README.md")))
-    code.want_none(f"README.md: its table of pages lacks {page}" for page in PAGES if page.startswith("docs/") and page not in linked)
+    code.assert_no_problems(
+        f"README.md: its table of pages lacks {page}" for page in PAGES if page.startswith("docs/") and page not in linked
+    )
 
 
 def test_every_event_is_documented() -> None:
     page = code.text_of("docs/logging.md")
-    code.want_none(f"docs/logging.md lacks {event.value}" for event in EventKind if f"`{event.value}`" not in page)
+    code.assert_no_problems(f"docs/logging.md lacks {event.value}" for event in EventKind if f"`{event.value}`" not in page)
 
 
-def test_every_route_is_one_that_others_may_rely_on() -> None:
-    told = code.text_of(API)
-    routes = [f"`{method} {path}`" for method, path in ROUTE.findall(code.text_of("agent/web/server.py")) if path not in OWN]
+def test_every_public_route_is_documented() -> None:
+    page = code.text_of(API)
+    routes = [f"`{method} {path}`" for method, path in ROUTE.findall(code.text_of("agent/web/server.py")) if path not in INTERNAL_ROUTES]
     assert routes
-    code.want_none(f"{API} lacks {route}" for route in routes if route not in told)
+    code.assert_no_problems(f"{API} lacks {route}" for route in routes if route not in page)
 
 
-async def test_the_check_that_a_package_brings_is_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_plugin_example_in_the_manual_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = code.text_of("docs/plugins.md")
     (example,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     ((module, name),) = re.findall(r'^spool = "(\w+):(\w+)"$', page, re.MULTILINE)
@@ -103,8 +105,8 @@ async def test_the_check_that_a_package_brings_is_one(tmp_path: Path, monkeypatc
     kind: type[AnyCheck] = getattr(import_module(module), name)
     (tmp_path / "spool").mkdir()
     (tmp_path / "spool" / "job").touch()
-    for most, expected in ((4, (Status.HEALTHY, (), 0.75)), (0, (Status.UNHEALTHY, ("spool_full",), 0.0))):
-        check = kind(Level.LIVENESS, kind.options_model.model_validate({"directory": str(tmp_path / "spool"), "max_files": most}))
+    for max_files, expected in ((4, (Status.HEALTHY, (), 0.75)), (0, (Status.UNHEALTHY, ("spool_full",), 0.0))):
+        check = kind(Level.LIVENESS, kind.options_model.model_validate({"directory": str(tmp_path / "spool"), "max_files": max_files}))
         result = await check.probe(1.0, RunLog())
         values = {sample.metric: sample.value for sample in measure(kind, result.facts).samples}
         assert (result.status, result.causes, values.pop("quorate_headroom_ratio")) == expected
@@ -123,11 +125,11 @@ def test_the_reference_lists_the_causes_that_each_check_type_reports() -> None:
 
     common = listed("Causes of a failed probe")
     assert common == reported("checks/network.py", "checks/tls_trust.py") | {Cause.PERMISSION_DENIED}
-    for kind in kinds():
+    for kind in check_types():
         assert listed(kind.kind) - common == reported(f"checks/{kind.kind}.py", f"checks/{kind.kind}/") - common, kind.kind
     assert set().union(*map(listed, sections)) == set(Cause)
 
 
-def test_dead_links_are_found() -> None:
+def test_anchors_and_relative_links_are_resolved() -> None:
     assert anchors("# One `two`, three\n```\n# no heading\n```\n") == {"one-two-three"}
-    assert place("docs/a.md", "../alerts/README.md") == "alerts/README.md"
+    assert resolve_link("docs/a.md", "../alerts/README.md") == "alerts/README.md"

@@ -10,12 +10,12 @@ def test_every_entry_names_a_file_and_a_test_that_exist() -> None:
     stale = []
     for entry in (entry for entries in EXTENDED.values() for entry in entries):
         path, _, test = entry.partition("*")[0].partition("::")
-        place = code.ROOT / "tests" / path
-        if not place.exists() or (test and f"def {test.partition('[')[0]}" not in place.read_text(encoding="utf-8")):
+        file = code.ROOT / "tests" / path
+        if not file.exists() or (test and f"def {test.partition('[')[0]}" not in file.read_text(encoding="utf-8")):
             stale.append(f"tests/extended.py: {entry} matches no test")
-    code.want_none(stale)
+    code.assert_no_problems(stale)
 
 
 def test_make_test_keeps_the_failovers_of_the_lab() -> None:
-    assert not is_extended("tests/lab/test_failures.py::test_what_happens_is_what_the_scenario_expects[redis_cut_off_wait]")
+    assert not is_extended("tests/lab/test_failures.py::test_basic_scenario[redis_cut_off_wait]")
     assert is_extended("tests/lab/test_failures.py::test_further_scenario[first_day]")

@@ -45,17 +45,19 @@ STDLIB = frozenset(sys.stdlib_module_names)
 class Layer:
     """A package or module by its dotted name, with the libraries and the project's modules that it may import."""
 
-    home: str
+    package: str
     libraries: frozenset[str]
-    ours: tuple[str, ...] = ()
+    project_modules: tuple[str, ...] = ()
 
     def allows(self, name: str) -> bool:
-        return name.split(".", maxsplit=1)[0] in self.libraries or any(is_below(name, each) for each in (self.home, *self.ours))
+        return name.split(".", maxsplit=1)[0] in self.libraries or any(
+            is_within(name, entry) for entry in (self.package, *self.project_modules)
+        )
 
 
-def is_below(name: str, home: str) -> bool:
+def is_within(name: str, package: str) -> bool:
     """Return whether a dotted name is this package or a module inside it."""
-    return name == home or name.startswith(f"{home}.")
+    return name == package or name.startswith(f"{package}.")
 
 
 CORE = (
@@ -126,7 +128,7 @@ EDGES = {
 """Which modules may import each outermost module. The wiring imports the web server, and the command line imports the wiring."""
 
 
-FLOORS: Mapping[str, str] = {
+ALLOWED_IMPORTS: Mapping[str, str] = {
     "watchdog": "",
     "toolkit": "",
     "checks": "toolkit",
@@ -150,127 +152,132 @@ FLOORS: Mapping[str, str] = {
     "setup": "watchdog toolkit actions decision configuration coordination engines jobs wiring",
 }
 """What each directory may import besides itself. The command line and the modules directly in agent/ connect them all."""
-RISING: Mapping[str, frozenset[str]] = {
+UPWARD_IMPORT_EXCEPTIONS: Mapping[str, frozenset[str]] = {
     "checks/docker.py": frozenset({"actions.base", "actions.docker_engine"}),
 }
 """The remaining imports that violate ALLOWED_IMPORTS, by module. Remove an entry when its import is gone."""
 
 
-def floor_of(name: str) -> str:
+def directory_of(name: str) -> str:
     """Return a module's top-level directory: `decision` for agent.decision.rules, and `checks` for checks.base."""
     first, *rest = name.split(".")
     return first if first != "agent" else rest[0] if rest else ""
 
 
-def rising(module: Module) -> Iterator[tuple[str, str]]:
+def upward_imports(module: Module) -> Iterator[tuple[str, str]]:
     """Yield the location and name of each import that ALLOWED_IMPORTS does not permit."""
-    allowed = FLOORS.get(floor_of(module.name))
+    allowed = ALLOWED_IMPORTS.get(directory_of(module.name))
     for node, name in code.imports(module) if allowed is not None else ():
         top = name.split(".", maxsplit=1)[0]
-        floor = floor_of(name)
-        if top in code.PRODUCT and name != "agent" and floor not in (floor_of(module.name), *(allowed or "").split()):
-            yield module.at(node), name
+        directory = directory_of(name)
+        if top in code.PRODUCT and name != "agent" and directory not in (directory_of(module.name), *(allowed or "").split()):
+            yield module.location(node), name
 
 
-def broken_floors(module: Module) -> Iterator[str]:
+def direction_violations(module: Module) -> Iterator[str]:
     """Yield a message for each upward import that is not a listed exception."""
-    for where, name in rising(module):
-        if not any(is_below(name, each) for each in RISING.get(module.path, ())):
-            yield f"{where}: {floor_of(module.name)} may not import {name}"
+    for location, name in upward_imports(module):
+        if not any(is_within(name, entry) for entry in UPWARD_IMPORT_EXCEPTIONS.get(module.path, ())):
+            yield f"{location}: {directory_of(module.name)} may not import {name}"
 
 
-def broken_layers(module: Module) -> Iterator[str]:
+def layer_violations(module: Module) -> Iterator[str]:
     """Yield a message for each import that LAYERS forbids."""
-    layers = [layer for layer in LAYERS if is_below(module.name, layer.home)]
+    layers = [layer for layer in LAYERS if is_within(module.name, layer.package)]
     if not layers:
         return
-    layer = max(layers, key=lambda each: len(each.home))
+    layer = max(layers, key=lambda entry: len(entry.package))
     for node, name in code.imports(module):
         if not layer.allows(name):
-            yield f"{module.at(node)}: {layer.home} may not import {name}"
+            yield f"{module.location(node)}: {layer.package} may not import {name}"
 
 
-def broken_edges(module: Module) -> Iterator[str]:
+def edge_violations(module: Module) -> Iterator[str]:
     """Yield a message for each import of an outermost module that EDGES does not permit."""
     for node, name in code.imports(module):
         for edge, allowed in EDGES.items():
-            if is_below(name, edge) and not any(is_below(module.name, home) for home in (edge, *allowed)):
-                yield f"{module.at(node)}: {name} is only for {' and '.join(allowed)}"
+            if is_within(name, edge) and not any(is_within(module.name, package) for package in (edge, *allowed)):
+                yield f"{module.location(node)}: {name} is only for {' and '.join(allowed)}"
 
 
-def undeclared(module: Module) -> Iterator[str]:
+def undeclared_imports(module: Module) -> Iterator[str]:
     """Yield a message for each import of an undeclared library. A transitive dependency may disappear with an upgrade."""
     for node, name in code.imports(module):
         top = name.split(".", maxsplit=1)[0]
-        if top not in STDLIB and top not in code.PRODUCT and IMPORT_NAMES.get(top, top) not in declared():
-            yield f"{module.at(node)}: {top} is not in pyproject.toml's dependencies"
+        if top not in STDLIB and top not in code.PRODUCT and IMPORT_NAMES.get(top, top) not in declared_packages():
+            yield f"{module.location(node)}: {top} is not in pyproject.toml's dependencies"
 
 
 IMPORT_NAMES = {"yaml": "pyyaml", "yarl": "aiohttp", "pydantic_core": "pydantic", "dns": "dnspython", "botocore": "boto3"}
 """The packages of import names that differ from the package name. yarl and others are part of their parents' documented API."""
 
 
-def declared() -> frozenset[str]:
+def declared_packages() -> frozenset[str]:
     """Return the dependencies in pyproject.toml, including the extras other than `test`, as import names."""
     project = tomllib.loads(code.text_of("pyproject.toml"))["project"]
-    extras = (each for name, packages in project["optional-dependencies"].items() if name != "test" for each in packages)
-    wanted = [*project["dependencies"], *extras]
-    names = {re.split(r"[\[<>=~! ;]", each)[0].lower() for each in wanted}
+    extras = (entry for name, packages in project["optional-dependencies"].items() if name != "test" for entry in packages)
+    requirements = [*project["dependencies"], *extras]
+    names = {re.split(r"[\[<>=~! ;]", entry)[0].lower() for entry in requirements}
     return frozenset(names | {name.replace("-", "_") for name in names})
 
 
-BROKEN = (
-    (broken_layers, "agent/decision/x.py", "import asyncio\n"),
-    (broken_layers, "agent/decision/x.py", "from agent.configuration import model\n"),
-    (broken_layers, "agent/decision/x.py", "from agent.coordination import local\n"),
-    (broken_layers, "agent/engines/redis/rules.py", "import time\n"),
-    (broken_layers, "agent/decision/x.py", "def late():\n    import logging\n"),
-    (broken_layers, "agent/decision/lease.py", "from agent.decision.view import View\n"),
-    (broken_layers, "agent/watchdog/x.py", "from agent.toolkit.instant import Instant\n"),
-    (broken_layers, "agent/watchdog/x.py", "from ..instant import Instant\n"),
-    (broken_layers, "agent/watchdog/x.py", "import structlog\n"),
-    (broken_layers, "agent/simulation/x.py", "from agent.app import run_agent\n"),
-    (broken_layers, "agent/simulation/x.py", "import aiohttp\n"),
-    (broken_floors, "checks/x.py", "from agent.decision.lease import Position\n"),
-    (broken_floors, "actions/x.py", "from checks.base import Status\n"),
-    (broken_floors, "agent/coordination/x.py", "from agent.configuration import model\n"),
-    (broken_edges, "agent/group/loop.py", "from agent.web import health\n"),
-    (broken_edges, "agent/reporting/x.py", "import agent.app\n"),
-    (broken_edges, "agent/app.py", "from agent.cli import status\n"),
-    (undeclared, "agent/x.py", "import requests\n"),
+INVALID_EXAMPLES = (
+    (layer_violations, "agent/decision/x.py", "import asyncio\n"),
+    (layer_violations, "agent/decision/x.py", "from agent.configuration import model\n"),
+    (layer_violations, "agent/decision/x.py", "from agent.coordination import local\n"),
+    (layer_violations, "agent/engines/redis/rules.py", "import time\n"),
+    (layer_violations, "agent/decision/x.py", "def late():\n    import logging\n"),
+    (layer_violations, "agent/decision/lease.py", "from agent.decision.view import View\n"),
+    (layer_violations, "agent/watchdog/x.py", "from agent.toolkit.instant import Instant\n"),
+    (layer_violations, "agent/watchdog/x.py", "from ..instant import Instant\n"),
+    (layer_violations, "agent/watchdog/x.py", "import structlog\n"),
+    (layer_violations, "agent/simulation/x.py", "from agent.app import run_agent\n"),
+    (layer_violations, "agent/simulation/x.py", "import aiohttp\n"),
+    (direction_violations, "checks/x.py", "from agent.decision.lease import Position\n"),
+    (direction_violations, "actions/x.py", "from checks.base import Status\n"),
+    (direction_violations, "agent/coordination/x.py", "from agent.configuration import model\n"),
+    (edge_violations, "agent/group/loop.py", "from agent.web import health\n"),
+    (edge_violations, "agent/reporting/x.py", "import agent.app\n"),
+    (edge_violations, "agent/app.py", "from agent.cli import status\n"),
+    (undeclared_imports, "agent/x.py", "import requests\n"),
 )
-KEPT = (
-    (broken_layers, "agent/decision/x.py", "from agent.decision import lease\nfrom agent.decision.view import View\n"),
-    (broken_layers, "agent/watchdog/x.py", "import os\nfrom agent.watchdog.deadline import Deadline\n"),
-    (broken_floors, "checks/x.py", "import aiohttp\nfrom checks.base import Check\n"),
-    (broken_edges, "agent/services.py", "from agent.web import health\n"),
-    (undeclared, "agent/x.py", "import yaml\nimport prometheus_client\n"),
+VALID_EXAMPLES = (
+    (layer_violations, "agent/decision/x.py", "from agent.decision import lease\nfrom agent.decision.view import View\n"),
+    (layer_violations, "agent/watchdog/x.py", "import os\nfrom agent.watchdog.deadline import Deadline\n"),
+    (direction_violations, "checks/x.py", "import aiohttp\nfrom checks.base import Check\n"),
+    (edge_violations, "agent/services.py", "from agent.web import health\n"),
+    (undeclared_imports, "agent/x.py", "import yaml\nimport prometheus_client\n"),
 )
-RULES = (broken_layers, broken_floors, broken_edges, undeclared)
+RULES = (layer_violations, direction_violations, edge_violations, undeclared_imports)
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)
-def test_the_import_rule_is_kept(rule: Callable[[Module], Iterator[str]]) -> None:
-    code.want_none(complaint for module in code.modules(*code.PRODUCT) for complaint in rule(module))
+def test_product_follows_the_import_rule(rule: Callable[[Module], Iterator[str]]) -> None:
+    code.assert_no_problems(violation for module in code.modules(*code.PRODUCT) for violation in rule(module))
 
 
-@pytest.mark.parametrize(("rule", "path", "text"), BROKEN)
-def test_it_sees_what_breaks_it(rule: Callable[[Module], Iterator[str]], path: str, text: str) -> None:
+@pytest.mark.parametrize(("rule", "path", "text"), INVALID_EXAMPLES)
+def test_import_rule_reports_a_violation(rule: Callable[[Module], Iterator[str]], path: str, text: str) -> None:
     assert list(rule(Module(path, text)))
 
 
-@pytest.mark.parametrize(("rule", "path", "text"), KEPT)
-def test_it_lets_what_keeps_it_be(rule: Callable[[Module], Iterator[str]], path: str, text: str) -> None:
+@pytest.mark.parametrize(("rule", "path", "text"), VALID_EXAMPLES)
+def test_import_rule_accepts_a_valid_import(rule: Callable[[Module], Iterator[str]], path: str, text: str) -> None:
     assert list(rule(Module(path, text))) == []
 
 
-def test_every_layer_is_there() -> None:
-    homes = {layer.home.replace(".", "/") for layer in LAYERS}
-    assert [home for home in sorted(homes) if not any(path.startswith((f"{home}/", f"{home}.py")) for path in code.files())] == []
-
-
-def test_no_import_is_said_to_rise_that_does_not() -> None:
-    found = {module.path: {name for _, name in rising(module)} for module in code.modules(*code.PRODUCT)}
+def test_every_layer_exists() -> None:
+    layer_paths = {layer.package.replace(".", "/") for layer in LAYERS}
     assert [
-        (path, name) for path, names in RISING.items() for name in names if not any(is_below(n, name) for n in found.get(path, ()))
+        package for package in sorted(layer_paths) if not any(path.startswith((f"{package}/", f"{package}.py")) for path in code.files())
+    ] == []
+
+
+def test_no_upward_import_exception_is_stale() -> None:
+    upward = {module.path: {name for _, name in upward_imports(module)} for module in code.modules(*code.PRODUCT)}
+    assert [
+        (path, name)
+        for path, names in UPWARD_IMPORT_EXCEPTIONS.items()
+        for name in names
+        if not any(is_within(n, name) for n in upward.get(path, ()))
     ] == []

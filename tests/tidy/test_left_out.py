@@ -24,7 +24,7 @@ LEAVES_OUT = 'from tests.plugins.left_out import left_out\n\ndef test_left_out()
 
 
 @pytest.fixture
-def house(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """An empty repository for the runner to work on. The plugins are imported from the real one."""
     (tmp_path / "tests").mkdir()
     (tmp_path / "tests/conftest.py").write_text(CONFTEST, encoding="utf-8")
@@ -38,108 +38,111 @@ def house(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def write(house: Path, tier: str, **texts: str) -> run.Tier:
+def write_tier(repository: Path, tier: str, **texts: str) -> run.Tier:
     """Create a tier with these test files."""
-    folder = house / "tests" / tier
-    folder.mkdir(exist_ok=True)
+    directory = repository / "tests" / tier
+    directory.mkdir(exist_ok=True)
     for name, text in texts.items():
-        (folder / f"test_{name}.py").write_text(text, encoding="utf-8")
+        (directory / f"test_{name}.py").write_text(text, encoding="utf-8")
     return run.Tier(tier, workers=1)
 
 
-def closing(outcomes: list[run.Outcome], capfd: pytest.CaptureFixture[str], missing: tuple[Missing, ...] = ()) -> tuple[int, list[str]]:
+def summary_of(outcomes: list[run.Outcome], capfd: pytest.CaptureFixture[str], missing: tuple[Missing, ...] = ()) -> tuple[int, list[str]]:
     """Return the exit code and the last two lines of the report."""
     capfd.readouterr()
     exit_code = run.report(outcomes, missing)
     return exit_code, capfd.readouterr().out.splitlines()[-2:]
 
 
-def test_a_patient_tier_runs_beside_the_others_and_counts_like_them(
-    house: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+def test_background_tier_runs_concurrently_and_is_counted(
+    repository: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD")
-    begun = "from pathlib import Path\n\ndef test_begun():\n    Path('begun').touch()\n"
+    creates_marker = "from pathlib import Path\n\ndef test_begun():\n    Path('begun').touch()\n"
     waits = "import os, time\n\ndef test_waits():\n    while not os.path.exists('begun'):\n        time.sleep(0.01)\n"
-    tiers = [write(house, "unit", a=waits), replace(write(house, "worlds", b=begun, c=FAILS), is_patient=True)]
+    tiers = [
+        write_tier(repository, "unit", a=waits),
+        replace(write_tier(repository, "worlds", b=creates_marker, c=FAILS), in_background=True),
+    ]
     outcomes = run.run(tiers)
     assert "assert False" in capfd.readouterr().out
-    assert [(each.name, each.total("passed"), each.failed) for each in outcomes] == [("unit", 1, 0), ("worlds", 1, 1)]
+    assert [(outcome.name, outcome.total("passed"), outcome.failed) for outcome in outcomes] == [("unit", 1, 0), ("worlds", 1, 1)]
 
 
-def test_a_skip_by_other_means_is_said_and_what_does_not_apply_is_not(house: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_plain_skip_is_reported_as_left_out_but_does_not_apply_is_not(repository: Path, capfd: pytest.CaptureFixture[str]) -> None:
     skips = "import pytest\n\n@pytest.mark.skipif(True, reason='no sun')\ndef test_skipped(): ...\n"
-    applies_not = 'from tests.plugins.left_out import does_not_apply\n\ndef test_promise():\n    does_not_apply("it flies")\n'
-    lines = closing(run.run([write(house, "unit", a=skips, b=applies_not, c=PASSES)]), capfd)[1]
+    not_applicable = 'from tests.plugins.left_out import does_not_apply\n\ndef test_promise():\n    does_not_apply("it flies")\n'
+    lines = summary_of(run.run([write_tier(repository, "unit", a=skips, b=not_applicable, c=PASSES)]), capfd)[1]
     assert lines[0] == "1 passed, 0 failed, 2 skipped"
     assert lines[1] == "LEFT OUT: no sun (skipped without a way to get it: tests/unit/test_a.py::test_skipped)"
 
 
-def test_with_ci_it_fails(house: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_left_out_test_fails_in_ci(repository: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CI", "true")
-    outcomes = run.run([write(house, "unit", a=PASSES, b=LEAVES_OUT)])
+    outcomes = run.run([write_tier(repository, "unit", a=PASSES, b=LEAVES_OUT)])
     assert "nothing may be missing: no moon (wait for night)" in capfd.readouterr().out
-    assert closing(outcomes, capfd) == (1, ["1 passed, 1 failed", "Nothing was left out."])
+    assert summary_of(outcomes, capfd) == (1, ["1 passed, 1 failed", "Nothing was left out."])
 
 
-def test_a_part_that_cannot_be_had_is_left_out_and_with_ci_fails(
-    capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unavailable_part_is_reported_and_fails_in_ci(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     part = Part("sextant", "find the way", "buy one", lambda: None, lambda _: None, "nothing")
     missing = (Missing(part, "sold out"),)
     outcomes = [run.Outcome("unit", counts={"unit": {"passed": 1}})]
     monkeypatch.delenv("CI", raising=False)
     left_out = "LEFT OUT: sextant, needed to find the way (buy one)"
-    assert closing(outcomes, capfd, missing) == (0, ["1 passed, 0 failed", left_out])
+    assert summary_of(outcomes, capfd, missing) == (0, ["1 passed, 0 failed", left_out])
     monkeypatch.setenv("CI", "true")
-    assert closing(outcomes, capfd, missing) == (1, ["1 passed, 1 failed", left_out])
+    assert summary_of(outcomes, capfd, missing) == (1, ["1 passed, 1 failed", left_out])
 
 
-def test_a_failure_is_counted_and_is_the_exit_code(house: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    tiers = [write(house, "unit", a=FAILS), write(house, "lab", b=PASSES)]
-    assert closing(run.run(tiers), capfd) == (1, ["1 passed, 1 failed", "Nothing was left out."])
+def test_failure_is_counted_and_sets_the_exit_code(repository: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    tiers = [write_tier(repository, "unit", a=FAILS), write_tier(repository, "lab", b=PASSES)]
+    assert summary_of(run.run(tiers), capfd) == (1, ["1 passed, 1 failed", "Nothing was left out."])
 
 
-def test_a_file_that_cannot_be_read_is_a_failure(house: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    exit_code, lines = closing(run.run([write(house, "unit", a=PASSES, b="import nowhere\n")]), capfd)
+def test_collection_error_is_a_failure(repository: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    exit_code, lines = summary_of(run.run([write_tier(repository, "unit", a=PASSES, b="import nowhere\n")]), capfd)
     assert exit_code != 0
     assert not lines[0].endswith(" 0 failed")
 
 
 @pytest.mark.parametrize("texts", [{}, {"a": "# no test here\n"}], ids=["no file", "no test"])
-def test_an_empty_tier_is_an_error(house: Path, capfd: pytest.CaptureFixture[str], texts: dict[str, str]) -> None:
-    exit_code, lines = closing(run.run([write(house, "lab", x=PASSES), write(house, "unit", **texts)]), capfd)
+def test_an_empty_tier_is_an_error(repository: Path, capfd: pytest.CaptureFixture[str], texts: dict[str, str]) -> None:
+    exit_code, lines = summary_of(run.run([write_tier(repository, "lab", x=PASSES), write_tier(repository, "unit", **texts)]), capfd)
     assert exit_code != 0
     assert lines[0] == "1 passed, 1 failed"
 
 
-def test_a_tier_may_have_further_folders(house: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    write(house, "lab", b=PASSES)
-    assert closing(run.run([replace(write(house, "unit", a=PASSES), also=("lab",))]), capfd)[1][0] == "2 passed, 0 failed"
+def test_tier_also_runs_its_extra_directories(repository: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    write_tier(repository, "lab", b=PASSES)
+    assert (
+        summary_of(run.run([replace(write_tier(repository, "unit", a=PASSES), extra_dirs=("lab",))]), capfd)[1][0] == "2 passed, 0 failed"
+    )
 
 
 @pytest.mark.parametrize(("builds", "expected"), [(True, "2 passed, 0 failed"), (False, "1 passed, 2 failed")], ids=["built", "failed"])
 def test_only_tests_that_need_a_part_wait_for_its_build(
-    house: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, builds: bool, expected: str
+    repository: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, builds: bool, expected: str
 ) -> None:
     """The build ends only after the second test has run. If it fails, the postponed test and the missing part both count with CI=true."""
     monkeypatch.setenv("CI", "true")
-    monkeypatch.setenv("PATH", str(house))
-    monkeypatch.setenv("XDG_CACHE_HOME", str(house))
+    monkeypatch.setenv("PATH", str(repository))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(repository))
 
     def build(_: object) -> None:
-        eventually((house / "ran").exists)
+        eventually((repository / "ran").exists)
         if builds:
-            (house / "consul").touch(0o755)
+            (repository / "consul").touch(0o755)
 
     requires = 'from tests.plugins.left_out import require_part\n\ndef test_lease():\n    require_part("Consul")\n'
-    tier = write(house, "unit", a=requires, b="def test_other():\n    open('ran', 'w').close()\n")
+    tier = write_tier(repository, "unit", a=requires, b="def test_other():\n    open('ran', 'w').close()\n")
     exit_code = run.prepare_and_run([tier], [replace(needs.PARTS["Consul"], obtain=build)], ["the stars"])
     lines = capfd.readouterr().out.splitlines()
     assert exit_code == int(not builds)
     assert lines[lines.index(expected) + 2] == "  - the stars"
 
 
-def test_make_test_refuses_a_test_that_needs_a_part_of_make_test_all(house: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_make_test_refuses_a_test_that_needs_a_part_of_make_test_all(repository: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(DEFAULT_ONLY, "1")
     requires = 'from tests.plugins.left_out import require_part\n\ndef test_page():\n    require_part("Chromium")\n'
-    assert [outcome.failed for outcome in run.run([write(house, "unit", a=requires)])] == [1]
+    assert [outcome.failed for outcome in run.run([write_tier(repository, "unit", a=requires)])] == [1]

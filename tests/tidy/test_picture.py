@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from tests.scenarios.reading import load_all, play
-from tests.tidy.picture import orders as ordered_by
+from tests.scenarios.reading import load_all, run_scenario
+from tests.tidy.picture import command_names as ordered_by
 
 
-def test_no_row_orders_what_the_picture_does_not_name() -> None:
+def test_rule_table_lists_every_command_that_a_rule_issues() -> None:
     for scenario in load_all():
-        for _, decision in play(scenario):
-            named = {name for rule in decision.rules for name in ordered_by(rule)}
-            assert {c.stored_as for c in decision.commands} <= named
+        for _, decision in run_scenario(scenario):
+            listed = {name for rule in decision.rules for name in ordered_by(rule)}
+            assert {c.stored_as for c in decision.commands} <= listed

@@ -9,22 +9,22 @@ from tests.polling import eventually, eventually_async
 
 
 @pytest.fixture(autouse=True)
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(polling, "PATIENCE_S", 0.0)
+def no_minimum_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(polling, "WAIT_LIMIT_S", 0.0)
 
 
-def test_it_fails_in_time_and_names_what_did_not_happen() -> None:
+def test_eventually_times_out_with_the_description_and_last_result() -> None:
     with pytest.raises(AssertionError, match=r"not within 0.1 s: the moon is up; the last answer was 0"):
         eventually(lambda: 0, within_s=0.1, what="the moon is up")
 
 
-async def test_the_same_in_an_event_loop() -> None:
-    answers = iter([False, True])
+async def test_eventually_async_accepts_sync_and_async_conditions_and_times_out() -> None:
+    results = iter([False, True])
 
-    async def ask() -> bool:
-        return next(answers)
+    async def condition() -> bool:
+        return next(results)
 
-    assert await eventually_async(ask)
+    assert await eventually_async(condition)
     assert await eventually_async(lambda: 3) == 3
     with pytest.raises(AssertionError, match="not within"):
         await eventually_async(lambda: False, within_s=0.05)

@@ -22,10 +22,10 @@ CONTRACTS = (
     "actions/base.py",
 )
 
-BROKEN: tuple[tuple[Rule, str, str], ...] = (
+INVALID_EXAMPLES: tuple[tuple[Rule, str, str], ...] = (
     (rules.short_functions, "agent/x.py", "def f():\n" + "    a = 1\n" * 60),
     (rules.short_modules, "agent/x.py", "a = 1\n" * 801),
-    (rules.docstring_on_top, "agent/x.py", "import os\n"),
+    (rules.module_docstring, "agent/x.py", "import os\n"),
     (rules.public_docstrings, "agent/x.py", "def promised() -> None: ...\n"),
     (rules.public_docstrings, "agent/x.py", "class Promised:\n    a: int\n"),
     (rules.no_clocks, "agent/x.py", "import time\nnow = time.monotonic()\n"),
@@ -42,8 +42,8 @@ BROKEN: tuple[tuple[Rule, str, str], ...] = (
     (rules.no_swallowed_errors, "agent/x.py", "try:\n    f()\nexcept Exception:\n    pass\n"),
     (rules.no_swallowed_errors, "agent/x.py", "try:\n    f()\nexcept:\n    ...\n"),
     (rules.no_swallowed_errors, "agent/x.py", "import contextlib\nwith contextlib.suppress(Exception):\n    f()\n"),
-    (rules.no_gifts, "agent/x.py", "import os\nos.chown('x', 1, 1)\n"),
-    (rules.no_gifts, "tests/x.py", "from shutil import chown\nchown('x', 'y')\n"),
+    (rules.no_direct_chown, "agent/x.py", "import os\nos.chown('x', 1, 1)\n"),
+    (rules.no_direct_chown, "tests/x.py", "from shutil import chown\nchown('x', 'y')\n"),
     (rules.no_fixed_sleeps, "tests/unit/x.py", "import time\ntime.sleep(1)\n"),
     (rules.no_fixed_sleeps, "tests/unit/x.py", "from time import sleep\nsleep(1)\n"),
     (rules.no_fixed_sleeps, "tests/unit/x.py", "import asyncio\nasync def f():\n    await asyncio.sleep(0.1)\n"),
@@ -52,10 +52,10 @@ BROKEN: tuple[tuple[Rule, str, str], ...] = (
     (rules.no_silent_skips, "tests/unit/x.py", "from pytest import importorskip\nimportorskip('x')\n"),
 )
 
-KEPT: tuple[tuple[Rule, str, str], ...] = (
+VALID_EXAMPLES: tuple[tuple[Rule, str, str], ...] = (
     (rules.short_functions, "agent/x.py", 'def f():\n    """' + "words\n" * 70 + '    """\n' + "    a = 1\n" * 55),
     (rules.public_docstrings, "agent/x.py", "def _own() -> None: ...\n"),
-    (rules.docstring_on_top, "tests/unit/agent/test_x.py", "def test_a_promise_is_kept(): ...\n"),
+    (rules.module_docstring, "tests/unit/agent/test_x.py", "def test_a_promise_is_kept(): ...\n"),
     (rules.no_clocks, "agent/toolkit/clock.py", "import time\nnow = time.monotonic()\n"),
     (rules.no_clocks, "checks/x.py", "import time\nbegan_s = time.monotonic()\n"),
     (rules.no_clocks, "agent/x.py", "import time\ntext = time.strftime('%H', time.gmtime(5))\n"),
@@ -66,8 +66,8 @@ KEPT: tuple[tuple[Rule, str, str], ...] = (
 )
 
 
-def complaints(rule: Rule, modules: tuple[Module, ...]) -> list[str]:
-    return [complaint for module in modules for complaint in rule(module)]
+def violations(rule: Rule, modules: tuple[Module, ...]) -> list[str]:
+    return [violation for module in modules for violation in rule(module)]
 
 
 def name_of(rule: Rule) -> str:
@@ -75,35 +75,39 @@ def name_of(rule: Rule) -> str:
 
 
 @pytest.mark.parametrize("rule", rules.EVERYWHERE, ids=name_of)
-def test_every_module_keeps(rule: Rule) -> None:
-    code.want_none(complaints(rule, code.modules(*code.PRODUCT, "tests")))
+def test_every_module_follows_the_rule(rule: Rule) -> None:
+    code.assert_no_problems(violations(rule, code.modules(*code.PRODUCT, "tests")))
 
 
 @pytest.mark.parametrize("rule", rules.IN_PRODUCT, ids=name_of)
-def test_the_product_keeps(rule: Rule) -> None:
-    code.want_none(complaints(rule, code.modules(*code.PRODUCT)))
+def test_product_modules_follow_the_rule(rule: Rule) -> None:
+    code.assert_no_problems(violations(rule, code.modules(*code.PRODUCT)))
 
 
 @pytest.mark.parametrize("rule", rules.IN_TESTS, ids=name_of)
-def test_tests_keep(rule: Rule) -> None:
-    code.want_none(complaints(rule, code.modules("tests")))
+def test_test_modules_follow_the_rule(rule: Rule) -> None:
+    code.assert_no_problems(violations(rule, code.modules("tests")))
 
 
 @pytest.mark.parametrize("rule", rules.IN_CONTRACTS, ids=name_of)
-def test_contracts_keep(rule: Rule) -> None:
-    code.want_none(complaints(rule, tuple(code.module(path) for path in CONTRACTS)))
+def test_contract_modules_follow_the_rule(rule: Rule) -> None:
+    code.assert_no_problems(violations(rule, tuple(code.module(path) for path in CONTRACTS)))
 
 
-@pytest.mark.parametrize(("rule", "path", "text"), BROKEN, ids=[f"{rule.__name__}-{number}" for number, (rule, _, _) in enumerate(BROKEN)])
-def test_a_rule_sees_what_breaks_it(rule: Rule, path: str, text: str) -> None:
+@pytest.mark.parametrize(
+    ("rule", "path", "text"), INVALID_EXAMPLES, ids=[f"{rule.__name__}-{number}" for number, (rule, _, _) in enumerate(INVALID_EXAMPLES)]
+)
+def test_rule_reports_a_violation(rule: Rule, path: str, text: str) -> None:
     assert list(rule(Module(path, text)))
 
 
-@pytest.mark.parametrize(("rule", "path", "text"), KEPT, ids=[f"{rule.__name__}-{number}" for number, (rule, _, _) in enumerate(KEPT)])
-def test_a_rule_lets_what_keeps_it_be(rule: Rule, path: str, text: str) -> None:
+@pytest.mark.parametrize(
+    ("rule", "path", "text"), VALID_EXAMPLES, ids=[f"{rule.__name__}-{number}" for number, (rule, _, _) in enumerate(VALID_EXAMPLES)]
+)
+def test_rule_accepts_valid_code(rule: Rule, path: str, text: str) -> None:
     assert list(rule(Module(path, text))) == []
 
 
 def test_every_rule_has_an_example_that_breaks_it() -> None:
-    every = {*rules.EVERYWHERE, *rules.IN_PRODUCT, *rules.IN_TESTS, *rules.IN_CONTRACTS}
-    assert every == {rule for rule, _, _ in BROKEN}
+    all_rules = {*rules.EVERYWHERE, *rules.IN_PRODUCT, *rules.IN_TESTS, *rules.IN_CONTRACTS}
+    assert all_rules == {rule for rule, _, _ in INVALID_EXAMPLES}

@@ -8,11 +8,11 @@ import pytest
 
 from agent.toolkit.priority import NICENESS
 
-FOLDER = Path(__file__).parents[2] / "config" / "systemd"
+UNITS_DIR = Path(__file__).parents[2] / "config" / "systemd"
 
 
 def settings(unit: str) -> list[str]:
-    return [line for line in (FOLDER / unit).read_text().splitlines() if line and not line.startswith(("#", "Description="))]
+    return [line for line in (UNITS_DIR / unit).read_text().splitlines() if line and not line.startswith(("#", "Description="))]
 
 
 @pytest.mark.parametrize("daemon", ["agent", "watchdog"])
@@ -32,6 +32,6 @@ def test_a_template_differs_from_its_plain_unit_only_in_the_node_name(daemon: st
     ],
 )
 def test_each_daemon_is_protected_and_always_restarted(daemon: str, required: set[str]) -> None:
-    found = settings(f"quorate-{daemon}.service")
-    assert {*required, "Type=notify", "Restart=always", "RestartSec=100ms", "StartLimitIntervalSec=0"} <= set(found)
-    assert not [line for line in found if line.startswith(("Requires=", "BindsTo="))], "neither may stop because the other has"
+    lines = settings(f"quorate-{daemon}.service")
+    assert {*required, "Type=notify", "Restart=always", "RestartSec=100ms", "StartLimitIntervalSec=0"} <= set(lines)
+    assert not [line for line in lines if line.startswith(("Requires=", "BindsTo="))], "neither may stop because the other has"

@@ -10,7 +10,7 @@ import pytest
 
 from tests.tidy import code
 
-MACHINE = re.compile(r"(?<![\w./}])/(root/|home/\w|Users/\w|work/|opt/wheels)|/tmp/" + "(brief|q-house)")
+MACHINE_PATH = re.compile(r"(?<![\w./}])/(root/|home/\w|Users/\w|work/|opt/wheels)|/tmp/" + "(brief|q-house)")
 REGISTRIES = re.compile(
     "|".join(
         re.escape(host)
@@ -23,51 +23,58 @@ REGISTRIES = re.compile(
 TOOLING = re.compile("issues " + "show|sessions? " + "helper|before-" + "stop", re.IGNORECASE)
 
 
-def lines(pattern: re.Pattern[str], text: str) -> Iterator[tuple[int, str]]:
+def matching_lines(pattern: re.Pattern[str], text: str) -> Iterator[tuple[int, str]]:
     for number, line in enumerate(text.splitlines(), start=1):
         if pattern.search(line):
             yield number, line.strip()[:100]
 
 
-def complaints(pattern: re.Pattern[str], why: str) -> Iterator[str]:
+def violations(pattern: re.Pattern[str], reason: str) -> Iterator[str]:
     for path in code.files():
-        for number, line in lines(pattern, code.text_of(path)):
-            yield f"{path}:{number}: {why}: {line}"
+        for number, line in matching_lines(pattern, code.text_of(path)):
+            yield f"{path}:{number}: {reason}: {line}"
 
 
 @pytest.mark.parametrize(
-    ("pattern", "why"),
-    [(MACHINE, "a machine-specific path"), (REGISTRIES, "a registry's host, which pip and apt configure"), (TOOLING, "a private tool")],
+    ("pattern", "reason"),
+    [
+        (MACHINE_PATH, "a machine-specific path"),
+        (REGISTRIES, "a registry's host, which pip and apt configure"),
+        (TOOLING, "a private tool"),
+    ],
     ids=["machine", "registries", "tooling"],
 )
-def test_nothing_foreign_is_named(pattern: re.Pattern[str], why: str) -> None:
-    code.want_none(complaints(pattern, why))
+def test_no_file_contains_a_forbidden_string(pattern: re.Pattern[str], reason: str) -> None:
+    code.assert_no_problems(violations(pattern, reason))
 
 
 @pytest.mark.parametrize(
     ("pattern", "text"),
     [
-        (MACHINE, "path = '/ro" + "ot/.venv'"),
-        (MACHINE, "see /wo" + "rk/main"),
-        (MACHINE, "/ho" + "me/ann/x"),
+        (MACHINE_PATH, "path = '/ro" + "ot/.venv'"),
+        (MACHINE_PATH, "see /wo" + "rk/main"),
+        (MACHINE_PATH, "/ho" + "me/ann/x"),
         (REGISTRIES, "https://py" + "pi.org/simple"),
         (TOOLING, "run `issues " + "show 3`"),
     ],
 )
-def test_the_patterns_see_what_they_look_for(pattern: re.Pattern[str], text: str) -> None:
-    assert list(lines(pattern, text))
+def test_patterns_match_forbidden_strings(pattern: re.Pattern[str], text: str) -> None:
+    assert list(matching_lines(pattern, text))
 
 
 @pytest.mark.parametrize("text", ["net/work/x", "~/.cache/quorate", "/etc/quorate/quorate.yaml", "tests/lab/home/", "${HOME}/work/"])
-def test_they_let_the_rest_be(text: str) -> None:
-    assert not list(lines(MACHINE, text))
+def test_machine_path_pattern_ignores_portable_paths(text: str) -> None:
+    assert not list(matching_lines(MACHINE_PATH, text))
 
 
-def test_the_lock_pins_what_pyproject_asks_for_and_names_no_host() -> None:
+def test_lock_file_pins_every_dependency_and_names_no_host() -> None:
     project = tomllib.loads(code.text_of("pyproject.toml"))["project"]
-    wanted = [*project["dependencies"], *(each for extra in project["optional-dependencies"].values() for each in extra)]
-    names = {re.split(r"[\[<>=~! ;]", each)[0].lower().replace("_", "-") for each in wanted}
+    requirements = [
+        *project["dependencies"],
+        *(requirement for extra in project["optional-dependencies"].values() for requirement in extra),
+    ]
+    names = {re.split(r"[\[<>=~! ;]", requirement)[0].lower().replace("_", "-") for requirement in requirements}
     lock = code.text_of("requirements.lock")
     pinned = {line.split("==")[0].lower().replace("_", "-") for line in lock.splitlines() if "==" in line}
-    code.want_none(f"requirements.lock: {name} is missing; its first lines say how to renew it" for name in sorted(names - pinned))
+    code.assert_no_problems(f"requirements.lock: {name} is missing; its first lines say how to renew it" for name in sorted(names - pinned))
     assert not re.search(r"https?:|^\s*-", lock, re.MULTILINE)

@@ -7,8 +7,8 @@ from tests.tidy import code, written
 
 def test_generated_text_matches_the_code() -> None:
     outdated = (path for path, text in written.files().items() if text != code.text_of(path))
-    code.want_none(f"{path} is out of date; run .venv/bin/python -m tests.tidy.written" for path in outdated)
+    code.assert_no_problems(f"{path} is out of date; run .venv/bin/python -m tests.tidy.written" for path in outdated)
 
 
 def test_every_check_type_has_a_description() -> None:
-    code.want_none(f"{kind.__name__} has no `asks`" for kind in written.kinds() if not kind.asks)
+    code.assert_no_problems(f"{kind.__name__} has no `asks`" for kind in written.check_types() if not kind.asks)

@@ -19,7 +19,7 @@ from actions.loading import Package
 from actions.loading import known_kinds as known_followers
 from actions.loading import load_kind as load_follower
 from agent.cli.command_table import COMMANDS
-from agent.cli.main import whole_command
+from agent.cli.main import full_command_group
 from agent.configuration.model import FollowsLeaderEntry
 from agent.configuration.schema import field_docstrings, schema
 from agent.reporting.metric_table import TABLE as METRICS
@@ -27,37 +27,37 @@ from checks.base import AnyCheck, Level
 from checks.loading import known_kinds, load_kind
 from checks.measuring import describe
 from tests.bench import report, results
-from tests.tidy.picture import redraw
+from tests.tidy.picture import update_page
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLLOWER_INDENT = " " * 6
+ROUTING_INDENT = " " * 6
 HELP_COLUMNS = 110
 
 
-def kinds() -> tuple[type[AnyCheck], ...]:
+def check_types() -> tuple[type[AnyCheck], ...]:
     """Return the built-in check types."""
-    found = (load_kind(kind) for kind in known_kinds())
-    return tuple(kind for kind in found if kind.__module__.startswith("checks."))
+    types = (load_kind(kind) for kind in known_kinds())
+    return tuple(kind for kind in types if kind.__module__.startswith("checks."))
 
 
-def followers(folder: Package) -> tuple[type[AnyEndpoint], ...]:
-    return tuple(load_follower(folder, kind) for kind in known_followers(folder))
+def routing_types(package: Package) -> tuple[type[AnyEndpoint], ...]:
+    return tuple(load_follower(package, kind) for kind in known_followers(package))
 
 
-def examples() -> str:
+def check_examples() -> str:
     """Return an example configuration for each check type that has one."""
-    return "".join(textwrap.indent(kind.example, "  ") for kind in kinds())
+    return "".join(textwrap.indent(kind.example, "  ") for kind in check_types())
 
 
-def follower_examples() -> str:
+def routing_examples() -> str:
     """Return a commented-out entry of `follows_leader` for each routing type."""
-    text = "".join(kind.example for folder in (Package.DNS, Package.PROXIES) for kind in followers(folder))
-    return textwrap.indent(re.sub(r"^( *)(?=[^ #\n])", r"\1#", text, flags=re.MULTILINE), FOLLOWER_INDENT)
+    text = "".join(kind.example for package in (Package.DNS, Package.PROXIES) for kind in routing_types(package))
+    return textwrap.indent(re.sub(r"^( *)(?=[^ #\n])", r"\1#", text, flags=re.MULTILINE), ROUTING_INDENT)
 
 
-def table() -> str:
+def check_table() -> str:
     """Return a table of the check types with their levels."""
-    rows = (f"| [`{kind.kind}`](check-types.md#{kind.kind}) | {kind.asks} | {_levels(kind)} |\n" for kind in kinds())
+    rows = (f"| [`{kind.kind}`](check-types.md#{kind.kind}) | {kind.asks} | {_levels(kind)} |\n" for kind in check_types())
     return "| `type` | what it checks | levels (**default**) |\n| --- | --- | --- |\n" + "".join(rows)
 
 
@@ -66,17 +66,19 @@ def _levels(kind: type[AnyCheck]) -> str:
 
 
 def measurement_table(kind: type[AnyCheck]) -> str:
-    rows = (f"| `{describe(kind.kind, each).metric}` | {', '.join(each.labels)} | {each.help} |\n" for each in kind.measurements)
+    rows = (f"| `{describe(kind.kind, entry).metric}` | {', '.join(entry.labels)} | {entry.help} |\n" for entry in kind.measurements)
     return "| metric | labels | description |\n| --- | --- | --- |\n" + "".join(rows)
 
 
-def follower_table() -> str:
+def routing_table() -> str:
     """Return a table of the types of client routing."""
-    own = field_docstrings(FollowsLeaderEntry)
-    rows = [(key, f"{own[key][0].lower()}{own[key][1:-1]}") for key in ("vip", "hook")]
-    rows += [(f"dns: {{provider: {kind.kind}}}", kind.description) for kind in followers(Package.DNS)]
-    rows += [(kind.kind, kind.description) for kind in followers(Package.PROXIES)]
-    return "| `follows_leader` | what points to the primary |\n| --- | --- |\n" + "".join(f"| `{key}` | {what} |\n" for key, what in rows)
+    descriptions = field_docstrings(FollowsLeaderEntry)
+    rows = [(key, f"{descriptions[key][0].lower()}{descriptions[key][1:-1]}") for key in ("vip", "hook")]
+    rows += [(f"dns: {{provider: {kind.kind}}}", kind.description) for kind in routing_types(Package.DNS)]
+    rows += [(kind.kind, kind.description) for kind in routing_types(Package.PROXIES)]
+    return "| `follows_leader` | what points to the primary |\n| --- | --- |\n" + "".join(
+        f"| `{key}` | {description} |\n" for key, description in rows
+    )
 
 
 def example_files(example: str, *names: str) -> str:
@@ -91,7 +93,7 @@ def metric_table() -> str:
 
 def command_reference() -> str:
     """Return an index of the commands, followed by the help of each."""
-    commands = list(_commands(whole_command(), None, "quorate"))
+    commands = list(_commands(full_command_group(), None, "quorate"))
     index = "".join(f"| [{name}](#{name.replace(' ', '-')}) | {summary} |\n" for name, summary, _ in commands)
     sections = "".join(f"\n## {name}\n\n```text\n{text}\n```\n" for name, _, text in commands)
     return f"| command | purpose |\n| --- | --- |\n{index}{sections}"
@@ -103,26 +105,26 @@ def _commands(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str, 
     if not hasattr(command, "commands"):
         yield context.command_path, command.get_short_help_str(limit=200), command.get_help(context)
         return
-    order = {each.name: index for index, each in enumerate(COMMANDS)} if parent is None else {}
-    for word, inner in sorted(command.commands.items(), key=lambda each: order.get(each[0], 0)):
-        if not inner.hidden:
-            yield from _commands(inner, context, word)
+    order = {entry.name: index for index, entry in enumerate(COMMANDS)} if parent is None else {}
+    for subcommand_name, subcommand in sorted(command.commands.items(), key=lambda entry: order.get(entry[0], 0)):
+        if not subcommand.hidden:
+            yield from _commands(subcommand, context, subcommand_name)
 
 
-def renewed(text: str, name: str, part: str) -> str:
+def replace_section(text: str, name: str, part: str) -> str:
     """Return the text with `part` between the markers of the named section."""
-    marks = re.compile(rf"(^ *(?:#|<!--) written:begin {name}(?: -->)?\n).*?(^ *(?:#|<!--) written:end)", re.DOTALL | re.MULTILINE)
-    assert len(marks.findall(text)) == 1, f"expected the marks written:begin {name} and written:end once"
-    return marks.sub(lambda found: f"{found[1]}{part}{found[2]}", text)
+    markers = re.compile(rf"(^ *(?:#|<!--) written:begin {name}(?: -->)?\n).*?(^ *(?:#|<!--) written:end)", re.DOTALL | re.MULTILINE)
+    assert len(markers.findall(text)) == 1, f"expected the marks written:begin {name} and written:end once"
+    return markers.sub(lambda match: f"{match[1]}{part}{match[2]}", text)
 
 
 def files() -> Mapping[str, str]:
     """Return the expected contents of each file that has generated text."""
     parts = {
-        "config/quorate.yaml": {"checks": examples(), "followers": follower_examples()},
-        "docs/checks.md": {"checks": table()},
-        "docs/check-types.md": {kind.kind: measurement_table(kind) for kind in kinds() if kind.measurements},
-        "docs/routing.md": {"followers": follower_table()},
+        "config/quorate.yaml": {"checks": check_examples(), "followers": routing_examples()},
+        "docs/checks.md": {"checks": check_table()},
+        "docs/check-types.md": {kind.kind: measurement_table(kind) for kind in check_types() if kind.measurements},
+        "docs/routing.md": {"followers": routing_table()},
         "docs/rollouts.md": {"example": example_files("rollout", "compose.yaml", "routes.yaml", "quorate.yaml", "deploy.sh")},
         "docs/metrics.md": {"metrics": metric_table()},
         "docs/commands.md": {"commands": command_reference()},
@@ -132,15 +134,15 @@ def files() -> Mapping[str, str]:
         parts = parts | report.sections(published)
         images = report.images(published)
     texts = {path: (ROOT / path).read_text(encoding="utf-8") for path in parts}
-    for path, written in parts.items():
-        for name, part in written.items():
-            texts[path] = renewed(texts[path], name, part)
-    return {**texts, **images, "docs/rules.md": redraw((ROOT / "docs/rules.md").read_text(encoding="utf-8"))}
+    for path, sections in parts.items():
+        for name, part in sections.items():
+            texts[path] = replace_section(texts[path], name, part)
+    return {**texts, **images, "docs/rules.md": update_page((ROOT / "docs/rules.md").read_text(encoding="utf-8"))}
 
 
 def main() -> int:
-    wanted = {**files(), "config/schema.json": json.dumps(schema(), indent=2, ensure_ascii=False) + "\n"}
-    for path, text in wanted.items():
+    contents = {**files(), "config/schema.json": json.dumps(schema(), indent=2, ensure_ascii=False) + "\n"}
+    for path, text in contents.items():
         (ROOT / path).write_text(text, encoding="utf-8")
     return 0
 

@@ -24,7 +24,7 @@ from agent.jobs.record import Placement, Step
 from agent.toolkit.clock import SystemClock
 
 DIRECTORY = Path(os.environ["JOB_DIRECTORY"])
-WAITS = 'sleep 600 & echo $$ $! > "$0/pids"; while [ ! -e "$0/go" ]; do sleep 0.1; done; kill $!'
+WAIT_SCRIPT = 'sleep 600 & echo $$ $! > "$0/pids"; while [ ! -e "$0/go" ]; do sleep 0.1; done; kill $!'
 
 
 class Parameters(Section):
@@ -39,7 +39,7 @@ class Results:
     done: tuple[str, ...] = ()
 
 
-def reach(point):
+def crash_point(point):
     """Kill this process if the test has created the file `die-POINT`."""
     with contextlib.suppress(FileNotFoundError):
         (DIRECTORY / f"die-{point}").unlink()
@@ -52,24 +52,27 @@ class Trial(JobKind):
     step_names = ("repeatable", "once", "undo", "program", "final", "question", "failure", "bug")
 
     async def plan(self, **_):
-        given = self.parameters
-        steps = (Step(name, name, given.place, given.limit_s, once=name == "once", no_return=name == "final") for name in given.steps)
-        return Plan(tuple(steps), Results(), undo=(Step("undo", "undo", Placement.ANY, 60),), turn=given.turn)
+        parameters = self.parameters
+        steps = (
+            Step(name, name, parameters.place, parameters.limit_s, once=name == "once", no_return=name == "final")
+            for name in parameters.steps
+        )
+        return Plan(tuple(steps), Results(), undo=(Step("undo", "undo", Placement.ANY, 60),), turn=parameters.turn)
 
     async def effect(self, context):
         name = context.job.current_step.name
-        reach(f"before-{name}")
+        crash_point(f"before-{name}")
         await context.ensure_owner()
         with (DIRECTORY / "effects").open("a") as effects:
             effects.write(f"{name} {self.host.node}\n")
-        reach(f"after-{name}")
+        crash_point(f"after-{name}")
         context.record(Results((*context.results.done, name)))
 
     repeatable = once = undo = effect
 
     async def program(self, context):
         ((await context.scratch_dir(DIRECTORY / self.host.node)) / "data").mkdir(parents=True, exist_ok=True)
-        await run_to_end(("/bin/sh", "-c", WAITS, str(DIRECTORY)), os.environ, 600, Tail(100))
+        await run_to_end(("/bin/sh", "-c", WAIT_SCRIPT, str(DIRECTORY)), os.environ, 600, Tail(100))
         await self.effect(context)
 
     final = program
@@ -85,12 +88,12 @@ class Trial(JobKind):
 
 
 def write_or_die(write):
-    async def dying(self, change):
+    async def write_unless_killed(self, change):
         if self.job.results.get("done"):
-            reach(f"unrecorded-{self.job.results['done'][-1]}")
+            crash_point(f"unrecorded-{self.job.results['done'][-1]}")
         return await write(self, change)
 
-    return dying
+    return write_unless_killed
 
 
 if __name__ == "__main__":

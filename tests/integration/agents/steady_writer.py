@@ -13,9 +13,9 @@ import time
 
 import psycopg
 
-CONNECT_S = 1
-STATEMENT_S = 2.0
-EVERY_S = 0.02
+CONNECT_TIMEOUT_S = 1
+STATEMENT_TIMEOUT_S = 2.0
+INTERVAL_S = 0.02
 
 
 async def main(conninfo: str, seconds: float, pause_s: float) -> None:
@@ -23,12 +23,12 @@ async def main(conninfo: str, seconds: float, pause_s: float) -> None:
     sql = "INSERT INTO written SELECT extract(epoch FROM clock_timestamp()) FROM pg_sleep(%s)"
     connection: psycopg.AsyncConnection[tuple[object, ...]] | None = None
     while time.monotonic() < end_s:
-        began_s = time.monotonic()
+        started_s = time.monotonic()
         outcome = "ok"
         try:
-            async with asyncio.timeout(STATEMENT_S + pause_s):
+            async with asyncio.timeout(STATEMENT_TIMEOUT_S + pause_s):
                 if connection is None:
-                    connection = await psycopg.AsyncConnection.connect(conninfo, connect_timeout=CONNECT_S, autocommit=True)
+                    connection = await psycopg.AsyncConnection.connect(conninfo, connect_timeout=CONNECT_TIMEOUT_S, autocommit=True)
                 await connection.execute(sql, (pause_s,))
         except (psycopg.Error, TimeoutError, OSError) as error:
             outcome = "lost" if connection is not None else "shut"
@@ -37,9 +37,9 @@ async def main(conninfo: str, seconds: float, pause_s: float) -> None:
                 await connection.close()
             connection = None
         now_s = time.monotonic()
-        sys.stdout.write(f"{now_s:.3f} {now_s - began_s:.3f} {outcome}\n")
+        sys.stdout.write(f"{now_s:.3f} {now_s - started_s:.3f} {outcome}\n")
         sys.stdout.flush()
-        await asyncio.sleep(EVERY_S)
+        await asyncio.sleep(INTERVAL_S)
 
 
 if __name__ == "__main__":

@@ -13,23 +13,23 @@ from actions.base import ActionError, ActionTooLate, Lifetime
 from actions.vip import netlink
 from actions.vip.address import NetlinkVip, Vip
 from tests.guards import GUARD
-from tests.polling import PATIENCE_S
+from tests.polling import WAIT_LIMIT_S
 
 
-def lifetime_of(word: str) -> Lifetime:
-    if word == "forever":
+def parse_lifetime(argument: str) -> Lifetime:
+    if argument == "forever":
         return lambda: None
-    if word == "late":
-        return runs_out()
-    return lambda: float(word)
+    if argument == "late":
+        return expiring_lifetime()
+    return lambda: float(argument)
 
 
-def runs_out() -> Lifetime:
+def expiring_lifetime() -> Lifetime:
     """Return a lifetime that is valid before the address is assigned and has expired afterwards."""
-    left = iter([1.0])
+    remaining = iter([1.0])
 
     def lifetime() -> float:
-        seconds = next(left, None)
+        seconds = next(remaining, None)
         if seconds is None:
             raise ActionTooLate("the lease ran out")
         return seconds
@@ -37,17 +37,17 @@ def runs_out() -> Lifetime:
     return lifetime
 
 
-async def obey(vip: Vip, order: str) -> str:
-    verb, _, word = order.partition(" ")
+async def run_command(vip: Vip, command: str) -> str:
+    verb, _, argument = command.partition(" ")
     try:
         if verb == "probe":
             return await NetlinkVip(vip).probe_conflict() or "nobody"
         if verb == "renew":
-            return "renewed" if await NetlinkVip(vip).renew(lifetime_of(word)) else "gone"
+            return "renewed" if await NetlinkVip(vip).renew(parse_lifetime(argument)) else "gone"
         if verb == "raise":
             if mac := await NetlinkVip(vip).probe_conflict():
                 return f"{vip.text} answers elsewhere, from {mac}: it is not raised while that is so"
-            await NetlinkVip(vip).assign(GUARD, lifetime_of(word))
+            await NetlinkVip(vip).assign(GUARD, parse_lifetime(argument))
         elif verb == "drop":
             await NetlinkVip(vip).remove()
         elif verb == "announce":
@@ -60,11 +60,11 @@ async def obey(vip: Vip, order: str) -> str:
 async def main() -> None:
     vip = Vip(ip_interface(sys.argv[1]))
     loop = asyncio.get_running_loop()
-    while order := await loop.run_in_executor(None, sys.stdin.readline):
-        answer = await obey(vip, order.strip())
+    while command := await loop.run_in_executor(None, sys.stdin.readline):
+        answer = await run_command(vip, command.strip())
         sys.stdout.write(answer + "\n")
         sys.stdout.flush()
 
 
-netlink.TIMEOUT_S = PATIENCE_S  # an agent retries; this process tries only once, even on a busy machine
+netlink.TIMEOUT_S = WAIT_LIMIT_S  # an agent retries; this process tries only once, even on a busy machine
 asyncio.run(main())

@@ -12,63 +12,71 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.lab.network import ROOT, Host, Network
-from tests.lab.priority import group_for_containers, share_of_the_processor
+from tests.lab.priority import container_cgroup, high_cpu_share
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
 from tests.servers.docker import LIBRARY
 
-PATIENCE_S = 600
+COMMAND_TIMEOUT_S = 600
 SERVERS = ("Consul", "HAProxy", "Prometheus", "Alertmanager")
 IMAGES = {"PYTHON_IMAGE": "python", **{f"{name.upper()}_IMAGE": "servers" for name in ("Postgres", *SERVERS)}}
-UNUSED = ("./usr/share/doc", "./usr/share/locale", "./usr/share/man", "./var/lib/postgresql/15", "*/libLLVM*", "*/libz3*", "*/llvmjit*")
+EXCLUDED_PATHS = (
+    "./usr/share/doc",
+    "./usr/share/locale",
+    "./usr/share/man",
+    "./var/lib/postgresql/15",
+    "*/libLLVM*",
+    "*/libz3*",
+    "*/llvmjit*",
+)
 
 
 @dataclass(frozen=True)
 class DockerHost:
     host: Host
-    settings: Path
+    config_dir: Path
     """The configuration directory of the Docker CLI, which has Compose as a plugin."""
 
-    def entered(self, *command: str) -> list[str]:
+    def wrap_command(self, *command: str) -> list[str]:
         """Return the command line that runs `command` on this host, in the checkout."""
-        variables = IMAGES | {"DOCKER_CONFIG": self.settings, "DOCKER_BUILDKIT": 0, "PATH": "/usr/local/bin:/usr/sbin:/usr/bin"}
+        variables = IMAGES | {"DOCKER_CONFIG": self.config_dir, "DOCKER_BUILDKIT": 0, "PATH": "/usr/local/bin:/usr/sbin:/usr/bin"}
         return self.host.enter(["env", "-i", "-C", str(ROOT), *(f"{name}={value}" for name, value in variables.items()), *command])
 
-    def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
-        command = self.entered("bash", "-eo", "pipefail", "-c", script)
-        return subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_S)
+    def try_shell(self, script: str) -> subprocess.CompletedProcess[str]:
+        command = self.wrap_command("bash", "-eo", "pipefail", "-c", script)
+        return subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S)
 
     def shell(self, script: str) -> str:
-        done = self.attempt(script)
-        assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
-        return done.stdout.strip()
+        result = self.try_shell(script)
+        assert result.returncode == 0, f"{script}\n{result.stdout}{result.stderr}"
+        return result.stdout.strip()
 
 
 @contextmanager
 def docker_host() -> Iterator[DockerHost]:
-    with share_of_the_processor(), Network() as network:
+    with high_cpu_share(), Network() as network:
         host = network.add("docker", 2)
-        folder = network.folder
-        host.space.ip("addr flush dev eth0")  # the containers' network has these addresses
-        (folder / "cli-plugins").mkdir()
-        (folder / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
-        docker = DockerHost(host, folder)
+        directory = network.directory
+        host.namespaces.ip("addr flush dev eth0")  # the containers' network has these addresses
+        (directory / "cli-plugins").mkdir()
+        (directory / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
+        docker = DockerHost(host, directory)
         docker.shell("mount -t tmpfs none /run")  # for the socket and the images, which would take a minute to delete from a disk
         networks = ("--bip=198.51.100.1/24", "--default-address-pool=base=203.0.113.0/24,size=26")
-        options = ("--data-root=/run/data", *networks, f"--cgroup-parent={group_for_containers()}")
-        host.keep("docker", [str(require_part("Docker")), *options], folder / "docker.log")
+        options = ("--data-root=/run/data", *networks, f"--cgroup-parent={container_cgroup()}")
+        host.start_unit("docker", [str(require_part("Docker")), *options], directory / "docker.log")
         try:
-            eventually(lambda: docker.attempt("docker ps").returncode == 0, PATIENCE_S, "Docker responds")
-            _make_images(docker, folder / "tree.tar")
+            eventually(lambda: docker.try_shell("docker ps").returncode == 0, COMMAND_TIMEOUT_S, "Docker responds")
+            _make_images(docker, directory / "tree.tar")
             yield docker
         finally:
-            docker.attempt("docker ps -aq | xargs -r docker rm -f")  # otherwise the containers' cgroups would remain
-            host.hold("docker", signal.SIGTERM)
+            docker.try_shell("docker ps -aq | xargs -r docker rm -f")  # otherwise the containers' cgroups would remain
+            host.stop_unit("docker", signal.SIGTERM)
 
 
 def _make_images(docker: DockerHost, archive: Path) -> None:
     tree = require_part("Debian tree")
-    docker.shell(shlex.join(("tar", *(f"--exclude={each}" for each in UNUSED), "-C", str(tree), "-cf", str(archive), ".")))
+    docker.shell(shlex.join(("tar", *(f"--exclude={pattern}" for pattern in EXCLUDED_PATHS), "-C", str(tree), "-cf", str(archive), ".")))
     with tarfile.open(archive, "a", dereference=True) as tar:
         tar.add(require_part("wheels"), "wheels")
         for name in SERVERS:

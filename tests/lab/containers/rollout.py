@@ -13,7 +13,7 @@ VERSIONS = {"traefik/whoami": ("1.0", 200), "shop:1.1": ("1.1", 200), "shop:1.2"
 
 def make_rollout_images(docker: DockerHost) -> None:
     def build(name: str, file: Path, *lines: str) -> None:
-        context = docker.settings / f"context-{file.name}"
+        context = docker.config_dir / f"context-{file.name}"
         context.mkdir(exist_ok=True)
         shutil.copy(file, context)
         (context / "Dockerfile").write_text("\n".join(("FROM debian-tree", f"COPY {file.name} /", *lines)), encoding="utf-8")

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from tests.lab import cgroups
 from tests.lab.network import Host, Network
-from tests.lab.priority import share_of_the_processor
+from tests.lab.priority import high_cpu_share
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually
 
@@ -46,14 +46,14 @@ class DebianHosts:
 
     network: Network
     tree: Path
-    desk: Path
+    tools_dir: Path
     full_names: Mapping[str, str]
 
     @property
     def hosts(self) -> Mapping[str, Host]:
         return self.network.hosts
 
-    def attempt(self, script: str, folder: Path = Path("/"), timeout_s: float = 400) -> subprocess.CompletedProcess[str]:
+    def try_shell(self, script: str, directory: Path = Path("/"), timeout_s: float = 400) -> subprocess.CompletedProcess[str]:
         """Run an operator's script. Its standard error is part of `stdout`."""
         return subprocess.run(
             ["/usr/bin/timeout", "-s", "KILL", str(timeout_s), "/bin/sh", "-c", script],
@@ -63,30 +63,30 @@ class DebianHosts:
             stderr=subprocess.STDOUT,
             text=True,
             timeout=timeout_s + 60,
-            cwd=folder,
-            env=os.environ | {"PATH": f"{self.desk}:{os.environ['PATH']}"},
+            cwd=directory,
+            env=os.environ | {"PATH": f"{self.tools_dir}:{os.environ['PATH']}"},
         )
 
-    def shell(self, script: str, folder: Path = Path("/"), timeout_s: float = 400) -> str:
+    def shell(self, script: str, directory: Path = Path("/"), timeout_s: float = 400) -> str:
         """Run a script that must succeed, and return its output."""
-        done = self.attempt(script, folder, timeout_s)
-        assert done.returncode == 0, f"{script}\n{done.stdout[-6000:]}\n{self.journals()}"
-        return done.stdout
+        result = self.try_shell(script, directory, timeout_s)
+        assert result.returncode == 0, f"{script}\n{result.stdout[-6000:]}\n{self.journals()}"
+        return result.stdout
 
-    def on(self, host: str, command: str) -> str:
+    def run_on(self, host: str, command: str) -> str:
         """Run a command that must succeed on `host`, and return its output."""
         return self.shell(shlex.join(("ssh", host, command))).strip()
 
-    def until(self, host: str, command: str) -> None:
+    def retry_on(self, host: str, command: str) -> None:
         """Repeat a command on this host until it succeeds."""
         self.shell(shlex.join(("ssh", host, f"until {command}; do sleep 0.5; done")), timeout_s=120)
 
     def sql(self, host: str, statement: str, port: int = 5432) -> str:
-        return self.on(host, f"runuser -u postgres -- psql -p {port} -qAtc {shlex.quote(statement)}")
+        return self.run_on(host, f"runuser -u postgres -- psql -p {port} -qAtc {shlex.quote(statement)}")
 
     def journals(self, lines: int = 25) -> str:
         command = f"journalctl -o short-precise -n {lines} -u 'quorate*'"
-        return "\n".join(self.attempt(shlex.join(("ssh", name, command)), timeout_s=20).stdout for name in self.full_names)
+        return "\n".join(self.try_shell(shlex.join(("ssh", name, command)), timeout_s=20).stdout for name in self.full_names)
 
     def reboot(self, name: str) -> None:
         self.power_off(name)
@@ -94,7 +94,7 @@ class DebianHosts:
 
     def power_off(self, name: str) -> None:
         """Shut the host down cleanly, as the command `poweroff` does."""
-        self.attempt(f"ssh {name} systemctl poweroff")
+        self.try_shell(f"ssh {name} systemctl poweroff")
         events = self._cgroup(name) / "cgroup.events"
         eventually(lambda: "populated 0" in events.read_text(), BOOT_TIMEOUT_S, f"{name} has shut down")
         self.hosts[name].crash()
@@ -106,27 +106,27 @@ class DebianHosts:
 
     def start_systemd(self, name: str) -> None:
         cgroup = self._cgroup(name)
-        console = self.network.folder / f"{name}.console"
-        (self.desk / name).write_text(str(cgroup), encoding="ascii")
+        console = self.network.directory / f"{name}.console"
+        (self.tools_dir / name).write_text(str(cgroup), encoding="ascii")
         variables = {
             "OUTER_MOUNTS": str(Path("/proc/self/ns/mnt").readlink()),
             "CGROUP": str(cgroup),
             "TREE": str(self.tree),
-            "DISK": str(self.network.folder / f"{name}.disk"),
+            "DISK": str(self.network.directory / f"{name}.disk"),
             "CONSOLE": str(console),
             "FULL_NAME": self.full_names[name],
-            "HOSTS": "\n".join(f"{self.hosts[each].address} {full_name} {each}" for each, full_name in self.full_names.items()),
+            "HOSTS": "\n".join(f"{self.hosts[other].address} {full_name} {other}" for other, full_name in self.full_names.items()),
             "DISABLED": DISABLED,
             "CONSUL": str(require_part("Consul")),
             "CONSUL_UNIT": str(HERE / "consul.service"),
         }
-        self.hosts[name].keep("systemd", ["sh", str(HERE / "boot.sh")], console, variables, restart=False)
+        self.hosts[name].start_unit("systemd", ["sh", str(HERE / "boot.sh")], console, variables, restart=False)
 
     def wait_for_boot(self, name: str) -> None:
         def has_booted() -> bool:
-            return self.attempt(f"ssh {name} systemctl is-system-running").stdout.strip() in ("running", "degraded")
+            return self.try_shell(f"ssh {name} systemctl is-system-running").stdout.strip() in ("running", "degraded")
 
-        console = self.network.folder / f"{name}.console"
+        console = self.network.directory / f"{name}.console"
         try:
             eventually(has_booted, BOOT_TIMEOUT_S, f"{name} has booted")
         except AssertionError as error:
@@ -143,13 +143,13 @@ class DebianHosts:
 def debian_hosts(numbers: Mapping[str, int], tree: Path, full_names: Mapping[str, str] | None = None) -> Iterator[DebianHosts]:
     """Boot hosts at 192.0.2.NUMBER. `full_names` overrides host names."""
     try:
-        with share_of_the_processor(), Network() as network:
-            desk = network.folder / "desk"
-            desk.mkdir()
+        with high_cpu_share(), Network() as network:
+            tools_dir = network.directory / "desk"
+            tools_dir.mkdir()
             for program, text in (("ssh", SSH), ("scp", SCP)):
-                (desk / program).write_text(text, encoding="utf-8")
-                (desk / program).chmod(0o755)
-            hosts = DebianHosts(network, tree, desk, {name: f"{name}.{DOMAIN}" for name in numbers} | dict(full_names or {}))
+                (tools_dir / program).write_text(text, encoding="utf-8")
+                (tools_dir / program).chmod(0o755)
+            hosts = DebianHosts(network, tree, tools_dir, {name: f"{name}.{DOMAIN}" for name in numbers} | dict(full_names or {}))
             for name, number in numbers.items():
                 network.add(name, number)
             for name in numbers:

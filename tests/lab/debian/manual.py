@@ -7,8 +7,8 @@ import re
 from tests.lab.network import ROOT
 
 
-def script_of(heading: str, page: str = "install.md") -> str:
+def manual_script(heading: str, page: str = "install.md") -> str:
     """Return the first `sh` script below `heading`."""
-    found = re.search(rf"^#+ {re.escape(heading)}\n.*?^```sh\n(.*?)^```", (ROOT / "docs" / page).read_text(), re.DOTALL | re.MULTILINE)
-    assert found is not None, f"{page} has no script below {heading}"
-    return found[1]
+    match = re.search(rf"^#+ {re.escape(heading)}\n.*?^```sh\n(.*?)^```", (ROOT / "docs" / page).read_text(), re.DOTALL | re.MULTILINE)
+    assert match is not None, f"{page} has no script below {heading}"
+    return match[1]

@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from tests.lab.client import Plan
     from tests.lab.host import LabHost
 
-Tree = dict[str, JsonValue]
+ConfigTree = dict[str, JsonValue]
 
 
-class LeaderIsNamedBy(StrEnum):
+class LeaderSource(StrEnum):
     """Where the lab's observer learns which member is the leader."""
 
     LEASE = "lease"
@@ -29,32 +29,32 @@ class LeaderIsNamedBy(StrEnum):
 
 
 @dataclass(frozen=True)
-class Keys:
+class EngineConfig:
     """The engine's part of quorate.yaml: the `section` of the group, the settings of the `members`, and further `checks`.
 
     `has_priorities` is true if quorate elects the leader, in which case the members have priorities.
     """
 
-    section: Tree
-    members: Mapping[str, Tree] = field(default_factory=dict)
-    checks: Tree = field(default_factory=dict)
-    chooses: bool = True
+    section: ConfigTree
+    members: Mapping[str, ConfigTree] = field(default_factory=dict)
+    checks: ConfigTree = field(default_factory=dict)
+    has_priorities: bool = True
 
 
 class LabEngine(Protocol):
     """One type of service."""
 
     @property
-    def client(self) -> str:
+    def client_module(self) -> str:
         """The module of the client process. It reads a Plan, and writes `ledger`, `samples` and `notes` as client.py describes."""
         ...
 
     @property
-    def named_by(self) -> LeaderIsNamedBy:
+    def leader_source(self) -> LeaderSource:
         """Where the observer learns which member is the leader."""
         ...
 
-    def what_is_missing(self) -> tuple[str, str] | None:
+    def missing_requirement(self) -> tuple[str, str] | None:
         """Return why this engine cannot run on this machine and how to fix that, or None if it can run."""
         ...
 
@@ -66,15 +66,15 @@ class LabEngine(Protocol):
         """Return the variables that tell scripts on this host where the service is. The directory in `BIN` is added to PATH."""
         ...
 
-    def start_beside(self, host: LabHost, environment: Mapping[str, str]) -> None:
+    def start_companions(self, host: LabHost, environment: Mapping[str, str]) -> None:
         """Start the other processes that run on the member. This is called each time the lab starts the member's agent."""
         ...
 
-    def keys(self, members: Sequence[LabHost], secrets: Path) -> Keys:
+    def config(self, members: Sequence[LabHost], secrets: Path) -> EngineConfig:
         """Return the engine's part of quorate.yaml."""
         ...
 
-    def plan(self, folder: Path, members: Sequence[LabHost], vip: str | None, every_s: float) -> Plan:
+    def client_plan(self, directory: Path, members: Sequence[LabHost], vip: str | None, every_s: float) -> Plan:
         """Return the client's configuration. The writer connects to `vip` or, if that is None, to each member's address in turn."""
         ...
 
@@ -90,10 +90,10 @@ class LabEngine(Protocol):
         """Return the members whose service reports that it is the primary."""
         ...
 
-    def is_complete(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
+    def has_all_standbys(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
         """Return whether the leader sees all other members as working standbys."""
         ...
 
-    def present(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:
+    def read_row_ids(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:
         """Return the IDs of the client's rows on the leader, or None if they cannot be read."""
         ...

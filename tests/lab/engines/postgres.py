@@ -11,8 +11,8 @@ from pathlib import Path
 from actions.postgres.instance import stream_name
 from tests.install import needs
 from tests.lab.client import Plan
-from tests.lab.engines.base import Keys, LeaderIsNamedBy, Tree
-from tests.lab.host import PORT, LabHost, place_of
+from tests.lab.engines.base import ConfigTree, EngineConfig, LeaderSource
+from tests.lab.host import PORT, LabHost, disk_path
 from tests.lab.steps import Disk
 from tests.lab.template import copy_template
 from tests.servers.postgres import OS_USER, PostgresServer, find_bin_dir, processes_in
@@ -42,18 +42,18 @@ host  replication replicator 2001:db8::/64          scram-sha-256
 class PostgresLab:
     """The engine `postgres`."""
 
-    client = "tests.lab.client"
-    named_by = LeaderIsNamedBy.LEASE
+    client_module = "tests.lab.client"
+    leader_source = LeaderSource.LEASE
 
-    def what_is_missing(self) -> tuple[str, str] | None:
+    def missing_requirement(self) -> tuple[str, str] | None:
         part = needs.PARTS["Postgres 15"]
-        return None if part.find() is not None or find_bin_dir() is not None else (part.left_out, part.how)
+        return None if part.find() is not None or find_bin_dir() is not None else (part.left_out, part.hint)
 
     def prepare(self, host: LabHost, settings: Mapping[str, str | int]) -> None:
         bin_dir = find_bin_dir()
         assert bin_dir is not None
-        own = {name: str(value) for name, value in settings.items()}
-        host.server = PostgresServer(place_of(host.folder, Disk.DATA), PORT, bin_dir, settings={**SETTINGS, **own})
+        overrides = {name: str(value) for name, value in settings.items()}
+        host.server = PostgresServer(disk_path(host.directory, Disk.DATA), PORT, bin_dir, settings={**SETTINGS, **overrides})
         copy_template(bin_dir, host.server.data_dir)
         host.server.write_config()
         (host.server.config_dir / "pg_hba.conf").write_text(HBA, encoding="ascii")
@@ -64,26 +64,26 @@ class PostgresLab:
         if host.server is None:
             return {"BIN": str(find_bin_dir()), "AS_POSTGRES": user}
         server = host.server
-        places = {"DATA": server.data_dir, "CONF": server.config_file, "BIN": server.bin_dir, "LOG": self.logs(host)[0]}
+        paths = {"DATA": server.data_dir, "CONF": server.config_file, "BIN": server.bin_dir, "LOG": self.logs(host)[0]}
         login = {"PGHOST": server.socket_dir, "PGPORT": PORT, "PGUSER": "postgres", "PGDATABASE": "postgres", "AS_POSTGRES": user}
-        return {key: str(value) for key, value in {**places, **login}.items()}
+        return {key: str(value) for key, value in {**paths, **login}.items()}
 
-    def start_beside(self, host: LabHost, environment: Mapping[str, str]) -> None:
+    def start_companions(self, host: LabHost, environment: Mapping[str, str]) -> None:
         """Start a second sampler on the local socket, so that a server that accepts writes only locally is reported separately."""
-        folder = host.folder / "local"
-        folder.mkdir(exist_ok=True)
+        directory = host.directory / "local"
+        directory.mkdir(exist_ok=True)
         conninfo = f"{_server(host).socket_dsn('plain')} options='-c synchronous_commit=local'"
-        plan = Plan(str(folder), members={host.name: conninfo}, sample_s=LOCAL_SAMPLE_S)
-        (folder / "plan.json").write_text(json.dumps(asdict(plan)), encoding="utf-8")
-        command = [sys.executable, "-m", self.client, str(folder / "plan.json")]
-        host.host.keep("sampler", command, host.folder / "sampler.log", environment)
+        plan = Plan(str(directory), members={host.name: conninfo}, sample_s=LOCAL_SAMPLE_S)
+        (directory / "plan.json").write_text(json.dumps(asdict(plan)), encoding="utf-8")
+        command = [sys.executable, "-m", self.client_module, str(directory / "plan.json")]
+        host.host.start_unit("sampler", command, host.directory / "sampler.log", environment)
 
-    def keys(self, members: Sequence[LabHost], secrets: Path) -> Keys:
-        def login(role: str) -> Tree:
+    def config(self, members: Sequence[LabHost], secrets: Path) -> EngineConfig:
+        def login(role: str) -> ConfigTree:
             return {"user": role, "password_file": str(secrets / role)}
 
         server = _server(members[-1])
-        section: Tree = {
+        section: ConfigTree = {
             "admin": {"user": "postgres"},
             "monitor": login("quorate"),
             "replication": login("replicator"),
@@ -94,30 +94,32 @@ class PostgresLab:
             "data_dir": str(server.data_dir),
             "socket_dir": str(server.socket_dir),
         }
-        return Keys(section, {host.name: _own_keys(_server(host)) for host in members})
+        return EngineConfig(section, {host.name: _member_config(_server(host)) for host in members})
 
-    def plan(self, folder: Path, members: Sequence[LabHost], vip: str | None, every_s: float) -> Plan:
+    def client_plan(self, directory: Path, members: Sequence[LabHost], vip: str | None, every_s: float) -> Plan:
         targets = [members[0].conninfo(vip)] if vip is not None else [host.conninfo() for host in members]
         samples = {host.name: host.conninfo(options="-c synchronous_commit=local") for host in members}
-        return Plan(str(folder), targets, samples, every_s)
+        return Plan(str(directory), targets, samples, every_s)
 
     def processes(self, host: LabHost) -> Sequence[int]:
         return sorted(processes_in(_server(host).data_dir))
 
     def logs(self, host: LabHost) -> Sequence[Path]:
-        return (host.folder / "pg" / "data.quorate.log",)
+        return (host.directory / "pg" / "data.quorate.log",)
 
     def leaders(self, members: Sequence[LabHost]) -> list[LabHost]:
         return [host for host in members if host.psql("SELECT pg_is_in_recovery()") == "f"]
 
-    def is_complete(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
+    def has_all_standbys(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
         streaming = leader.psql("SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'")
         names = set((streaming or "").split())
-        if any((host.folder / "installed").exists() for host in members):  # the first release uses the plain node name as application_name
+        if any(
+            (host.directory / "installed").exists() for host in members
+        ):  # the first release uses the plain node name as application_name
             names |= {stream_name(name) for name in names}
         return {stream_name(host.name) for host in members if host is not leader} <= names
 
-    def present(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:
+    def read_row_ids(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:
         rows = leader.psql("SELECT id FROM lab_ledger", timeout_s)
         return None if rows is None else frozenset(int(row) for row in rows.split())
 
@@ -127,5 +129,5 @@ def _server(host: LabHost) -> PostgresServer:
     return host.server
 
 
-def _own_keys(server: PostgresServer) -> Tree:
+def _member_config(server: PostgresServer) -> ConfigTree:
     return {"config_file": str(server.config_file), "socket_dir": str(server.socket_dir), "data_dir": str(server.data_dir)}

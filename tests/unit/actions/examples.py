@@ -18,7 +18,7 @@ def instance(**changes: object) -> PostgresInstance:
     return replace(_EXAMPLE, **changes)  # type: ignore[arg-type]
 
 
-def redis(folder: Path, **more: object) -> RedisInstance:
+def redis(directory: Path, **overrides: object) -> RedisInstance:
     """Return a Redis instance whose server is not running."""
-    places = {"data_dir": folder / "data", "log_file": folder / "log", "config_file": folder / "redis.conf"}
-    return RedisInstance(**{"node": "n1", "local": Address("127.0.0.1", 1), **places, **more})  # type: ignore[arg-type]
+    paths = {"data_dir": directory / "data", "log_file": directory / "log", "config_file": directory / "redis.conf"}
+    return RedisInstance(**{"node": "n1", "local": Address("127.0.0.1", 1), **paths, **overrides})  # type: ignore[arg-type]

@@ -13,7 +13,7 @@ from actions.vip import netlink as vip_netlink
 from tests.plugins.left_out import left_out
 from tests.servers.own_network import own_network
 
-MOVE = """#!/bin/sh
+VIP_SCRIPT = """#!/bin/sh
 case "$1" in
   up)    ip addr replace "$QUORATE_ADDRESS" dev "$QUORATE_INTERFACE" ;;
   down)  ip addr del "$QUORATE_ADDRESS" dev "$QUORATE_INTERFACE" || true ;;
@@ -23,15 +23,15 @@ esac
 """A script that manages a VIP in exec mode. Its argument is `up`, `down` or `check`."""
 
 
-def ip(*words: str) -> str:
+def ip(*args: str) -> str:
     program = shutil.which("ip")
     if program is None:
         left_out("no ip: addresses in a private network namespace", "apt-get install iproute2")
-    return subprocess.run([program, *words], check=True, capture_output=True, text=True, timeout=240).stdout
+    return subprocess.run([program, *args], check=True, capture_output=True, text=True, timeout=240).stdout
 
 
 @contextmanager
-def wired() -> Iterator[None]:
+def veth_pair() -> Iterator[None]:
     """Enter a namespace in which `near` has 192.0.2.1/24 and 2001:db8::1/64, and its peer `far` has no address.
 
     The netlink timeout is raised. An agent retries a slow request at its next poll, but a test sends it only once, while other tests keep

@@ -12,25 +12,25 @@ from actions.command import MAX_LINE_LENGTH, inherited_environment, run_checked,
 from tests.polling import eventually, eventually_async
 
 
-async def command(*words: str, timeout_s: float = 10.0) -> str:
-    return await run_checked(f"command {words[0]}", words, inherited_environment(), timeout_s)
+async def command(*args: str, timeout_s: float = 10.0) -> str:
+    return await run_checked(f"command {args[0]}", args, inherited_environment(), timeout_s)
 
 
 async def shell(script: str, timeout_s: float = 10.0) -> str:
     return await command("/bin/sh", "-c", script, timeout_s=timeout_s)
 
 
-async def test_its_words_are_not_expanded() -> None:
+async def test_arguments_are_not_expanded() -> None:
     assert await command("/bin/echo", "$PATH", "; id", "*") == "$PATH ; id *"
 
 
-async def test_the_end_of_what_it_prints_is_kept_bounded_and_printable() -> None:
-    said = await shell("yes x | head -c 300000; echo; printf 'last\\033[31m'; printf '%0500d' 7 >&2")
-    assert said.startswith("last?[31m000")
-    assert len(said) == MAX_LINE_LENGTH
+async def test_last_output_line_is_truncated_and_made_printable() -> None:
+    output = await shell("yes x | head -c 300000; echo; printf 'last\\033[31m'; printf '%0500d' 7 >&2")
+    assert output.startswith("last?[31m000")
+    assert len(output) == MAX_LINE_LENGTH
 
 
-async def test_one_that_fails_says_how_and_its_last_words() -> None:
+async def test_failure_reports_the_exit_status_and_the_last_output() -> None:
     with pytest.raises(ActionError, match=r"^command /bin/sh exited with code 3: no space$"):
         await shell("echo no space >&2; exit 3")
     with pytest.raises(ActionError, match="was killed by signal 9"):
@@ -46,7 +46,7 @@ def is_alive(pid: int) -> bool:
         return False
 
 
-async def test_one_that_takes_too_long_is_killed_with_all_that_it_started(tmp_path: Path) -> None:
+async def test_timeout_kills_the_command_and_its_children(tmp_path: Path) -> None:
     script = f"sleep 60 & echo $! > {tmp_path}/child; echo begun; wait"
     with pytest.raises(ActionTimeout, match=r"was killed after the timeout of 2 s: begun"):
         await shell(script, timeout_s=2)
@@ -54,33 +54,33 @@ async def test_one_that_takes_too_long_is_killed_with_all_that_it_started(tmp_pa
     assert eventually(lambda: not is_alive(child))
 
 
-async def test_one_that_is_cancelled_is_killed_too(tmp_path: Path) -> None:
+async def test_cancelled_command_is_killed(tmp_path: Path) -> None:
     pid_file = tmp_path / "pid"
-    running = asyncio.create_task(shell(f"echo $$ > {pid_file}.new; mv {pid_file}.new {pid_file}; exec sleep 60"))
+    task = asyncio.create_task(shell(f"echo $$ > {pid_file}.new; mv {pid_file}.new {pid_file}; exec sleep 60"))
     await eventually_async(pid_file.exists)
-    running.cancel()
+    task.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await running
+        await task
     pid = int(pid_file.read_text(encoding="ascii"))
     assert eventually(lambda: not is_alive(pid))
 
 
-async def test_what_it_leaves_running_does_not_hold_it_up() -> None:
+async def test_background_process_does_not_delay_the_commands_result() -> None:
     async with asyncio.timeout(60):
-        left = int(await shell("sleep 60 & echo $!"))
-    assert is_alive(left)
-    os.kill(left, 9)
+        leftover_pid = int(await shell("sleep 60 & echo $!"))
+    assert is_alive(leftover_pid)
+    os.kill(leftover_pid, 9)
 
 
-async def test_a_program_gets_its_words_and_no_secret_of_the_agents(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_program_gets_its_arguments_but_not_the_agents_secrets(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("CONSUL_HTTP_TOKEN", "secret")
-    said = tmp_path / "said"
-    script = f"import os, sys; open({str(said)!r}, 'w').write(' '.join(sys.argv[1:]) + str('CONSUL_HTTP_TOKEN' in os.environ))"
+    output_file = tmp_path / "said"
+    script = f"import os, sys; open({str(output_file)!r}, 'w').write(' '.join(sys.argv[1:]) + str('CONSUL_HTTP_TOKEN' in os.environ))"
     assert await run_program((sys.executable, "-c", script, "pg1", "$HOME;"), 20.0) == f"{sys.executable} succeeded"
-    assert said.read_text() == "pg1 $HOME;False"
+    assert output_file.read_text() == "pg1 $HOME;False"
 
 
-async def test_a_program_that_fails_hangs_or_is_not_there() -> None:
+async def test_failing_hanging_or_missing_program_is_reported() -> None:
     with pytest.raises(ActionError, match="exited with code 3: no right"):
         await run_program((sys.executable, "-c", "import sys; print('no right'); sys.exit(3)"), 20.0)
     with pytest.raises(ActionTimeout, match=r"timeout of 0\.2 s"):

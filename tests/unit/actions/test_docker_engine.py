@@ -22,17 +22,17 @@ def http(status: int, body: object) -> bytes:
     return f"HTTP/1.1 {status} Said\r\nContent-Length: {len(text)}\r\nConnection: close\r\n\r\n{text}".encode()
 
 
-async def test_what_it_says_of_a_container() -> None:
+async def test_inspect_parses_an_existing_and_a_missing_container() -> None:
     async with answering(http(200, PAUSED)) as port:
-        seen = await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).inspect("job")
-    assert seen == Container(ContainerState.PAUSED, "3018", 3960, "always", is_auto_removed=True, cgroup_parent="jobs.slice")
-    assert seen.has_processes
+        container = await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).inspect("job")
+    assert container == Container(ContainerState.PAUSED, "3018", 3960, "always", is_auto_removed=True, cgroup_parent="jobs.slice")
+    assert container.has_processes
     async with answering(http(404, {"message": "No such container: job"})) as port:
         assert (await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).inspect("job")).state is ContainerState.MISSING
 
 
 @pytest.mark.parametrize("body", ["ill", [], {}, {"Id": "1", "State": {"Status": "dreaming"}}, {"Id": "1", "State": None}])
-async def test_nonsense_says_nothing_of_a_container(body: object) -> None:
+async def test_invalid_response_is_an_error(body: object) -> None:
     async with answering(http(200, body)) as port:
         with pytest.raises(ActionError, match=r"state of container job.*HTTP 200"):
             await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).inspect("job")
@@ -40,7 +40,7 @@ async def test_nonsense_says_nothing_of_a_container(body: object) -> None:
             await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).has_systemd_cgroups()
 
 
-async def test_a_refusal_is_told_in_the_engines_own_words() -> None:
+async def test_error_includes_the_engines_message() -> None:
     async with answering(http(500, {"message": "cannot start a paused container, try unpause instead"})) as port:
         engine = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
         with pytest.raises(ActionError, match=r"failed to start job .HTTP 500.: cannot start a paused container, try unpause instead"):
@@ -54,7 +54,7 @@ async def test_a_refusal_is_told_in_the_engines_own_words() -> None:
 async def test_each_request_has_its_deadline() -> None:
     async with hung() as port:
         engine = DockerEngine(f"tcp://127.0.0.1:{port}", 0.1)
-        for asked in (
+        for request in (
             engine.inspect("job"),
             engine.has_systemd_cgroups(),
             engine.kill("job"),
@@ -62,7 +62,7 @@ async def test_each_request_has_its_deadline() -> None:
             engine.stop("job", 0.1),
         ):
             with pytest.raises(ActionTimeout, match="Docker did not respond within"):
-                await asked
+                await request
 
 
 @pytest.mark.parametrize("message", ["Container 3018 is not running", "can only kill running containers. 3018 is in state exited"])

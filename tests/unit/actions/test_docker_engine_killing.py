@@ -10,28 +10,28 @@ from aiohttp import web
 
 from actions.base import ActionError, ActionTimeout
 from actions.docker_engine import ContainerState, DockerEngine
-from tests.unit.actions.web_servers import answering, never, served
+from tests.unit.actions.web_servers import answering, never_respond, served
 
 
-class Engine:
+class FakeEngine:
     """A minimal Docker Engine that knows which containers are running. It accepts only the paths of its own API version."""
 
     def __init__(self) -> None:
         self.version = "1.41"
         self.running = {"db-1": True, "db-2": False}
-        self.asked: list[str] = []
+        self.requests: list[str] = []
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
         if request.path == "/_ping":
             return web.Response(text="OK", headers={"Api-Version": self.version})
-        self.asked.append(f"{request.method} {request.path}")
-        _, version, _, name, what = request.path.split("/")
+        self.requests.append(f"{request.method} {request.path}")
+        _, version, _, name, operation = request.path.split("/")
         if version != f"v{self.version}":
-            said = f"client version {version[1:]} is too new. Maximum supported API version is {self.version}"
-            return web.json_response({"message": said}, status=400)
+            message = f"client version {version[1:]} is too new. Maximum supported API version is {self.version}"
+            return web.json_response({"message": message}, status=400)
         if name not in self.running:
             return web.json_response({"message": f"No such container: {name}"}, status=404)
-        if what == "json":
+        if operation == "json":
             return web.json_response({"Id": "7f", "State": {"Status": "running" if self.running[name] else "exited"}})
         if not self.running[name]:
             return web.json_response({"message": f"cannot kill container: {name}: container 7f is not running"}, status=409)
@@ -39,36 +39,36 @@ class Engine:
         return web.Response(status=204)
 
 
-@pytest.mark.parametrize("by_socket", [True, False])
-async def test_a_container_is_killed_and_twice_is_harmless(by_socket: bool) -> None:
-    engine = Engine()
-    with TemporaryDirectory() as folder:
-        socket = Path(folder) / "docker.sock"
-        async with served(engine.answer, socket if by_socket else None) as port:
-            docker = DockerEngine(f"unix://{socket}" if by_socket else f"tcp://127.0.0.1:{port}", 20.0)
+@pytest.mark.parametrize("use_socket", [True, False])
+async def test_a_container_is_killed_and_twice_is_harmless(use_socket: bool) -> None:
+    engine = FakeEngine()
+    with TemporaryDirectory() as directory:
+        socket = Path(directory) / "docker.sock"
+        async with served(engine.answer, socket if use_socket else None) as port:
+            docker = DockerEngine(f"unix://{socket}" if use_socket else f"tcp://127.0.0.1:{port}", 20.0)
             assert (await docker.inspect("db-1")).state is ContainerState.RUNNING
             assert await docker.kill("db-1") == "Docker killed db-1"
             assert await docker.kill("db-1") == "db-1 was not running"
             assert (await docker.inspect("db-1")).state is ContainerState.EXITED
-    assert "POST /v1.41/containers/db-1/kill" in engine.asked
+    assert "POST /v1.41/containers/db-1/kill" in engine.requests
 
 
-async def test_a_container_that_is_not_there_does_not_run() -> None:
-    async with served(Engine().answer) as port:
+async def test_missing_container_counts_as_not_running() -> None:
+    async with served(FakeEngine().answer) as port:
         docker = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
         assert await docker.kill("gone") == "container gone does not exist"
         assert (await docker.inspect("gone")).state is ContainerState.MISSING
 
 
-async def test_a_name_is_one_part_of_the_path() -> None:
-    engine = Engine()
+async def test_container_name_is_escaped_in_the_path() -> None:
+    engine = FakeEngine()
     async with served(engine.answer) as port:
         await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).kill("a?b")
-    assert engine.asked == ["POST /v1.41/containers/a?b/kill"]
+    assert engine.requests == ["POST /v1.41/containers/a?b/kill"]
 
 
-async def test_an_engine_of_another_version_is_asked_by_that() -> None:
-    engine = Engine()
+async def test_client_adapts_when_the_engines_api_version_changes() -> None:
+    engine = FakeEngine()
     async with served(engine.answer) as port:
         docker = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
         assert (await docker.inspect("db-1")).state is ContainerState.RUNNING
@@ -77,7 +77,7 @@ async def test_an_engine_of_another_version_is_asked_by_that() -> None:
 
 
 @pytest.mark.parametrize(("status", "text"), [(500, "engine is ill"), (409, "removal is in progress"), (302, "")])
-async def test_an_engine_that_did_not_kill_is_a_failure(status: int, text: str) -> None:
+async def test_error_response_to_a_kill_is_a_failure(status: int, text: str) -> None:
     async with served(answering(status, text)) as port:
         docker = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
         with pytest.raises(ActionError, match=f"failed to kill db-1 .HTTP {status}"):
@@ -86,9 +86,9 @@ async def test_an_engine_that_did_not_kill_is_a_failure(status: int, text: str) 
             await docker.inspect("db-1")
 
 
-async def test_an_engine_that_is_away_or_hangs() -> None:
+async def test_unreachable_or_hung_engine_is_reported() -> None:
     with pytest.raises(ActionError, match="is unreachable"):
         await DockerEngine("unix:///nowhere/docker.sock", 20.0).kill("db-1")
-    async with served(never) as port:
+    async with served(never_respond) as port:
         with pytest.raises(ActionTimeout, match=r"did not respond within 0\.2 s"):
             await DockerEngine(f"tcp://127.0.0.1:{port}", 0.2).kill("db-1")

@@ -12,25 +12,25 @@ from actions.hook import HookEvent, Role, run_hook
 from tests.guards import GUARD
 from tests.polling import eventually_async
 
-OCCASION = HookEvent("pg-main", 7, Role.ELECTED, "pg1")
+EVENT = HookEvent("pg-main", 7, Role.ELECTED, "pg1")
 
 
 async def hook(script: str, guard: Guard = GUARD) -> str:
-    return await run_hook(("/bin/sh", "-c", script), 10.0, OCCASION, guard)
+    return await run_hook(("/bin/sh", "-c", script), 10.0, EVENT, guard)
 
 
-async def test_it_is_told_who_became_what_and_no_secret(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hook_gets_the_event_in_its_environment_but_no_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SECRET", "hush")
-    said = await hook('echo "$QUORATE_GROUP $QUORATE_EPOCH $QUORATE_ROLE $QUORATE_NODE [$SECRET] $PWD"')
-    assert said == "pg-main 7 elected pg1 [] /"
+    output = await hook('echo "$QUORATE_GROUP $QUORATE_EPOCH $QUORATE_ROLE $QUORATE_NODE [$SECRET] $PWD"')
+    assert output == "pg-main 7 elected pg1 [] /"
 
 
-async def test_one_that_fails_is_called_a_hook() -> None:
+async def test_error_identifies_the_failed_command_as_a_hook() -> None:
     with pytest.raises(ActionError, match=r"^hook /bin/sh exited with code 3: no space$"):
         await hook("echo no space >&2; exit 3")
 
 
-async def test_it_is_not_run_without_permission(tmp_path: Path) -> None:
+async def test_hook_is_not_run_when_the_guard_refuses(tmp_path: Path) -> None:
     def refuse() -> None:
         raise ActionTooLate("over")
 
@@ -39,17 +39,17 @@ async def test_it_is_not_run_without_permission(tmp_path: Path) -> None:
     assert not (tmp_path / "ran").exists()
 
 
-async def test_one_that_outlives_its_permission_is_ended(tmp_path: Path) -> None:
+async def test_running_hook_is_killed_when_the_guard_starts_refusing(tmp_path: Path) -> None:
     """Otherwise a slow hook of the former leader could reset an address that the new leader has already set."""
-    over: list[bool] = []
+    expired: list[bool] = []
 
     def permit() -> None:
-        if over:
+        if expired:
             raise ActionTooLate("another leads")
 
-    running = asyncio.create_task(hook(f"touch {tmp_path}/began; sleep 30; touch {tmp_path}/done", Guard(permit)))
+    task = asyncio.create_task(hook(f"touch {tmp_path}/began; sleep 30; touch {tmp_path}/done", Guard(permit)))
     await eventually_async((tmp_path / "began").exists)
-    over.append(True)
+    expired.append(True)
     with pytest.raises(ActionTooLate, match="another leads"):
-        await running
+        await task
     assert not (tmp_path / "done").exists()

@@ -11,57 +11,57 @@ from tests.guards import GUARD
 from tests.unit.actions.examples import instance
 
 
-class Example(InstanceAction[int]):
-    why = ""
+class ExampleAction(InstanceAction[int]):
+    reason = ""
 
-    def __init__(self, raised: BaseException | None = None) -> None:
+    def __init__(self, error: BaseException | None = None) -> None:
         super().__init__(instance(query_timeout_s=0.1))
-        self.raised = raised
+        self.error = error
 
     def timeout_reason(self) -> str:
-        return self.why
+        return self.reason
 
     def _processes(self) -> tuple[int, ...]:
         return (4711,)
 
     async def _apply(self, guard: Guard) -> int:
         await guard.step("only")
-        if self.raised is not None:
-            raise self.raised
+        if self.error is not None:
+            raise self.error
         await asyncio.Event().wait()
         return 1
 
 
-async def test_the_deadline_is_total_and_says_why_when_it_is_known() -> None:
-    action = Example()
+async def test_timeout_covers_the_whole_action_and_includes_a_known_reason() -> None:
+    action = ExampleAction()
     with pytest.raises(ActionTimeout, match=r"^example timed out after 0.1 s$"):
         await action.apply(GUARD)
-    action.why = "replay is blocked"
+    action.reason = "replay is blocked"
     with pytest.raises(ActionTimeout, match=r"0\.1 s: replay is blocked"):
         await action.apply(GUARD)
 
 
 @pytest.mark.parametrize(
-    ("raised", "sentence"),
+    ("error", "sentence"),
     [
         (PermissionError(1, "Operation not permitted", "/data/x"), "example failed: Operation not permitted (/data/x)"),
         (ActionError("as it is"), "as it is"),
     ],
 )
-async def test_every_failure_is_one_sentence(raised: Exception, sentence: str) -> None:
+async def test_every_failure_becomes_a_one_line_action_error(error: Exception, sentence: str) -> None:
     with pytest.raises(ActionError) as caught:
-        await Example(raised).apply(GUARD)
+        await ExampleAction(error).apply(GUARD)
     assert str(caught.value) == sentence
 
 
-async def test_a_cancellation_goes_through() -> None:
+async def test_cancellation_is_propagated() -> None:
     with pytest.raises(asyncio.CancelledError):
-        await Example(asyncio.CancelledError()).apply(GUARD)
+        await ExampleAction(asyncio.CancelledError()).apply(GUARD)
 
 
-async def test_what_survives_a_kill_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_processes_that_survive_a_kill_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     killed: list[tuple[str, int, float]] = []
     monkeypatch.setattr(instance_action, "kill_tree", lambda *target: killed.append(target))
     with pytest.raises(ActionError, match=r"after SIGKILL: 4711$"):
-        await Example()._kill(0.5)
+        await ExampleAction()._kill(0.5)
     assert killed == [("/data", instance().owner_uid, 0.5)]

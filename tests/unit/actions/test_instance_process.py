@@ -30,26 +30,26 @@ def child() -> Iterator[subprocess.Popen[bytes]]:
     started.wait()
 
 
-def test_only_the_life_that_is_meant_gets_the_signal(child: subprocess.Popen[bytes]) -> None:
-    found = identify_process(child.pid)
-    assert found is not None
+def test_signal_is_sent_only_if_the_start_time_matches(child: subprocess.Popen[bytes]) -> None:
+    process = identify_process(child.pid)
+    assert process is not None
     assert parent_of(child.pid) == os.getpid()
-    assert not signal_process(Process(found.pid, found.start_ticks - 1), signal.SIGKILL)
+    assert not signal_process(Process(process.pid, process.start_ticks - 1), signal.SIGKILL)
     assert child.poll() is None
-    assert signal_process(found, signal.SIGTERM)
+    assert signal_process(process, signal.SIGTERM)
     eventually(lambda: identify_process(child.pid) is None, what="a zombie counts as exited")
-    assert not signal_process(found, signal.SIGTERM)
+    assert not signal_process(process, signal.SIGTERM)
     assert child.wait(5) == -signal.SIGTERM
-    assert not signal_process(found, signal.SIGTERM)
+    assert not signal_process(process, signal.SIGTERM)
     assert parent_of(child.pid) is None
 
 
-def test_the_age_of_the_oldest_counts(child: subprocess.Popen[bytes]) -> None:
-    own = oldest_age_s((os.getpid(),))
-    young = oldest_age_s((child.pid, -1))
-    assert own is not None
-    assert young is not None
-    assert young <= own <= (oldest_age_s((child.pid, os.getpid())) or 0.0)
+def test_oldest_age_is_that_of_the_oldest_existing_process(child: subprocess.Popen[bytes]) -> None:
+    own_age_s = oldest_age_s((os.getpid(),))
+    child_age_s = oldest_age_s((child.pid, -1))
+    assert own_age_s is not None
+    assert child_age_s is not None
+    assert child_age_s <= own_age_s <= (oldest_age_s((child.pid, os.getpid())) or 0.0)
     assert oldest_age_s((-1,)) is None
 
 
@@ -60,7 +60,7 @@ ctypes.CDLL(None).syscall({"x86_64": 60, "aarch64": 93}[__import__("platform").m
 """
 
 
-def test_a_process_is_there_until_its_last_thread_has_ended(tmp_path: Path) -> None:
+def test_process_exists_until_its_last_thread_has_exited(tmp_path: Path) -> None:
     """Otherwise a start right after a stop would find its port still in use."""
     child = subprocess.Popen([sys.executable, "-c", FIRST_THREAD_ENDS], cwd=tmp_path)
     try:
@@ -72,17 +72,17 @@ def test_a_process_is_there_until_its_last_thread_has_ended(tmp_path: Path) -> N
     assert not has_working_directory(child.pid, tmp_path)
 
 
-async def test_until_asks_again() -> None:
+async def test_poll_until_repeats_until_the_condition_is_true() -> None:
     answers = iter((False, False, True))
 
-    async def ask() -> bool:
+    async def condition() -> bool:
         return next(answers)
 
-    await poll_until(ask)
+    await poll_until(condition)
     assert next(answers, None) is None
 
 
-def test_the_end_of_a_log_is_read_from_where_it_was(tmp_path: Path) -> None:
+def test_last_lines_are_read_from_the_given_offset(tmp_path: Path) -> None:
     log = tmp_path / "log"
     assert last_lines(log) == []
     log.write_text("x" * 20_000 + "\none\n\n two \n")

@@ -24,16 +24,16 @@ LONG_MS = 60_000
 @pytest.fixture
 def port() -> Iterator[Port]:
     with own_network():
-        door = Port("main", "h1", 5432, PEERS, VIPS)
-        yield door
-        door.disconnect()
+        fenced_port = Port("main", "h1", 5432, PEERS, VIPS)
+        yield fenced_port
+        fenced_port.disconnect()
 
 
-def is_leased(door: PortFilter, below_ms: int = LONG_MS) -> bool:
-    return door.state is PortFilterState.LEASED and door.remaining_ms is not None and 0 < door.remaining_ms <= below_ms
+def is_leased(port_filter: PortFilter, max_ms: int = LONG_MS) -> bool:
+    return port_filter.state is PortFilterState.LEASED and port_filter.remaining_ms is not None and 0 < port_filter.remaining_ms <= max_ms
 
 
-def test_the_rules_in_their_order(port: Port) -> None:
+def test_rules_are_installed_in_order(port: Port) -> None:
     port.close()
     rows = [row.strip() for row in ruleset().splitlines()]
     assert [row for row in rows if "5432" in row] == [
@@ -51,7 +51,7 @@ def test_the_rules_in_their_order(port: Port) -> None:
     ]
 
 
-def test_a_door_closed_open_leased_and_closed_again(port: Port) -> None:
+def test_port_goes_through_closed_leased_and_permanently_open(port: Port) -> None:
     assert port.read() == PortFilter(PortFilterState.MISSING)
     port.close()
     assert port.read() == PortFilter(PortFilterState.CLOSED)
@@ -67,7 +67,7 @@ def test_a_door_closed_open_leased_and_closed_again(port: Port) -> None:
     assert [PortFilter(state).is_open for state in PortFilterState] == [False, False, True, True]
 
 
-def test_a_renewal_moves_the_end_in_both_directions(port: Port) -> None:
+def test_renewal_can_extend_or_shorten_the_lease(port: Port) -> None:
     port.open_for(1_000)
     port.renew(LONG_MS)
     assert not is_leased(port.read(), 1_000)
@@ -83,41 +83,41 @@ def test_an_expired_lease_is_not_renewed(port: Port) -> None:
     assert port.read() == PortFilter(PortFilterState.CLOSED)
 
 
-def test_a_door_that_is_not_there_is_not_renewed(port: Port) -> None:
+def test_renewal_fails_when_the_filter_is_missing(port: Port) -> None:
     with pytest.raises(PortExpired):
         port.renew(LONG_MS)
     assert port.read() == PortFilter(PortFilterState.MISSING)
 
 
-@pytest.mark.parametrize("left_ms", [MIN_LEASE_MS - 1, 0])
-def test_too_little_is_not_armed(port: Port, left_ms: int) -> None:
+@pytest.mark.parametrize("remaining_ms", [MIN_LEASE_MS - 1, 0])
+def test_lease_shorter_than_the_minimum_is_refused(port: Port, remaining_ms: int) -> None:
     port.open_for(LONG_MS)
     for call in (port.open_for, port.renew):
-        with pytest.raises(ActionTooLate, match=rf"^too little of the lease is left \({left_ms} ms\)"):
-            call(left_ms)
+        with pytest.raises(ActionTooLate, match=rf"^too little of the lease is left \({remaining_ms} ms\)"):
+            call(remaining_ms)
     assert is_leased(port.read())
 
 
-def test_what_an_earlier_life_left_is_adopted(port: Port) -> None:
+def test_filter_left_by_an_earlier_run_is_adopted(port: Port) -> None:
     port.open_for(LONG_MS)
-    again = Port("main", "h1", 5432, PEERS, VIPS)
-    assert is_leased(again.read())
-    again.renew(LONG_MS)
-    again.disconnect()
+    restarted = Port("main", "h1", 5432, PEERS, VIPS)
+    assert is_leased(restarted.read())
+    restarted.renew(LONG_MS)
+    restarted.disconnect()
     assert is_leased(port.read())
 
 
-def test_what_somebody_flushed_is_noticed_and_comes_back(port: Port) -> None:
+def test_flushed_chain_is_detected_and_restored(port: Port) -> None:
     port.open_for(LONG_MS)
-    line = Netfilter()
-    line.apply_batch((flush_chain(port.table, "out_h1"),))
-    line.close()
+    netfilter = Netfilter()
+    netfilter.apply_batch((flush_chain(port.table, "out_h1"),))
+    netfilter.close()
     assert port.read() == PortFilter(PortFilterState.MISSING)
     port.open_for(LONG_MS)
     assert is_leased(port.read())
 
 
-def test_two_members_in_one_namespace_do_not_meet(port: Port) -> None:
+def test_two_members_in_one_namespace_are_independent(port: Port) -> None:
     other = Port("main", "h2", 5433, PEERS)
     port.open_for(LONG_MS)
     other.close()
@@ -128,7 +128,7 @@ def test_two_members_in_one_namespace_do_not_meet(port: Port) -> None:
     other.disconnect()
 
 
-def test_undone_there_is_nothing_left(port: Port) -> None:
+def test_uninstall_leaves_no_rules_and_is_idempotent(port: Port) -> None:
     port.uninstall()
     port.open_permanently()
     port.uninstall()
@@ -137,7 +137,7 @@ def test_undone_there_is_nothing_left(port: Port) -> None:
     port.uninstall()
 
 
-def test_without_the_right_it_says_what_it_takes() -> None:
+def test_error_without_privileges_names_the_required_capability() -> None:
     """This runs in a separate process, which drops its capabilities permanently."""
     root = Path(__file__).parents[3]
     program = f"""
@@ -153,11 +153,11 @@ for call in (Port("main", "h1", 5432, ()).read, Port("main", "h1", 5432, ()).clo
     except ActionError as error:
         print(error)
 """
-    ran = subprocess.run([sys.executable, "-c", program], check=False, capture_output=True, text=True, timeout=240)
-    assert ran.stdout.splitlines() == ["no permission to change the packet filter (CAP_NET_ADMIN is required)"] * 2, ran.stderr
+    result = subprocess.run([sys.executable, "-c", program], check=False, capture_output=True, text=True, timeout=240)
+    assert result.stdout.splitlines() == ["no permission to change the packet filter (CAP_NET_ADMIN is required)"] * 2, result.stderr
 
 
-def test_other_refusals_have_their_sentence(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_kernel_errors_have_specific_messages(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise OSError(errors.pop(), "it did not")
 

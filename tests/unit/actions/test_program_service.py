@@ -12,24 +12,26 @@ from actions.program_service import privileges_for, run_service_command, start_p
 from agent.demo.throwaway_postgres import free_port
 
 
-def test_what_is_begun_works_in_its_folder_in_a_session_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_program_starts_in_its_directory_and_its_own_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SECRET", "x")
-    folder = tmp_path / "own"
+    directory = tmp_path / "own"
     log = tmp_path / "log"
-    folder.mkdir()
-    child = start_program(("/bin/sh", "-c", "pwd; echo ${SECRET:-none}; echo $$; ps -o sid= -p $$ || cat /proc/$$/stat"), folder, log, {})
+    directory.mkdir()
+    child = start_program(
+        ("/bin/sh", "-c", "pwd; echo ${SECRET:-none}; echo $$; ps -o sid= -p $$ || cat /proc/$$/stat"), directory, log, {}
+    )
     assert child.wait(10) == 0
     lines = log.read_text(encoding="utf-8").split()
-    assert lines[:3] == [str(folder), "none", str(child.pid)]
+    assert lines[:3] == [str(directory), "none", str(child.pid)]
     assert str(child.pid) in lines[3:]
 
 
-def test_what_cannot_be_begun_is_one_line(tmp_path: Path) -> None:
+def test_missing_program_is_reported_in_one_line(tmp_path: Path) -> None:
     with pytest.raises(ActionError, match=r"^cannot run /no/such: No such file"):
         start_program(("/no/such",), tmp_path, tmp_path / "log", {})
 
 
-async def test_a_command_is_told_and_its_last_words_are_kept() -> None:
+async def test_failed_service_command_is_reported_with_its_last_output() -> None:
     await run_service_command(("/bin/true",), 5, {})
     with pytest.raises(ActionError, match=r"^/bin/sh exited with code 3: no room$"):
         await run_service_command(("/bin/sh", "-c", "echo no room; exit 3"), 5, {})
@@ -39,7 +41,7 @@ async def test_a_command_is_told_and_its_last_words_are_kept() -> None:
         await run_service_command(("/bin/sleep", "60"), 0.05, {})
 
 
-def test_whom_it_runs_as() -> None:
+def test_privileges_are_empty_for_the_current_user_and_fail_for_an_unknown_one() -> None:
     assert privileges_for(None) == {}
     assert privileges_for(pwd.getpwuid(os.geteuid()).pw_name) == {}
     with pytest.raises(ActionError, match="user nobody-here does not exist"):

@@ -27,15 +27,15 @@ async def served(handler: Handler, socket: Path | None = None) -> AsyncIterator[
         await runner.cleanup()
 
 
-def answering(status: int, text: str = "", seen: list[tuple[str, str, str, str]] | None = None) -> Handler:
+def answering(status: int, text: str = "", requests: list[tuple[str, str, str, str]] | None = None) -> Handler:
     async def answer(request: web.Request) -> web.StreamResponse:
-        if seen is not None:
-            seen.append((request.method, request.path_qs, await request.text(), request.headers.get("Authorization", "")))
+        if requests is not None:
+            requests.append((request.method, request.path_qs, await request.text(), request.headers.get("Authorization", "")))
         return web.Response(status=status, text=text, headers={"Location": "/elsewhere"})
 
     return answer
 
 
-async def never(_: web.Request) -> web.StreamResponse:
+async def never_respond(_: web.Request) -> web.StreamResponse:
     await asyncio.Event().wait()
     return web.Response()

@@ -17,67 +17,73 @@ from agent.decision.view import View
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async
-from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, ShiftedClock, Stage, staged
+from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, NodeHarness, ShiftedClock, node_harness
 
 KEY = lease_key(SPEC.name)
 
 
 @dataclass
-class StandInProbe:
+class FakeProbe:
     """Returns `result` for a probe of any member's service, and records which nodes were probed."""
 
-    answer: tuple[bool | None, str] = (True, "it takes writes")
-    asked: list[str] = field(default_factory=list)
+    result: tuple[bool | None, str] = (True, "it takes writes")
+    probed_nodes: list[str] = field(default_factory=list)
 
     async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         assert timeout_s > 0
-        self.asked.append(node)
-        return self.answer
+        self.probed_nodes.append(node)
+        return self.result
 
 
 @dataclass
-class Looped:
+class LoopHarness:
     """A group's control loop on one node, with its decisions and command results."""
 
-    stage: Stage
+    node: NodeHarness
     loop: GroupLoop
-    probe: StandInProbe
-    decided: list[tuple[View, Decision]] = field(default_factory=list)
+    probe: FakeProbe
+    decisions: list[tuple[View, Decision]] = field(default_factory=list)
     finished: list[CommandResult] = field(default_factory=list)
 
-    async def until(self, what: str, within_s: float = 5.0) -> None:
+    async def until_done(self, command_name: str, timeout_s: float = 5.0) -> None:
         """Wait until a command with this name has succeeded."""
-        await eventually_async(lambda: [f for f in self.finished if f.ok and f.command.stored_as == what], within_s, f"{what} is done")
+        await eventually_async(
+            lambda: [f for f in self.finished if f.ok and f.command.stored_as == command_name], timeout_s, f"{command_name} is done"
+        )
 
-    async def write(self, record: LeaseRecord, session: str | None = None) -> int:
+    async def write_lease(self, record: LeaseRecord, session: str | None = None) -> int:
         verb = Verb.SET if session is None else Verb.LOCK
-        outcome = await self.stage.wires.real.transact((Operation(verb, KEY, session=session, value=encode_record(record)),), TIMEOUT_S)
+        outcome = await self.node.coordinator.real.transact(
+            (Operation(verb, KEY, session=session, value=encode_record(record)),), TIMEOUT_S
+        )
         assert isinstance(outcome, Committed)
         return outcome.index
 
     async def heartbeat(self) -> MemberValue | None:
-        value = await self.stage.stored(member_key(SPEC.name, NODE))
+        value = await self.node.stored(member_key(SPEC.name, NODE))
         return None if value is None else decode(MemberValue, value)
 
 
 @asynccontextmanager
-async def looped(spec: GroupSpec = SPEC, *, member: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[Looped]:
+async def loop_harness(spec: GroupSpec = SPEC, *, is_member: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[LoopHarness]:
     """Yield a loop that is not started and has no session yet. It is always stopped afterwards."""
-    async with staged(spec, clock=clock) as stage:
-        stage.runtime_state.session = None
-        if not member:
-            stage.tools.service = stage.tools.watchdog = None
-        probe = StandInProbe()
-        decided: list[tuple[View, Decision]] = []
+    async with node_harness(spec, clock=clock) as node:
+        node.runtime_state.session = None
+        if not is_member:
+            node.context.service = node.context.watchdog = None
+        probe = FakeProbe()
+        decisions: list[tuple[View, Decision]] = []
         finished: list[CommandResult] = []
 
-        def note(view: View, decision: Decision, _: Instant) -> None:
-            decided.append((view, decision))
+        def record_decision(view: View, decision: Decision, _: Instant) -> None:
+            decisions.append((view, decision))
 
-        one = Looped(stage, GroupLoop(stage.tools, probe, LoopCallbacks((note,), (finished.append,))), probe, decided, finished)
+        harness = LoopHarness(
+            node, GroupLoop(node.context, probe, LoopCallbacks((record_decision,), (finished.append,))), probe, decisions, finished
+        )
         try:
-            yield one
+            yield harness
         finally:
-            for event in stage.service.wait.values():
+            for event in node.service.gates.values():
                 event.set()
-            await one.loop.stop(0.5)
+            await harness.loop.stop(0.5)

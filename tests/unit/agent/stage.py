@@ -76,15 +76,15 @@ class ShiftedClock:
 
 
 @dataclass
-class StandInService:
+class FakeService:
     """A service in memory. By command name, `gates` has an event to wait for first, and `errors` has the exception to raise."""
 
     data_dir: Path
     owner_uid: int = 0
     guarded_as: TargetKind = TargetKind.POSTGRES
-    seen: ServiceView = field(default_factory=lambda: ServiceView(ServiceState.STANDBY, position=Position(1, 100), sealed=True))
+    view: ServiceView = field(default_factory=lambda: ServiceView(ServiceState.STANDBY, position=Position(1, 100), sealed=True))
     calls: list[str] = field(default_factory=list)
-    wait: dict[str, asyncio.Event] = field(default_factory=dict)
+    gates: dict[str, asyncio.Event] = field(default_factory=dict)
     errors: dict[str, Exception] = field(default_factory=dict)
     pid: int | None = None
     reads: int = 0
@@ -96,67 +96,67 @@ class StandInService:
     async def read(self, timeout_s: float) -> ServiceView:
         assert timeout_s > 0
         self.reads += 1
-        if "read" in self.wait:
-            await self.wait["read"].wait()
-        return self.seen
+        if "read" in self.gates:
+            await self.gates["read"].wait()
+        return self.view
 
     def main_pid(self) -> int | None:
         return self.pid
 
-    async def _do(self, name: str, guard: Guard) -> None:
+    async def _record_call(self, name: str, guard: Guard) -> None:
         self.calls.append(name)
-        if name in self.wait:
-            await self.wait[name].wait()
+        if name in self.gates:
+            await self.gates[name].wait()
         if name in self.errors:
             raise self.errors[name]
         await guard.step(name)
 
     async def start(self, guard: Guard) -> None:
-        await self._do("start", guard)
+        await self._record_call("start", guard)
 
     async def stop(self, guard: Guard) -> Position | None:
-        await self._do("stop", guard)
-        self.seen = replace(self.seen, state=ServiceState.DOWN, position=self.stopped_at or self.seen.position)
+        await self._record_call("stop", guard)
+        self.view = replace(self.view, state=ServiceState.DOWN, position=self.stopped_at or self.view.position)
         return self.stopped_at
 
     async def fence(self, guard: Guard) -> None:
-        await self._do("fence", guard)
-        self.seen = replace(self.seen, state=ServiceState.DOWN)
+        await self._record_call("fence", guard)
+        self.view = replace(self.view, state=ServiceState.DOWN)
 
     async def stop_receiving(self, guard: Guard) -> Position:
-        await self._do("stop_receiving", guard)
-        self.seen = replace(self.seen, receiving=False)
+        await self._record_call("stop_receiving", guard)
+        self.view = replace(self.view, receiving=False)
         return Position(1, 0x100)
 
     async def follow(self, leader: str, guard: Guard) -> None:
-        await self._do(f"follow {leader}", guard)
+        await self._record_call(f"follow {leader}", guard)
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
-        await self._do(f"rejoin {leader} {mode.value}", guard)
+        await self._record_call(f"rejoin {leader} {mode.value}", guard)
 
     async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
         guard.permit()
-        await self._do(f"promote {sync_names} {len(promotions)}", guard)
+        await self._record_call(f"promote {sync_names} {len(promotions)}", guard)
         self.at_step()
         guard.permit()
-        self.seen = replace(self.seen, state=ServiceState.PRIMARY, position=Position(2, 130))
+        self.view = replace(self.view, state=ServiceState.PRIMARY, position=Position(2, 130))
 
     async def seal(self, guard: Guard) -> None:
-        await self._do("seal", guard)
+        await self._record_call("seal", guard)
 
     async def unseal(self, guard: Guard) -> None:
-        await self._do("unseal", guard)
+        await self._record_call("unseal", guard)
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
         guard.permit()
-        await self._do(f"set_sync_names {names}", guard)
+        await self._record_call(f"set_sync_names {names}", guard)
 
     async def close(self) -> None:
         self.closed = True
 
 
 @dataclass
-class StandInWatchdog:
+class FakeWatchdog:
     """Records the calls to a WatchdogClient.
 
     It acknowledges each deadline `shorten_by_s` earlier than requested, and refuses every call with `error` if that is set.
@@ -166,10 +166,10 @@ class StandInWatchdog:
     armed: Armed | None = None
     error: str = ""
     calls: list[str] = field(default_factory=list)
-    handed: list[tuple[int, Instant, str]] = field(default_factory=list)
-    shorter_s: float = 0.0
+    deadlines: list[tuple[int, Instant, str]] = field(default_factory=list)
+    shorten_by_s: float = 0.0
 
-    def _note(self, call: str) -> None:
+    def _record_call(self, call: str) -> None:
         self.calls.append(call)
         if self.error:
             raise WatchdogError(self.error)
@@ -184,65 +184,65 @@ class StandInWatchdog:
         kind: TargetKind = TargetKind.POSTGRES,  # noqa: ARG002
         initial: Armed | None = None,
     ) -> None:
-        place = f"{data_dir and data_dir.name} {uid} {fence_budget_s}" + "".join(f" {address}" for address in addresses)
-        self._note(f"register {group} {place}" + ("" if initial is None else f" until the end of epoch {initial.epoch}"))
+        target = f"{data_dir and data_dir.name} {uid} {fence_budget_s}" + "".join(f" {address}" for address in addresses)
+        self._record_call(f"register {group} {target}" + ("" if initial is None else f" until the end of epoch {initial.epoch}"))
         self.armed = initial or self.armed
 
     async def adopt(self, group: str) -> Armed | None:
-        self._note(f"adopt {group}")
+        self._record_call(f"adopt {group}")
         return self.armed
 
     async def hand_over(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:
         assert timeout_s > 0
-        self._note(f"hand_over {group}")
-        self.handed.append((epoch, deadline, nonce))
-        return Armed(epoch, deadline.after(-self.shorter_s), nonce)
+        self._record_call(f"hand_over {group}")
+        self.deadlines.append((epoch, deadline, nonce))
+        return Armed(epoch, deadline.after(-self.shorten_by_s), nonce)
 
     async def suspend(self, group: str, epoch: int) -> None:
-        self._note(f"suspend {group} {epoch}")
+        self._record_call(f"suspend {group} {epoch}")
 
     async def release(self, group: str) -> None:
-        self._note(f"release {group}")
+        self._record_call(f"release {group}")
 
     async def close(self) -> None:
-        self._note("close")
+        self._record_call("close")
 
 
 @dataclass
-class StandInKernel:
+class FakeKernelLease:
     """Records the calls to a KernelLease, all of which succeed."""
 
-    watchdog: StandInWatchdog
+    watchdog: FakeWatchdog
     is_working: bool = True
     epoch: int | None = None
     problem: str = ""
     calls: list[str] = field(default_factory=list)
     armed: list[tuple[int, Instant]] = field(default_factory=list)
-    after: list[str] = field(default_factory=list)
+    preceding_watchdog_calls: list[str] = field(default_factory=list)
     """The watchdog's last call before each call of this fake."""
 
-    def _note(self, call: str, epoch: int | None) -> None:
+    def _record_call(self, call: str, epoch: int | None) -> None:
         self.calls.append(call)
-        self.after.append(self.watchdog.calls[-1] if self.watchdog.calls else "")
+        self.preceding_watchdog_calls.append(self.watchdog.calls[-1] if self.watchdog.calls else "")
         self.epoch = epoch
 
     async def install(self) -> None:
-        self._note("begin", None)
+        self._record_call("begin", None)
 
     async def arm(self, epoch: int, deadline: Instant) -> None:
-        self._note("arm", epoch)
+        self._record_call("arm", epoch)
         self.armed.append((epoch, deadline))
 
     async def open_permanently(self, is_still_wanted: Callable[[], bool] = lambda: True) -> None:
         if is_still_wanted():
-            self._note("stand", None)
+            self._record_call("stand", None)
 
     async def close(self, still: Callable[[], bool] = lambda: True) -> None:
         if still():
-            self._note("close", None)
+            self._record_call("close", None)
 
     async def disconnect(self) -> None:
-        self._note("hang_up", self.epoch)
+        self._record_call("hang_up", self.epoch)
 
 
 def _open_gate() -> asyncio.Event:
@@ -252,7 +252,7 @@ def _open_gate() -> asyncio.Event:
 
 
 @dataclass
-class Wires:
+class FaultyCoordinator:
     """Wraps a real coordinator to inject faults. Each hook is awaited before or after the real call.
 
     `lost_response_error` is raised after a transaction has run, as if its response was lost.
@@ -262,14 +262,14 @@ class Wires:
     before_transact: Callable[[Transaction], Awaitable[None]] | None = None
     after_transact: Callable[[], Awaitable[None]] | None = None
     after_read: Callable[[Snapshot], Awaitable[None]] | None = None
-    lose: Exception | None = None
-    away: Exception | None = None
+    lost_response_error: Exception | None = None
+    outage_error: Exception | None = None
     """Every call fails with this."""
     failed_calls: int = 0
     session_error: Exception | None = None
     """A session check fails with this."""
     sent: list[Transaction] = field(default_factory=list)
-    session_questions: list[str] = field(default_factory=list)
+    session_checks: list[str] = field(default_factory=list)
     session_gate: asyncio.Event = field(default_factory=_open_gate)
     """A session check waits for this event."""
 
@@ -277,138 +277,138 @@ class Wires:
     def description(self) -> str:
         return self.real.description
 
-    def _present(self) -> Coordinator:
-        if self.away is not None:
+    def _real_or_raise(self) -> Coordinator:
+        if self.outage_error is not None:
             self.failed_calls += 1
-            raise self.away
+            raise self.outage_error
         return self.real
 
     async def identity(self) -> str:
-        return await self._present().identity()
+        return await self._real_or_raise().identity()
 
     async def open_session(self, name: str) -> str:
-        return await self._present().open_session(name)
+        return await self._real_or_raise().open_session(name)
 
     async def session_is_alive(self, session: str) -> bool:
-        self.session_questions.append(session)
+        self.session_checks.append(session)
         await self.session_gate.wait()
         if self.session_error is not None:
             raise self.session_error
-        return await self._present().session_is_alive(session)
+        return await self._real_or_raise().session_is_alive(session)
 
     async def close_session(self, session: str) -> None:
-        await self._present().close_session(session)
+        await self._real_or_raise().close_session(session)
 
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:
         if self.before_transact is not None:
             await self.before_transact(transaction)
-        outcome = await self._present().transact(transaction, max(timeout_s, TIMEOUT_S))
+        outcome = await self._real_or_raise().transact(transaction, max(timeout_s, TIMEOUT_S))
         self.sent.append(transaction)
         if self.after_transact is not None:
             await self.after_transact()
-        if self.lose is not None:
-            raise self.lose
+        if self.lost_response_error is not None:
+            raise self.lost_response_error
         return outcome
 
     async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:
-        snapshot = await self._present().read(key_prefix, max(timeout_s, TIMEOUT_S))
+        snapshot = await self._real_or_raise().read(key_prefix, max(timeout_s, TIMEOUT_S))
         if self.after_read is not None:
             await self.after_read(snapshot)
         return snapshot
 
     async def wait(self, key_prefix: str, index: int, timeout_s: float) -> Snapshot:
-        return await self._present().wait(key_prefix, index, timeout_s)
+        return await self._real_or_raise().wait(key_prefix, index, timeout_s)
 
     async def close(self) -> None:
         await self.real.close()
 
 
 @dataclass
-class Stage:
+class NodeHarness:
     """One node's executor context, with the fakes and other parts that tests inspect."""
 
-    tools: ExecutorContext
+    context: ExecutorContext
     clock: ShiftedClock
-    wires: Wires
-    service: StandInService
-    watchdog: StandInWatchdog
-    folder: StateDirectory
+    coordinator: FaultyCoordinator
+    service: FakeService
+    watchdog: FakeWatchdog
+    state_dir: StateDirectory
     refreshed: list[str] = field(default_factory=list)
 
     @property
     def runtime_state(self) -> GroupRuntimeState:
-        return self.tools.runtime_state
+        return self.context.runtime_state
 
     async def read(self) -> None:
         """Read the group's key prefix and apply it, as the control loop does."""
-        floor = self.runtime_state.committed_index
-        snapshot = await self.wires.read(group_prefix(SPEC.name), TIMEOUT_S)
-        self.runtime_state.apply_snapshot(snapshot, floor, self.clock.now())
+        min_index = self.runtime_state.committed_index
+        snapshot = await self.coordinator.read(group_prefix(SPEC.name), TIMEOUT_S)
+        self.runtime_state.apply_snapshot(snapshot, min_index, self.clock.now())
 
     async def refresh(self) -> None:
         self.refreshed.append("service")
         self.runtime_state.apply_service_poll(await self.service.read(1.0), self.clock.now())
 
-    def with_kernel(self) -> StandInKernel:
+    def with_kernel(self) -> FakeKernelLease:
         """Give this node a fake kernel fence, and return it."""
-        kernel = StandInKernel(self.watchdog)
-        self.tools.kernel = cast("KernelLease", kernel)
+        kernel = FakeKernelLease(self.watchdog)
+        self.context.kernel = cast("KernelLease", kernel)
         return kernel
 
     async def stored(self, key: str) -> bytes | None:
-        entry = (await self.wires.real.read(key, TIMEOUT_S)).entries.get(key)
+        entry = (await self.coordinator.real.read(key, TIMEOUT_S)).entries.get(key)
         return None if entry is None else entry.value
 
 
 def first_record(**changes: object) -> LeaseRecord:
     """Return the record of epoch 1, held by this node."""
-    plain = LeaseRecord(SPEC.name, NODE, "life-1", 1, 1, "", SPEC.terms, LeaseState.HELD, ("edge1", "pg1", "pg2"), 2, sync_set=())
-    return replace(plain, **changes)  # type: ignore[arg-type]
+    default = LeaseRecord(SPEC.name, NODE, "life-1", 1, 1, "", SPEC.terms, LeaseState.HELD, ("edge1", "pg1", "pg2"), 2, sync_set=())
+    return replace(default, **changes)  # type: ignore[arg-type]
 
 
 @contextmanager
-def swift_folder() -> Iterator[Path]:
+def fast_directory() -> Iterator[Path]:
     """Yield a temporary directory, in memory if possible. These tests are about ordering, so they need not wait for fsync."""
-    memory = Path("/dev/shm")
-    with TemporaryDirectory(prefix="q-unit-", dir=memory if os.access(memory, os.W_OK) else None) as folder:
-        yield Path(folder)
+    tmpfs = Path("/dev/shm")
+    with TemporaryDirectory(prefix="q-unit-", dir=tmpfs if os.access(tmpfs, os.W_OK) else None) as directory:
+        yield Path(directory)
 
 
 @asynccontextmanager
-async def staged(spec: GroupSpec = SPEC, *, fenced: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[Stage]:
+async def node_harness(spec: GroupSpec = SPEC, *, fenced: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[NodeHarness]:
     """Yield the harness of pg1, with an open session. The group requires a watchdog if `fenced` is set."""
-    with swift_folder() as folder:
-        async with _staged(folder, spec, clock or ShiftedClock(), fenced=fenced) as stage:
-            yield stage
+    with fast_directory() as directory:
+        async with _node_harness(directory, spec, clock or ShiftedClock(), fenced=fenced) as harness:
+            yield harness
 
 
 @asynccontextmanager
-async def _staged(folder: Path, spec: GroupSpec, clock: ShiftedClock, *, fenced: bool) -> AsyncIterator[Stage]:
+async def _node_harness(directory: Path, spec: GroupSpec, clock: ShiftedClock, *, fenced: bool) -> AsyncIterator[NodeHarness]:
     spec = spec if fenced else replace(spec, required_fences=frozenset[FenceLayer]())
-    wires = Wires(await LocalCoordinator.open(folder / "store.db", clock))
-    state = StateDirectory.open(folder / NODE, WRITER)
-    journal = Journal.open(state.path, WRITER.incarnation, clock)
-    service = StandInService(folder / "data")
-    watchdog = StandInWatchdog()
-    persistent_state = PersistentGroupState(state, spec.name)
+    coordinator = FaultyCoordinator(await LocalCoordinator.open(directory / "store.db", clock))
+    state_dir = StateDirectory.open(directory / NODE, WRITER)
+    journal = Journal.open(state_dir.path, WRITER.incarnation, clock)
+    service = FakeService(directory / "data")
+    watchdog = FakeWatchdog()
+    persistent_state = PersistentGroupState(state_dir, spec.name)
     runtime_state = GroupRuntimeState(NODE, WRITER.incarnation, spec, HighWaterMark())
-    runtime_state.session = await wires.open_session("test")
-    tools = ExecutorContext(
+    runtime_state.session = await coordinator.open_session("test")
+    context = ExecutorContext(
         clock=clock,
-        coordinator=wires,
+        coordinator=coordinator,
         runtime_state=runtime_state,
         persistent_state=persistent_state,
         journal=journal,
         service=service,
         watchdog=cast("WatchdogClient", watchdog),
-        crash_point=CrashPoint({}, state.path),
+        crash_point=CrashPoint({}, state_dir.path),
     )
-    stage = Stage(tools, clock, wires, service, watchdog, state)
-    tools.refresh = stage.refresh
-    tools.refresh_reading = stage.read
+    harness = NodeHarness(context, clock, coordinator, service, watchdog, state_dir)
+    context.refresh = harness.refresh
+    context.refresh_reading = harness.read
     try:
-        yield stage
+        yield harness
     finally:
-        await wires.close()
+        await coordinator.close()
         await journal.close()
-        state.close()
+        state_dir.close()

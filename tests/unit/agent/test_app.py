@@ -22,14 +22,14 @@ from agent.group.commands.lease import shutdown_warning
 from agent.toolkit.errors import ConfigurationError
 from tests.polling import eventually_async
 from tests.unit.agent.configuration.conftest import BASE
-from tests.unit.agent.stage import Stage, first_record, staged, swift_folder
+from tests.unit.agent.stage import NodeHarness, fast_directory, first_record, node_harness
 
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
 
 
-def configured(text: str = BASE) -> Configuration:
+def configuration(text: str = BASE) -> Configuration:
     return parse(text, "base.yaml", {})
 
 
@@ -48,12 +48,12 @@ CHECK = "checks:\n  gate: {type: tcp, address: '127.0.0.1:1'}\n"
         ("nodes:", "defaults: {every: 9s}\nnodes:"),
     ],
 )
-def test_what_is_taken_without_a_restart(before: str, after: str) -> None:
-    refuse_restart_only(configured(), configured(BASE.replace(before, after)))
+def test_reloadable_change_is_accepted(before: str, after: str) -> None:
+    refuse_restart_only(configuration(), configuration(BASE.replace(before, after)))
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "named"),
+    ("before", "after", "setting"),
     [
         ("nodes:", "state_dir: /srv/state\nnodes:", "state_dir"),
         ("coordination.sqlite", "other.sqlite", "coordination.local.path"),
@@ -74,59 +74,59 @@ def test_what_is_taken_without_a_restart(before: str, after: str) -> None:
         ("socket_dir:", "monitor: {user: other}, socket_dir:", "the instance settings of a group"),
     ],
 )
-def test_what_takes_a_restart_is_named_and_changes_nothing(before: str, after: str, named: str) -> None:
+def test_change_that_needs_a_restart_is_refused_and_names_the_setting(before: str, after: str, setting: str) -> None:
     text = BASE.replace(before, after)
     if "witnesses" in after:
         text = text.replace("nodes:\n", "nodes:\n  pg3: {api: 127.0.0.1:8483}\n")
     with pytest.raises(ConfigurationError) as caught:
-        refuse_restart_only(configured(), configured(text))
-    assert [problem.startswith(f"changing {named} requires a restart") for problem in caught.value.problems] == [True]
+        refuse_restart_only(configuration(), configuration(text))
+    assert [problem.startswith(f"changing {setting} requires a restart") for problem in caught.value.problems] == [True]
 
 
 # ---------------------------------------------------------------------------------------------------- the warning at shutdown
 
 
 @pytest.fixture
-async def stage() -> AsyncIterator[Stage]:
-    async with staged() as one:
-        yield one
+async def harness() -> AsyncIterator[NodeHarness]:
+    async with node_harness() as node:
+        yield node
 
 
-def lead(stage: Stage, *, paused: bool = False) -> None:
-    now = stage.clock.now()
-    stage.runtime_state.held_lease = HeldLease(first_record(paused=paused), 3, "s1", confirmed_sent_at=now)
-    stage.runtime_state.fences = replace(stage.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=paused)
+def hold_lease(harness: NodeHarness, *, paused: bool = False) -> None:
+    now = harness.clock.now()
+    harness.runtime_state.held_lease = HeldLease(first_record(paused=paused), 3, "s1", confirmed_sent_at=now)
+    harness.runtime_state.fences = replace(harness.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=paused)
 
 
-def test_who_does_not_lead_leaves_without_a_word(stage: Stage) -> None:
-    assert shutdown_warning(stage.tools) is None
+def test_no_shutdown_warning_on_a_node_that_is_not_the_leader(harness: NodeHarness) -> None:
+    assert shutdown_warning(harness.context) is None
 
 
-def test_a_leader_that_leaves_says_when_its_fences_fall(stage: Stage) -> None:
-    lead(stage)
-    stage.clock.shift_s += 0.5
-    said = shutdown_warning(stage.tools)
-    assert said is not None
-    assert said.startswith("this node is the leader of pg-main")
-    assert "will fail over" in said
-    assert 0.5 < float(said.split(" fenced in ")[1].split(" s ")[0]) <= 1.0
+def test_shutdown_warning_of_a_leader_states_when_it_will_be_fenced(harness: NodeHarness) -> None:
+    hold_lease(harness)
+    harness.clock.shift_s += 0.5
+    message = shutdown_warning(harness.context)
+    assert message is not None
+    assert message.startswith("this node is the leader of pg-main")
+    assert "will fail over" in message
+    assert 0.5 < float(message.split(" fenced in ")[1].split(" s ")[0]) <= 1.0
 
 
-def test_in_a_pause_nothing_falls(stage: Stage) -> None:
-    lead(stage, paused=True)
-    stage.clock.shift_s += 600
-    assert "pg-main, which is paused" in (shutdown_warning(stage.tools) or "")
+def test_shutdown_warning_states_that_the_group_is_paused(harness: NodeHarness) -> None:
+    hold_lease(harness, paused=True)
+    harness.clock.shift_s += 600
+    assert "pg-main, which is paused" in (shutdown_warning(harness.context) or "")
 
 
-def test_a_lease_that_no_watchdog_acknowledged_is_over_at_once(stage: Stage) -> None:
-    lead(stage)
-    stage.runtime_state.fences = replace(stage.runtime_state.fences, armed_epoch=None)
-    assert "fenced in 0.0 s" in (shutdown_warning(stage.tools) or "")
+def test_shutdown_warning_states_immediate_fencing_without_an_armed_watchdog(harness: NodeHarness) -> None:
+    hold_lease(harness)
+    harness.runtime_state.fences = replace(harness.runtime_state.fences, armed_epoch=None)
+    assert "fenced in 0.0 s" in (shutdown_warning(harness.context) or "")
 
 
 # ---------------------------------------------------------------------------------------------------- the real program
 
-FILE = """\
+CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: {folder}/store.db}}}}
 state_dir: {folder}/state
 nodes:
@@ -137,7 +137,7 @@ checks:
 """
 
 
-class Agent:
+class AgentProcess:
     """A running `quorate agent` process."""
 
     def __init__(self, process: asyncio.subprocess.Process, log: Path) -> None:
@@ -147,33 +147,35 @@ class Agent:
     def lines(self) -> list[str]:
         return self.log.read_text().splitlines()
 
-    async def says(self, word: str) -> str:
+    async def wait_for_line(self, text: str) -> str:
         """Wait for a log line that contains `text`, and return the first. Fail at once if the agent has exited without one."""
 
-        def line() -> str | None:
-            assert self.process.returncode is None or any(word in each for each in self.lines()), self.lines()
-            return next((each for each in self.lines() if word in each), None)
+        def first_match() -> str | None:
+            assert self.process.returncode is None or any(text in line for line in self.lines()), self.lines()
+            return next((line for line in self.lines() if text in line), None)
 
-        found = await eventually_async(line, 20, f"{word!r} in the log")
+        found = await eventually_async(first_match, 20, f"{text!r} in the log")
         assert found is not None
         return found
 
-    async def ends(self) -> int:
+    async def wait_for_exit(self) -> int:
         async with asyncio.timeout(60):
             return await self.process.wait()
 
 
 @asynccontextmanager
-async def running(config: Path, *words: str, name: str = "agent", environment: dict[str, str] | None = None) -> AsyncIterator[Agent]:
+async def running_agent(
+    config: Path, *args: str, name: str = "agent", environment: dict[str, str] | None = None
+) -> AsyncIterator[AgentProcess]:
     log = config.parent / f"{name}.log"
-    plain = {key: value for key, value in os.environ.items() if not key.startswith("QUORATE_")}
+    inherited = {key: value for key, value in os.environ.items() if not key.startswith("QUORATE_")}
     with log.open("wb") as output:
         process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "agent", "agent", "--config", str(config), *words,
-            stdout=output, stderr=output, cwd=ROOT, env={**plain, **(environment or {})},
+            sys.executable, "-m", "agent", "agent", "--config", str(config), *args,
+            stdout=output, stderr=output, cwd=ROOT, env={**inherited, **(environment or {})},
         )  # fmt: skip
     try:
-        yield Agent(process, log)
+        yield AgentProcess(process, log)
     finally:
         if process.returncode is None:
             process.kill()
@@ -181,26 +183,26 @@ async def running(config: Path, *words: str, name: str = "agent", environment: d
 
 
 @pytest.fixture
-def folder() -> Iterator[Path]:
-    with swift_folder() as one:
-        yield one
+def work_dir() -> Iterator[Path]:
+    with fast_directory() as directory:
+        yield directory
 
 
 @pytest.fixture
-def config(folder: Path) -> Path:
-    with socket.socket() as one, socket.socket() as other:
-        for unused in (one, other):
+def config(work_dir: Path) -> Path:
+    with socket.socket() as first, socket.socket() as second:
+        for unused in (first, second):
             unused.bind(("127.0.0.1", 0))
-        ports = {"port": one.getsockname()[1], "taken": other.getsockname()[1]}
-    file = folder / "quorate.yaml"
-    file.write_text(FILE.format(folder=folder, **ports))
+        ports = {"port": first.getsockname()[1], "taken": second.getsockname()[1]}
+    file = work_dir / "quorate.yaml"
+    file.write_text(CONFIG_TEMPLATE.format(folder=work_dir, **ports))
     return file
 
 
-async def test_an_agent_takes_good_files_refuses_bad_ones_and_ends_when_told(config: Path) -> None:
+async def test_agent_reloads_valid_files_refuses_invalid_ones_and_exits_on_sigterm(config: Path) -> None:
     text = config.read_text()
-    async with running(config, "--node", "pg1") as agent:
-        await agent.says("gate is healthy")
+    async with running_agent(config, "--node", "pg1") as agent:
+        await agent.wait_for_line("gate is healthy")
         for bad in (text.replace("every: 1s", "every: 1"), text.replace("state_dir", "state_dri"), text.replace("/store.db", "/other.db")):
             refused = len([line for line in agent.lines() if "configuration.refused" in line])
             config.write_text(bad)
@@ -210,16 +212,16 @@ async def test_an_agent_takes_good_files_refuses_bad_ones_and_ends_when_told(con
         assert not any("configuration.reloaded" in line for line in agent.lines())
         config.write_text(text + '  door: {type: tcp, address: "127.0.0.1:1", every: 1s, fall: 1}\n')
         agent.process.send_signal(signal.SIGHUP)
-        await agent.says("configuration.reloaded")
-        await agent.says("door is unhealthy")
+        await agent.wait_for_line("configuration.reloaded")
+        await agent.wait_for_line("door is unhealthy")
         assert json.loads(await status_page(text))["state_problems"] == []
-        async with running(config, "--node", "pg1", name="second") as second:
-            assert await second.ends() == 1
+        async with running_agent(config, "--node", "pg1", name="second") as second:
+            assert await second.wait_for_exit() == 1
             assert second.lines() == [
                 f"quorate: another agent (pid {agent.process.pid}) is using the state directory {config.parent}/state/pg1"
             ]
         agent.process.terminate()
-        assert await agent.ends() == 0
+        assert await agent.wait_for_exit() == 0
         assert json.loads(agent.lines()[-1])["event"] == "agent.stopped"
         assert not [line for line in agent.lines() if "Traceback" in line]
 
@@ -227,11 +229,11 @@ async def test_an_agent_takes_good_files_refuses_bad_ones_and_ends_when_told(con
 async def status_page(text: str) -> str:
     """Return the status document of the agent that the configuration `text` describes."""
     url = f"http://{parse(text, 'f', {}).nodes['pg1'].api}/api/v1/status"
-    async with aiohttp.ClientSession() as session, session.get(url) as answer:
-        return await answer.text()
+    async with aiohttp.ClientSession() as session, session.get(url) as response:
+        return await response.text()
 
 
-async def test_a_token_that_goes_out_of_its_file_is_good_no_more(config: Path) -> None:
+async def test_token_removed_from_its_file_is_no_longer_accepted(config: Path) -> None:
     file = config.parent / "tokens.yaml"
     file.write_text("tokens: [{name: anna, roles: [operator], token: annas-long-token}]\n")
     file.chmod(0o600)
@@ -239,51 +241,51 @@ async def test_a_token_that_goes_out_of_its_file_is_good_no_more(config: Path) -
     url = f"http://{parse(config.read_text(), 'f', {}).nodes['pg1'].api}/api/v1/status"
 
     async def status() -> int:
-        async with aiohttp.ClientSession() as session, session.get(url, headers={"Authorization": "Bearer annas-long-token"}) as answer:
-            return answer.status
+        async with aiohttp.ClientSession() as session, session.get(url, headers={"Authorization": "Bearer annas-long-token"}) as response:
+            return response.status
 
-    async with running(config, "--node", "pg1") as agent:
-        await agent.says("gate is healthy")
+    async with running_agent(config, "--node", "pg1") as agent:
+        await agent.wait_for_line("gate is healthy")
         assert await status() == 200
         file.write_text("tokens: [{name: bob, roles: [operator], token: bobs-long-token-x}]\n")
         assert await status() == 401
         file.write_text("tokens: [")
         assert await status() == 401
-        await agent.says("previous contents remain in use")
+        await agent.wait_for_line("previous contents remain in use")
 
 
-async def test_what_this_host_lacks_is_said_before_anything_turns(config: Path) -> None:
+async def test_missing_user_or_file_is_reported_before_the_agent_starts(config: Path) -> None:
     text = config.read_text()
     group = "\n  g: {engine: postgres, members: {pg1: {data_dir: /d, socket_dir: /s, os_user: postgrs}}}\n"
-    strange = config.parent / "strange.yaml"
+    unknown_user = config.parent / "strange.yaml"
     tokens = config.parent / "tokens.yaml"
-    strange.write_text(text + "groups:" + group)
+    unknown_user.write_text(text + "groups:" + group)
     tokens.write_text(text + "api: {tokens_file: /none/tokens.yaml}\n")
-    async with running(strange, "--node", "pg1", name="a") as one, running(tokens, "--node", "pg1", name="b") as other:
-        assert (await one.ends(), await other.ends()) == (78, 78)
-        assert one.lines() == ["groups.g.postgres.os_user: system user postgrs does not exist on this host"]
-        assert other.lines() == ["cannot read /none/tokens.yaml: No such file or directory"]
+    async with running_agent(unknown_user, "--node", "pg1", name="a") as first, running_agent(tokens, "--node", "pg1", name="b") as second:
+        assert (await first.wait_for_exit(), await second.wait_for_exit()) == (78, 78)
+        assert first.lines() == ["groups.g.postgres.os_user: system user postgrs does not exist on this host"]
+        assert second.lines() == ["cannot read /none/tokens.yaml: No such file or directory"]
 
 
-async def test_what_a_person_has_to_mend_is_one_line_and_an_exit_code(config: Path) -> None:
-    with socket.socket() as taken:
+async def test_startup_error_gives_one_line_and_an_exit_code(config: Path) -> None:
+    with socket.socket() as listener:
         port = parse(config.read_text(), "f", {}).nodes["pg2"].api.partition(":")[2]
-        taken.bind(("127.0.0.1", int(port)))
-        taken.listen()
+        listener.bind(("127.0.0.1", int(port)))
+        listener.listen()
         broken = config.parent / "broken.yaml"
         broken.write_text(config.read_text().replace("nodes:", "node:"))
         async with (
-            running(broken, "--node", "pg1", name="a") as bad,
-            running(config, "--node", "pg9", name="b") as unknown,
-            running(config, name="c", environment={"QUORATE_NODE": "pg8"}) as unnamed,
-            running(config, "--node", "pg2", name="d") as second,
+            running_agent(broken, "--node", "pg1", name="a") as bad,
+            running_agent(config, "--node", "pg9", name="b") as unknown,
+            running_agent(config, name="c", environment={"QUORATE_NODE": "pg8"}) as unnamed,
+            running_agent(config, "--node", "pg2", name="d") as second,
         ):
-            assert await bad.ends() == 78
+            assert await bad.wait_for_exit() == 78
             assert [line.partition(": ")[0] for line in bad.lines()][:1] == [f"{broken}:3"]
-            assert (await unknown.ends(), await unnamed.ends()) == (64, 78)
+            assert (await unknown.wait_for_exit(), await unnamed.wait_for_exit()) == (64, 78)
             assert [line.startswith("quorate: unknown node pg9 in --node") for line in unknown.lines()] == [True]
             assert [line.startswith("unknown node pg8 in QUORATE_NODE") for line in unnamed.lines()] == [True]
-            assert await second.ends() == 1
-            said = [line for line in second.lines() if line.startswith("quorate: ")]
-            assert [f"127.0.0.1 port {port}: the port is already in use" in line for line in said] == [True]
+            assert await second.wait_for_exit() == 1
+            errors = [line for line in second.lines() if line.startswith("quorate: ")]
+            assert [f"127.0.0.1 port {port}: the port is already in use" in line for line in errors] == [True]
             assert not [line for line in second.lines() if "Traceback" in line]

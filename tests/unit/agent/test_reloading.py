@@ -27,28 +27,28 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
-async def test_what_is_taken_from_a_changed_file(file: Path) -> None:
+async def test_changed_checks_and_priorities_are_read_from_the_file(file: Path) -> None:
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
     file.write_text(CHECK + BASE.replace("priority: 90", "priority: 80"), encoding="utf-8")
-    fresh = await reader.read(running)
+    reloaded = await reader.read(running)
     reader.close()
-    assert [check.name for check in fresh.catalogue] == ["gate"]
-    assert fresh.groups["pg-main"].members["pg2"].priority == 80
+    assert [check.name for check in reloaded.catalogue] == ["gate"]
+    assert reloaded.groups["pg-main"].members["pg2"].priority == 80
 
 
 async def test_a_bad_file_and_one_that_needs_a_restart_are_refused(file: Path) -> None:
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
-    for text, said in ((BASE + "nonsense: 1\n", "unknown key"), (BASE.replace("8482", "8483"), "requires a restart")):
+    for text, message in ((BASE + "nonsense: 1\n", "unknown key"), (BASE.replace("8482", "8483"), "requires a restart")):
         file.write_text(text, encoding="utf-8")
-        with pytest.raises(ConfigurationError, match=said):
+        with pytest.raises(ConfigurationError, match=message):
             await reader.read(running)
     reader.close()
 
 
 @dataclass
-class Leads:
+class FakeLoop:
     """A group's loop that has only a lease."""
 
     ttl_s: float | None
@@ -61,7 +61,7 @@ class Leads:
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "ttl_s", "is_taken"),
+    ("before", "after", "ttl_s", "restarts"),
     [
         ("8482", "8483", None, True),
         ("8482", "8483", 5.0, True),
@@ -69,7 +69,9 @@ class Leads:
         ("coordination.sqlite", "other.sqlite", None, False),
     ],
 )
-async def test_an_agent_begins_anew_where_nobody_notices(file: Path, before: str, after: str, ttl_s: float | None, is_taken: bool) -> None:
+async def test_agent_restarts_for_a_new_configuration_only_if_that_is_safe(
+    file: Path, before: str, after: str, ttl_s: float | None, restarts: bool
+) -> None:
     """It does not restart if its lease would expire first, or if it would then use another coordinator than the other nodes."""
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
@@ -79,18 +81,18 @@ async def test_an_agent_begins_anew_where_nobody_notices(file: Path, before: str
         await reader.read(running)
     reader.close()
     refused: list[str] = []
-    assert should_restart(raised.value, {"pg-main": cast("GroupLoop", Leads(ttl_s))}, refused) is is_taken
-    assert bool(refused) is not is_taken
+    assert should_restart(raised.value, {"pg-main": cast("GroupLoop", FakeLoop(ttl_s))}, refused) is restarts
+    assert bool(refused) is not restarts
     assert ttl_s != 2.0 or "`quorate switchover`, then reload again" in refused[0]
 
 
-async def test_a_disk_that_hangs_is_given_up(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reading_from_a_hung_disk_times_out(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reloading, "READ_TIMEOUT_S", 0.05)
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
-    ended = threading.Event()
-    monkeypatch.setattr(reloading, "load", lambda *_, **__: ended.wait(10))
+    release = threading.Event()
+    monkeypatch.setattr(reloading, "load", lambda *_, **__: release.wait(10))
     with pytest.raises(ConfigurationError, match=f"timed out after 0.05 s reading {os.fspath(file)}"):
         await reader.read(running)
-    ended.set()
+    release.set()
     reader.close()

@@ -13,6 +13,6 @@ def test_the_log_of_a_run_is_bounded() -> None:
     assert log.lines == ["0", "1", "2"]
 
 
-def test_options_refuse_what_they_do_not_know() -> None:
+def test_unknown_option_is_rejected() -> None:
     with pytest.raises(ValidationError, match="Extra inputs are not permitted"):
         CheckOptions.model_validate({"adress": "x"})

@@ -19,10 +19,10 @@ async def run(script: str, **environment: str) -> bytes:
     return await output_of("the command", (sys.executable, "-c", script), environment, Progress(RunLog()))
 
 
-async def test_it_gets_a_small_environment_and_says_something(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_command_gets_a_minimal_environment_and_its_output_is_returned(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORATE_PEER_KEY", "hunter2")
-    said = await run("import os; print(os.environ.get('QUORATE_PEER_KEY'), os.environ['OWN'], 'PATH' in os.environ)", OWN="mine")
-    assert said.split() == [b"None", b"mine", b"True"]
+    output = await run("import os; print(os.environ.get('QUORATE_PEER_KEY'), os.environ['OWN'], 'PATH' in os.environ)", OWN="mine")
+    assert output.split() == [b"None", b"mine", b"True"]
 
 
 @pytest.mark.parametrize(
@@ -36,19 +36,19 @@ async def test_it_gets_a_small_environment_and_says_something(monkeypatch: pytes
         ("print('x' * 3000)", "the command printed more than"),
     ],
 )
-async def test_why_there_is_no_answer(script: str, sentence: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_command_is_reported_with_its_cause(script: str, sentence: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command_module, "OUTPUT_LIMIT_BYTES", 2000)
     with pytest.raises(ProbeFailed, match=sentence):
         await run(script)
 
 
 @pytest.mark.parametrize("command", [("no-such-program",), ("/etc/hostname",), ("a\0b",)])
-async def test_what_cannot_be_run(command: tuple[str, ...]) -> None:
+async def test_command_that_cannot_be_started_is_reported(command: tuple[str, ...]) -> None:
     with pytest.raises(ProbeFailed, match="cannot run the command: "):
         await output_of("the command", command, {}, Progress(RunLog()))
 
 
-async def test_at_the_deadline_all_that_it_started_ends(tmp_path: Path) -> None:
+async def test_cancellation_kills_the_command_and_its_children(tmp_path: Path) -> None:
     pids = tmp_path / "pids"
     script = f"""
 import os, pathlib, subprocess, sys, time
@@ -56,30 +56,30 @@ child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)"])
 pathlib.Path({str(pids)!r}).write_text(f"{{os.getpid()}} {{child.pid}}")
 time.sleep(60)
 """
-    running = asyncio.create_task(run(script))
+    task = asyncio.create_task(run(script))
     while not (pids.exists() and len(pids.read_text().split()) == 2):  # noqa: ASYNC110 (another process writes the file)
         await asyncio.sleep(0)
-    running.cancel()
+    task.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await running
-    eventually(lambda: not any(_runs(pid) for pid in pids.read_text().split()), what="the command and its child have exited")
+        await task
+    eventually(lambda: not any(_is_alive(pid) for pid in pids.read_text().split()), what="the command and its child have exited")
 
 
-def _runs(pid: str) -> bool:
+def _is_alive(pid: str) -> bool:
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
     except FileNotFoundError:
         return False
 
 
-async def test_one_that_no_signal_ends_is_not_waited_for(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_unkillable_command_is_not_waited_for(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A program that accesses a dead network share cannot be killed either."""
     monkeypatch.setattr(command_module.os, "killpg", lambda *_: None)
     monkeypatch.setattr(command_module, "KILL_WAIT_S", 0.1)
-    words = ("sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 600")
+    args = ("sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 600")
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(2):
-            await run_command("it", words, {}, Progress(RunLog()))
+            await run_command("it", args, {}, Progress(RunLog()))
     pid = int((tmp_path / "pid").read_text())
     os.kill(pid, signal.SIGKILL)
     await eventually_async(lambda: not Path(f"/proc/{pid}").exists())

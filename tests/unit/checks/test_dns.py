@@ -27,18 +27,18 @@ NAME = f"ns1.{ZONE}"
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[BindServer]:
-    with BindServer(require_part("BIND")) as one:
-        one.start()
-        yield one
+    with BindServer(require_part("BIND")) as bind:
+        bind.start()
+        yield bind
 
 
-async def asked(timeout_s: float = 10.0, **options: object) -> Result:
+async def probe(timeout_s: float = 10.0, **options: object) -> Result:
     return await DnsCheck(Level.READINESS, DnsOptions.model_validate(options)).probe(timeout_s, RunLog())
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("options", "status", "words"),
+    ("options", "status", "message"),
     [
         ({"name": NAME}, Status.HEALTHY, f"{NAME} resolves to 127.0.0.1"),
         ({"name": NAME, "expect": ["127.0.0.1"]}, Status.HEALTHY, "resolves to 127.0.0.1"),
@@ -49,22 +49,24 @@ async def asked(timeout_s: float = 10.0, **options: object) -> Result:
         ({"name": "elsewhere.test"}, Status.UNKNOWN, "REFUSED"),
     ],
 )
-async def test_what_a_real_server_says(server: BindServer, options: dict[str, object], status: Status, words: str) -> None:
-    result = await asked(server=f"{server.address}:{server.port}", slow_after="60s", **options)
-    assert (result.status, words in result.sentence) == (status, True), result.sentence
+async def test_responses_of_a_real_server_are_evaluated(
+    server: BindServer, options: dict[str, object], status: Status, message: str
+) -> None:
+    result = await probe(server=f"{server.address}:{server.port}", slow_after="60s", **options)
+    assert (result.status, message in result.sentence) == (status, True), result.sentence
 
 
 @pytest.mark.slow
-async def test_this_hosts_own_servers_are_asked_in_turn(server: BindServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hosts_configured_resolvers_are_tried_in_order(server: BindServer, monkeypatch: pytest.MonkeyPatch) -> None:
     """A silent server delays every client, so it is reported even though the next one responds."""
     monkeypatch.setattr("checks.dns.PORT", server.port)
     monkeypatch.setattr(dns.resolver, "Resolver", lambda: SimpleNamespace(nameservers=["127.0.0.2", server.address]))
-    result = await asked(2.0, name=NAME, slow_after="60s")
+    result = await probe(2.0, name=NAME, slow_after="60s")
     assert (result.status, "127.0.0.2 is not responding" in result.sentence) == (Status.DEGRADED, True), result.sentence
 
 
-async def test_silence_is_no_answer() -> None:
-    result = await asked(0.2, name=NAME, server="127.0.0.2:9")
+async def test_silent_server_is_unhealthy() -> None:
+    result = await probe(0.2, name=NAME, server="127.0.0.2:9")
     assert (result.status, "127.0.0.2 did not respond" in result.sentence) == (Status.UNHEALTHY, True), result.sentence
 
 
@@ -102,7 +104,7 @@ def is_a(query: dns.message.Message) -> bool:
 async def test_a_lost_query_is_sent_again() -> None:
     queries = count()
     async with name_server(lambda query: response_to(query) if next(queries) else None) as port:
-        result = await asked(2.0, name=NAME, server=f"127.0.0.1:{port}", expect=["192.0.2.10"], slow_after="60s")
+        result = await probe(2.0, name=NAME, server=f"127.0.0.1:{port}", expect=["192.0.2.10"], slow_after="60s")
     assert (result.status, result.sentence) == (Status.HEALTHY, f"{NAME} resolves to 192.0.2.10")
 
 
@@ -116,9 +118,11 @@ async def test_a_lost_query_is_sent_again() -> None:
         (dns.rcode.SERVFAIL, ["192.0.2.10", "2001:db8::10"], Status.UNHEALTHY, "(SERVFAIL)"),
     ],
 )
-async def test_only_the_aaaa_query_fails(code: dns.rcode.Rcode | None, expect: list[str], status: Status, cause: str) -> None:
+async def test_failed_aaaa_query_alone_is_unhealthy_only_if_ipv6_is_expected(
+    code: dns.rcode.Rcode | None, expect: list[str], status: Status, cause: str
+) -> None:
     async with name_server(lambda query: response_to(query) if is_a(query) else code and response_to(query, code)) as port:
-        result = await asked(10.0 if code else 1.0, name=NAME, server=f"127.0.0.1:{port}", expect=expect, slow_after="60s")
+        result = await probe(10.0 if code else 1.0, name=NAME, server=f"127.0.0.1:{port}", expect=expect, slow_after="60s")
     assert result.status is status
     assert cause in result.sentence
 
@@ -131,19 +135,19 @@ async def test_only_nxdomain_is_final(code: dns.rcode.Rcode, status: Status, mon
     async with name_server(response_to) as port, name_server(lambda query: response_to(query, code), "127.0.0.2", port):
         monkeypatch.setattr("checks.dns.PORT", port)
         monkeypatch.setattr(dns.resolver, "Resolver", lambda: SimpleNamespace(nameservers=["127.0.0.2", "127.0.0.1"]))
-        result = await asked(name=NAME, slow_after="60s")
+        result = await probe(name=NAME, slow_after="60s")
     assert result.status is status
     assert dns.rcode.to_text(code) in result.sentence
 
 
 async def test_a_damaged_response_is_never_an_internal_error() -> None:
-    chance = random.Random(1)  # noqa: S311 - seeded test data
+    rng = random.Random(1)  # noqa: S311 - seeded test data
     statuses = set()
 
     def damaged(query: dns.message.Message) -> bytes:
         wire = bytearray(response_to(query))
-        wire[chance.randrange(3, len(wire))] = chance.randrange(256)  # byte 2 has the flag that asks for TCP
-        return bytes(wire[: chance.choice([len(wire), chance.randrange(1, len(wire))])])
+        wire[rng.randrange(3, len(wire))] = rng.randrange(256)  # byte 2 has the flag that asks for TCP
+        return bytes(wire[: rng.choice([len(wire), rng.randrange(1, len(wire))])])
 
     async with name_server(damaged) as port:
         check = DnsCheck(Level.READINESS, DnsOptions(name=NAME, server=f"127.0.0.1:{port}", expect=("192.0.2.10",), slow_after=60.0))
@@ -154,7 +158,7 @@ async def test_a_damaged_response_is_never_an_internal_error() -> None:
     assert {Status.HEALTHY, Status.UNHEALTHY} <= statuses
 
 
-def test_more_than_expected_and_late_is_degraded() -> None:
+def test_unexpected_address_and_slow_lookup_are_degraded() -> None:
     options = DnsOptions.model_validate({"name": NAME, "expect": ["192.0.2.1"]})
     result = evaluate(options, DnsFacts("", ("192.0.2.1", "192.0.2.2"), 0.7), ())
     assert result.causes == ("unexpected_address", "slow_response")

@@ -7,11 +7,11 @@ from actions.docker_engine import Container, ContainerState
 from checks.base import Level
 from checks.docker import DockerOptions, evaluate
 
-RUNS = Container(ContainerState.RUNNING, image="shop:1")
+RUNNING = Container(ContainerState.RUNNING, image="shop:1")
 
 
 @pytest.mark.parametrize(
-    ("found", "level", "said"),
+    ("container", "level", "expected"),
     [
         (
             Container(ContainerState.EXITED, exit_code=137, is_out_of_memory=True),
@@ -25,15 +25,15 @@ RUNS = Container(ContainerState.RUNNING, image="shop:1")
             "degraded: job is running, but its Docker health check has not passed yet",
         ),
         (Container(ContainerState.RUNNING, health="healthy"), "readiness", "healthy: job is running"),
-        (RUNS, "deep", "degraded: job restarted twice"),
+        (RUNNING, "deep", "degraded: job restarted twice"),
     ],
 )
-def test_what_its_state_means(found: Container, level: str, said: str) -> None:
-    status, sentence, *_ = evaluate(DockerOptions(container="job"), Level(level), found, 2 if level == "deep" else 0)
-    assert f"{status}: {sentence}".startswith(said.replace("twice", "2 times"))
+def test_container_state_determines_status_and_message(container: Container, level: str, expected: str) -> None:
+    status, sentence, *_ = evaluate(DockerOptions(container="job"), Level(level), container, 2 if level == "deep" else 0)
+    assert f"{status}: {sentence}".startswith(expected.replace("twice", "2 times"))
 
 
-def test_where_the_engine_is() -> None:
+def test_invalid_docker_host_is_rejected() -> None:
     for host in ("/var/run/docker.sock", "http://127.0.0.1:2375"):
         with pytest.raises(ValidationError, match="expected unix:///"):
             DockerOptions(container="job", host=host)

@@ -11,7 +11,7 @@ from checks.exec import ExecCheck, ExecFacts, ExecOptions, Measure
 from tests.polling import eventually_async
 
 
-async def ran(script: str, timeout_s: float = 20.0, **options: object) -> Result:
+async def probe(script: str, timeout_s: float = 20.0, **options: object) -> Result:
     check = ExecCheck(Level.LIVENESS, ExecOptions.model_validate({"command": ["/bin/sh", "-c", script], **options}))
     return await check.probe(timeout_s, RunLog())
 
@@ -29,39 +29,39 @@ async def ran(script: str, timeout_s: float = 20.0, **options: object) -> Result
         ("exit 2", "unhealthy", "sh exited with code 2 and no output"),
     ],
 )
-async def test_its_exit_code_is_the_answer(script: str, status: str, sentence: str) -> None:
-    result = await ran(script)
+async def test_exit_code_determines_the_status(script: str, status: str, sentence: str) -> None:
+    result = await probe(script)
     assert (result.status, result.sentence) == (Status(status), sentence)
 
 
-async def test_its_measures_are_facts() -> None:
-    result = await ran("echo 'OK | time=0.1s;1;2'; echo 'tried port=5432'; echo 'with retries=3 | size=5B'; echo left=3")
+async def test_performance_data_becomes_facts() -> None:
+    result = await probe("echo 'OK | time=0.1s;1;2'; echo 'tried port=5432'; echo 'with retries=3 | size=5B'; echo left=3")
     assert result.facts == ExecFacts(0, (Measure("time", 0.1, "s", "1", "2"), Measure("size", 5.0, "B"), Measure("left", 3.0)))
 
 
-async def test_one_that_does_not_end_is_unhealthy_and_leaves_nothing(tmp_path: Path) -> None:
-    result = await ran(f"sleep 600 & echo $! > {tmp_path}/pid; wait", timeout_s=1.0)
+async def test_timed_out_command_is_unhealthy_and_its_children_are_killed(tmp_path: Path) -> None:
+    result = await probe(f"sleep 600 & echo $! > {tmp_path}/pid; wait", timeout_s=1.0)
     assert result.status is Status.UNHEALTHY
     child = int((tmp_path / "pid").read_text())
-    await eventually_async(lambda: not _lives(child), 10, "the command's child has exited too")
+    await eventually_async(lambda: not _is_alive(child), 10, "the command's child has exited too")
 
 
-def _lives(pid: int) -> bool:
+def _is_alive(pid: int) -> bool:
     try:
         return Path(f"/proc/{pid}/stat").read_text(encoding="ascii").split()[2] != "Z"
     except OSError:
         return False
 
 
-async def test_a_program_that_is_not_there_says_nothing_of_the_target() -> None:
+async def test_missing_program_makes_the_status_unknown() -> None:
     check = ExecCheck(Level.LIVENESS, ExecOptions.model_validate({"command": ["/nowhere/check_disk", "-w", "10%"]}))
     result = await check.probe(5.0, RunLog())
     assert (result.status, result.sentence) == (Status.UNKNOWN, "cannot run check_disk: No such file or directory")
 
 
-async def test_it_gets_no_secret_of_the_agent(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_command_does_not_inherit_the_agents_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PGPASSWORD", "hunter2")
-    assert (await ran("echo ${PGPASSWORD:-none} $KIND", env={"KIND": "b"})).sentence == "none b"
+    assert (await probe("echo ${PGPASSWORD:-none} $KIND", env={"KIND": "b"})).sentence == "none b"
     assert os.environ["PGPASSWORD"] == "hunter2"
     await asyncio.sleep(0)
 
@@ -76,5 +76,5 @@ async def test_it_gets_no_secret_of_the_agent(monkeypatch: pytest.MonkeyPatch) -
     ],
 )
 async def test_large_output_is_not_a_timeout(script: str, status: Status, sentence: str) -> None:
-    result = await ran(script)
+    result = await probe(script)
     assert (result.status, result.sentence) == (status, sentence)

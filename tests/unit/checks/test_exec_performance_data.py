@@ -19,11 +19,11 @@ from checks.exec import MAX_MEASURES, Measure, parse_performance_data
         ("users=U nothing here = 3 x=", ()),
     ],
 )
-def test_what_plugins_print(text: str, measures: tuple[Measure, ...]) -> None:
+def test_plugin_performance_data_is_parsed(text: str, measures: tuple[Measure, ...]) -> None:
     assert parse_performance_data(text) == measures
 
 
-def test_a_plugin_that_prints_without_end_is_cut_short() -> None:
+def test_number_of_parsed_measures_is_limited() -> None:
     assert len(parse_performance_data("a=1 " * 10000)) == MAX_MEASURES
 
 
@@ -41,21 +41,21 @@ MEASURES = st.builds(
 @settings(derandomize=True, database=None)
 @given(st.lists(MEASURES, max_size=4), st.sampled_from([" ", "  ", "\n", "\r\n"]), st.sampled_from(["", ";0", ";0;100"]))
 def test_measures_are_read_as_they_were_written(measures: list[Measure], separator: str, limits: str) -> None:
-    def written(each: Measure) -> str:
-        label = "'{}'".format(each.label.replace("'", "''")) if set(each.label) & set(" ='") else each.label
-        return f"{label}={each.value!r}{each.unit};{each.warn};{each.crit}{limits}"
+    def format_measure(measure: Measure) -> str:
+        label = "'{}'".format(measure.label.replace("'", "''")) if set(measure.label) & set(" ='") else measure.label
+        return f"{label}={measure.value!r}{measure.unit};{measure.warn};{measure.crit}{limits}"
 
-    assert list(parse_performance_data(separator.join(map(written, measures)))) == measures
+    assert list(parse_performance_data(separator.join(map(format_measure, measures)))) == measures
 
 
 @settings(derandomize=True, database=None)
 @given(st.text(alphabet="a='; 0123456789.,eE+-%|\n", max_size=200))
-def test_garbage_is_no_error(text: str) -> None:
+def test_arbitrary_text_is_parsed_without_error(text: str) -> None:
     assert all(math.isfinite(measure.value) for measure in parse_performance_data(text))
 
 
 @pytest.mark.parametrize("unit", ["a", "'", "a''", "a'''", "' ", "=", "1", "a=", '{"id":1},'])
 def test_a_mebibyte_without_measures_is_parsed_in_linear_time(unit: str) -> None:
     """A quadratic search needs hours for these, so the test runner's timeout ends it."""
-    found = parse_performance_data(unit * ((1 << 20) // len(unit)) + " last=1")
-    assert [(measure.label, measure.value) for measure in found] == [("last", 1.0)]
+    parsed = parse_performance_data(unit * ((1 << 20) // len(unit)) + " last=1")
+    assert [(measure.label, measure.value) for measure in parsed] == [("last", 1.0)]

@@ -55,7 +55,7 @@ async def serving(response: bytes, requests: list[tuple[bytes, list[bytes]]]) ->
         yield server.sockets[0].getsockname()[1]
 
 
-async def both(url: str, method: str = "GET", headers: Mapping[str, str] | None = None) -> list[object]:
+async def send_both_ways(url: str, method: str = "GET", headers: Mapping[str, str] | None = None) -> list[object]:
     """Return what a session and an HttpRequest each report: the response or the failure, and the steps."""
     client = HttpClient("the server", url, Tls())
     limit_bytes = 500_000
@@ -67,10 +67,10 @@ async def both(url: str, method: str = "GET", headers: Mapping[str, str] | None 
 
     for send in (in_session, lambda progress: HttpRequest(client, method, url, headers or {}).send(progress, limit_bytes)):
         progress = Progress(RunLog())
-        found = await attempt("the server", 60, progress, send(progress))
+        outcome = await attempt("the server", 60, progress, send(progress))
         assert progress.log.error is None
         steps = [line.partition(": ")[2] for line in progress.log.lines]
-        reports.append((found if isinstance(found, Failure) else (found.code, found.body, dict(found.headers)), steps))
+        reports.append((outcome if isinstance(outcome, Failure) else (outcome.code, outcome.body, dict(outcome.headers)), steps))
     return reports
 
 
@@ -79,8 +79,8 @@ async def both(url: str, method: str = "GET", headers: Mapping[str, str] | None 
 async def test_requests_retries_and_results_are_those_of_a_session(method: str, response: bytes) -> None:
     requests: list[tuple[bytes, list[bytes]]] = []
     async with serving(response, requests) as port:
-        expected, found = await both(f"http://127.0.0.1:{port}", method)
-    assert found == expected
+        expected, actual = await send_both_ways(f"http://127.0.0.1:{port}", method)
+    assert actual == expected
     assert requests[: len(requests) // 2] == requests[len(requests) // 2 :] != []
 
 
@@ -90,9 +90,9 @@ async def test_requests_retries_and_results_are_those_of_a_session(method: str, 
 async def test_the_path_and_custom_headers_are_encoded_as_in_a_session(headers: dict[str, str]) -> None:
     requests: list[tuple[bytes, list[bytes]]] = []
     async with serving(OK, requests) as port:
-        await both(f"HTTP://127.0.0.1:{port}/a b/../ü%2F?q=1 2&r=%26#fragment", "POST", headers)
-    expected, found = requests
-    assert found == expected
+        await send_both_ways(f"HTTP://127.0.0.1:{port}/a b/../ü%2F?q=1 2&r=%26#fragment", "POST", headers)
+    expected, actual = requests
+    assert actual == expected
 
 
 async def test_the_next_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -102,13 +102,13 @@ async def test_the_next_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(RESOLVER, "_addresses_of", addresses_of)
     requests: list[tuple[bytes, list[bytes]]] = []
     async with serving(OK, requests) as port:
-        expected, found = await both(f"http://bücher.example.test:{port}/")
-    assert found == expected
+        expected, actual = await send_both_ways(f"http://bücher.example.test:{port}/")
+    assert actual == expected
     assert requests[0] == requests[1]
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "127.1"])
 async def test_a_refused_connection_or_an_ambiguous_address_fails_as_in_a_session(host: str) -> None:
     with refused() as port:
-        expected, found = await both(f"http://{host}:{port}/")
-    assert found == expected
+        expected, actual = await send_both_ways(f"http://{host}:{port}/")
+    assert actual == expected

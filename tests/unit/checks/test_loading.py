@@ -17,7 +17,7 @@ def plug_in(monkeypatch: pytest.MonkeyPatch, value: str) -> None:
 
 
 @pytest.fixture(autouse=True)
-def _fresh() -> object:
+def _clear_kinds_cache() -> object:
     known_kinds.cache_clear()
     yield None
     known_kinds.cache_clear()
@@ -33,30 +33,30 @@ def test_a_kind_is_loaded_by_its_name(kind: str) -> None:
     assert load_kind(kind).kind == kind
 
 
-def test_an_unknown_kind_is_one_sentence_with_the_nearest_name() -> None:
+def test_unknown_kind_error_suggests_the_nearest_name() -> None:
     with pytest.raises(UnknownKind, match=r"unknown check type 'postgress' .known types: .*; did you mean postgres\?$"):
         load_kind("postgress")
 
 
-def test_names_and_one_kind_are_found_without_other_client_libraries() -> None:
+def test_listing_and_loading_kinds_imports_only_the_needed_libraries() -> None:
     script = (
         "import sys; from checks.loading import known_kinds, load_kind; known_kinds();"
         "print([m for m in ('psycopg', 'aiohttp') if m in sys.modules]);"
         "load_kind('tcp'); print([m for m in ('psycopg', 'aiohttp') if m in sys.modules]);"
         "load_kind('http'); print([m for m in ('psycopg', 'aiohttp') if m in sys.modules])"
     )
-    said = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=240).stdout
-    assert said.splitlines() == ["[]", "[]", "['aiohttp']"]
+    output = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=240).stdout
+    assert output.splitlines() == ["[]", "[]", "['aiohttp']"]
 
 
-def test_a_missing_client_library_is_one_sentence() -> None:
+def test_missing_client_library_is_named_in_the_error() -> None:
     script = (
         "import sys; sys.modules['psycopg'] = None; from checks.loading import load_kind\n"
         "try: load_kind('postgres')\n"
         "except LookupError as error: print(error)"
     )
-    said = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=240).stdout
-    assert said.strip() == "checks of type 'postgres' cannot be used: the Python package psycopg is not installed"
+    output = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=240).stdout
+    assert output.strip() == "checks of type 'postgres' cannot be used: the Python package psycopg is not installed"
 
 
 def test_a_plugin_is_found_by_its_entry_point(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -66,7 +66,7 @@ def test_a_plugin_is_found_by_its_entry_point(monkeypatch: pytest.MonkeyPatch) -
 
 
 @pytest.mark.parametrize("value", ["no_such_package:Check", "checks.tcp:TcpOptions", "checks.tcp:Missing"])
-def test_a_broken_plugin_is_one_sentence(monkeypatch: pytest.MonkeyPatch, value: str) -> None:
+def test_broken_plugin_is_reported_as_unavailable(monkeypatch: pytest.MonkeyPatch, value: str) -> None:
     plug_in(monkeypatch, value)
     with pytest.raises(KindUnavailable, match=r"^checks of type 'plugged' cannot be used: .*"):
         load_kind("plugged")
@@ -75,5 +75,5 @@ def test_a_broken_plugin_is_one_sentence(monkeypatch: pytest.MonkeyPatch, value:
 @pytest.mark.parametrize(("kind", "extra"), [("dns", "dns")])
 def test_a_missing_optional_package_names_its_extra(kind: str, extra: str) -> None:
     script = f"import sys; sys.modules[{extra!r}] = None; from checks.loading import load_kind; load_kind({kind!r})"
-    said = subprocess.run([sys.executable, "-c", script], check=False, capture_output=True, text=True, timeout=240).stderr
-    assert said.endswith(f"pip install 'quorate[{extra}]'\n")
+    output = subprocess.run([sys.executable, "-c", script], check=False, capture_output=True, text=True, timeout=240).stderr
+    assert output.endswith(f"pip install 'quorate[{extra}]'\n")

@@ -13,7 +13,7 @@ from checks.base import Check, CheckOptions, Facts, Level, Measurement, Result, 
 from checks.measuring import MAX_SAMPLES, MAX_SERIES, Measured
 from tests.unit.agent.reporting.samples import check_status, document
 
-AWKWARD = 'a "b" \\n\n\u00fc}'
+SPECIAL_CHARACTERS = 'a "b" \\n\n\u00fc}'
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,20 +37,24 @@ async def outcome_of(measurements, facts, kind="my-queue", causes=()):
 def exported(measured, accept="", parse=parse_text):
     status = replace(document(), checks=(replace(check_status("jobs"), measurements=measured.samples),), measurements=measured.descriptions)
     samples = (sample for family in parse(Metrics().exposition(status, accept)[0].decode()) for sample in family.samples)
-    return [(s.name, s.labels, s.value) for s in samples if s.labels.get("check") == "jobs" and "kind" not in s.labels]
+    return [
+        (sample.name, sample.labels, sample.value)
+        for sample in samples
+        if sample.labels.get("check") == "jobs" and "kind" not in sample.labels
+    ]
 
 
 @pytest.mark.parametrize("format_", [("", parse_text), ("application/openmetrics-text;version=1.0.0,*/*;q=0.1", parse_open_metrics)])
 async def test_declared_measurements_become_metrics(format_) -> None:
     measurements = (
-        Measurement("depth", Unit.BYTES, AWKWARD, lambda facts: facts.depths, labels=("queue",)),
+        Measurement("depth", Unit.BYTES, SPECIAL_CHARACTERS, lambda facts: facts.depths, labels=("queue",)),
         Measurement("sent", Unit.NONE, "Messages.", lambda _: 2**53, is_counter=True),
         Measurement("age", Unit.SECONDS, "Unknown.", lambda _: None),
     )
-    facts = QueueFacts({"memory": 1.5, "disk": None}, {AWKWARD: 7, "nan": float("nan"), "unknown": None})
+    facts = QueueFacts({"memory": 1.5, "disk": None}, {SPECIAL_CHARACTERS: 7, "nan": float("nan"), "unknown": None})
     assert exported((await outcome_of(measurements, facts)).measured, *format_) == [
         ("quorate_headroom_ratio", {"check": "jobs", "resource": "memory"}, 1.0),
-        ("quorate_my_queue_depth_bytes", {"check": "jobs", "queue": AWKWARD}, 7.0),
+        ("quorate_my_queue_depth_bytes", {"check": "jobs", "queue": SPECIAL_CHARACTERS}, 7.0),
         ("quorate_my_queue_sent_total", {"check": "jobs"}, 2**53),
     ]
     assert (await outcome_of(measurements, None)).measured == Measured()
@@ -64,7 +68,7 @@ async def test_the_number_of_series_is_bounded() -> None:
     assert (len(measured.samples), measured.omitted) == (MAX_SAMPLES, 10_000 - MAX_SAMPLES)
 
 
-async def test_a_plugin_cannot_spoil_its_status_or_the_scrape() -> None:
+async def test_faulty_plugin_measurement_breaks_neither_its_status_nor_the_scrape() -> None:
     facts = QueueFacts(12, {})
     broken = await outcome_of((Measurement("depth", Unit.NONE, "", lambda facts: facts.depths["x"]),), facts, causes=("backlog", "No!"))
     assert (broken.result.status, broken.result.causes, broken.bug.origin.split()[0]) == (Status.DEGRADED, ("backlog",), "KeyError")

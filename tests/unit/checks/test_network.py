@@ -36,13 +36,13 @@ def test_an_address_is_host_and_port(address: str, expected: tuple[str, int]) ->
 
 
 @pytest.mark.parametrize("address", ["", "host", "host:", ":80", "host:0", "host:65536", "host:http", "2001:db8::1:80", "host:٣", " h:1"])
-def test_what_is_no_address_is_refused(address: str) -> None:
+def test_invalid_address_is_refused(address: str) -> None:
     with pytest.raises(ValueError, match="HOST:PORT"):
         split_address(address)
 
 
 @pytest.mark.parametrize(
-    ("number", "reason", "status"),
+    ("error_number", "reason", "status"),
     [
         (errno.ECONNREFUSED, Reason.REFUSED, Status.UNHEALTHY),
         (errno.EHOSTUNREACH, Reason.UNREACHABLE, Status.UNHEALTHY),
@@ -53,13 +53,13 @@ def test_what_is_no_address_is_refused(address: str) -> None:
         (errno.ENOSPC, Reason.LOCAL, Status.UNKNOWN),
     ],
 )
-def test_an_error_of_the_socket_layer_is_the_targets_fault_or_ours(number: int, reason: Reason, status: Status) -> None:
-    failure = explain_os_error(OSError(number, "words"), "192.0.2.1:80")
+def test_socket_error_is_classified_as_remote_or_local(error_number: int, reason: Reason, status: Status) -> None:
+    failure = explain_os_error(OSError(error_number, "words"), "192.0.2.1:80")
     assert (failure.reason, failure.status) == (reason, status)
     assert failure.sentence
 
 
-def test_a_failed_lookup_is_ours() -> None:
+def test_failed_lookup_has_the_reason_unresolved() -> None:
     assert explain_os_error(socket.gaierror(socket.EAI_NONAME, "unknown"), "x").reason is Reason.UNRESOLVED
 
 
@@ -68,7 +68,7 @@ def test_text_from_outside_becomes_one_bounded_printable_line() -> None:
     assert len(clean("x" * 10_000)) == 200
 
 
-async def test_the_steps_of_a_run_end_in_its_log() -> None:
+async def test_steps_of_a_probe_are_recorded_in_its_log() -> None:
     async def answer() -> Result:
         progress.enter("asking")
         return Result(Status.HEALTHY, "well")
@@ -79,9 +79,9 @@ async def test_the_steps_of_a_run_end_in_its_log() -> None:
     assert result.latency_s > 0
 
 
-async def test_a_deadline_in_a_lookup_only_alerts() -> None:
-    async def hang(ours: Reason | None) -> Result:
-        progress.enter("waiting", local_reason=ours)
+async def test_timeout_during_a_lookup_only_alerts() -> None:
+    async def hang(local_reason: Reason | None) -> Result:
+        progress.enter("waiting", local_reason=local_reason)
         await asyncio.Event().wait()
         raise AssertionError
 
@@ -90,29 +90,29 @@ async def test_a_deadline_in_a_lookup_only_alerts() -> None:
     assert (await run_probe("x", 0.01, progress, hang(Reason.UNRESOLVED))).is_alert_only
 
 
-class Gone(asyncio.WriteTransport):
+class ClosedTransport(asyncio.WriteTransport):
     """A TLS transport whose connection has closed. As in Python before 3.11.4, aborting it raises AttributeError."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.asked = 0
+        self.abort_calls = 0
 
     def abort(self) -> None:
-        self.asked += 1
+        self.abort_calls += 1
         raise AttributeError("'NoneType' object has no attribute '_force_close'")
 
 
-def test_a_connection_that_is_gone_already_is_ended_without_a_word() -> None:
-    gone = Gone()
-    abort(gone)
-    assert gone.asked == 1
+def test_aborting_an_already_closed_connection_raises_nothing() -> None:
+    transport = ClosedTransport()
+    abort(transport)
+    assert transport.abort_calls == 1
 
 
-async def test_a_bug_in_a_check_is_a_result_too() -> None:
-    async def stumble() -> Result:
+async def test_bug_in_a_check_yields_an_unknown_result_without_details() -> None:
+    async def buggy_probe() -> Result:
         raise KeyError("secret")
 
-    result = await run_probe("x", 1.0, Progress(RunLog()), stumble())
+    result = await run_probe("x", 1.0, Progress(RunLog()), buggy_probe())
     assert result.status is Status.UNKNOWN
     assert "KeyError" in result.sentence
     assert "secret" not in result.sentence
@@ -125,51 +125,52 @@ async def test_an_invalid_host_name_is_a_local_failure(host: str) -> None:
     assert caught.value.failure.reason is Reason.UNRESOLVED
 
 
-async def test_whoever_answers_where_a_lost_name_led_may_be_a_stranger(monkeypatch: pytest.MonkeyPatch) -> None:
-    names = NameService(monkeypatch)
-    said = []
-    for names.is_away in (False, True):
-        look = LastKnownResolver()
-        assert await look.resolve("db.example.test") == ["127.0.0.1"]
-        said.append(look.qualify("it takes writes"))
-    assert said == [
+async def test_verdict_from_the_last_known_address_of_an_unresolvable_name_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+    name_service = NameService(monkeypatch)
+    verdicts = []
+    for name_service.is_away in (False, True):
+        resolver = LastKnownResolver()
+        assert await resolver.resolve("db.example.test") == ["127.0.0.1"]
+        verdicts.append(resolver.qualify("it takes writes"))
+    assert verdicts == [
         (True, "it takes writes"),
         (None, "it takes writes, but its name no longer resolves, so its last known address may now belong to another server"),
     ]
 
 
 @pytest.mark.parametrize(
-    ("kind", "place", "protocol"), [("redis", "redis://{}", "Redis"), ("http", "http://{}/", "HTTP"), ("consul", "http://{}", "HTTP")]
+    ("kind", "url_template", "protocol"),
+    [("redis", "redis://{}", "Redis"), ("http", "http://{}/", "HTTP"), ("consul", "http://{}", "HTTP")],
 )
-async def test_who_takes_the_connection_and_says_nothing_is_told_from_who_is_not_there(kind: str, place: str, protocol: str) -> None:
+async def test_silent_server_is_distinguished_from_one_that_closes_the_connection(kind: str, url_template: str, protocol: str) -> None:
     """The port may belong to another program, or the server may hang. An operator investigates either differently from an outage."""
 
-    async def asked(port: int) -> Result:
-        loaded = load_kind(kind)
-        check = loaded(Level.LIVENESS, loaded.options_model.model_validate({"url": place.format(f"127.0.0.1:{port}")}))
+    async def probe(port: int) -> Result:
+        check_type = load_kind(kind)
+        check = check_type(Level.LIVENESS, check_type.options_model.model_validate({"url": url_template.format(f"127.0.0.1:{port}")}))
         return await check.probe(0.3, RunLog())
 
     async with hung() as port:
-        silent = await asked(port)
+        silent = await probe(port)
     async with answering(b"") as port:
-        gone = await asked(port)
-    assert (silent.status, gone.status) == (Status.UNHEALTHY, Status.UNHEALTHY)
+        closed = await probe(port)
+    assert (silent.status, closed.status) == (Status.UNHEALTHY, Status.UNHEALTHY)
     assert "accepted the connection but did not respond within 0.3 s" in silent.sentence
-    assert gone.sentence.endswith(f"closed the connection without sending any {protocol} response")
+    assert closed.sentence.endswith(f"closed the connection without sending any {protocol} response")
 
 
 @pytest.mark.parametrize(
-    ("written", "host"),
+    ("text", "host"),
     [("192.0.2.1", "192.0.2.1"), ("[2001:db8::1]", "2001:db8::1"), ("2001:db8::1", "2001:db8::1"), ("db1.test", "db1.test")],
 )
-def test_a_host_alone(written: str, host: str) -> None:
-    assert parse_host(written) == host
+def test_host_without_a_port_is_parsed(text: str, host: str) -> None:
+    assert parse_host(text) == host
 
 
-@pytest.mark.parametrize("written", ["", "192.0.2.1:80", "[2001:db8::1]:80", "192.0.2.256", "192.0.2.0/24", "http://h", "a b", "u@h"])
-def test_what_is_no_host_alone_is_refused(written: str) -> None:
+@pytest.mark.parametrize("text", ["", "192.0.2.1:80", "[2001:db8::1]:80", "192.0.2.256", "192.0.2.0/24", "http://h", "a b", "u@h"])
+def test_invalid_host_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"^expected "):
-        parse_host(written)
+        parse_host(text)
 
 
 HOSTS = st.ip_addresses().map(str) | st.from_regex(r"[a-z][a-z0-9-]{0,5}(\.[a-z0-9]{1,5}){0,2}", fullmatch=True)
@@ -178,11 +179,11 @@ HOSTS = st.ip_addresses().map(str) | st.from_regex(r"[a-z][a-z0-9-]{0,5}(\.[a-z0
 @settings(derandomize=True, database=None)
 @given(HOSTS, st.integers(1, 65535))
 def test_an_address_is_read_as_it_was_written(host: str, port: int) -> None:
-    written = f"[{host}]" if ":" in host else host
-    assert split_address(f"{written}:{port}") == (host, port)
-    assert parse_host(written) == host
+    text = f"[{host}]" if ":" in host else host
+    assert split_address(f"{text}:{port}") == (host, port)
+    assert parse_host(text) == host
     with pytest.raises(ValueError, match="expected a host without a port"):
-        parse_host(f"{written}:{port}")
+        parse_host(f"{text}:{port}")
 
 
 @settings(derandomize=True, database=None)

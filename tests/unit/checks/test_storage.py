@@ -19,46 +19,46 @@ from tests.plugins.left_out import left_out
 ROOT = Path(__file__).parents[3]
 
 
-async def asked(path: Path, level: Level = Level.DEEP, **options: object) -> Result:
+async def probe(path: Path, level: Level = Level.DEEP, **options: object) -> Result:
     return await StorageCheck(level, StorageOptions.model_validate({"path": path, **options})).probe(60.0, RunLog())
 
 
-async def test_a_folder_that_takes_writes(tmp_path: Path) -> None:
-    every = {"degraded_below_percent": 0, "unhealthy_below_percent": 0}
-    result = await asked(tmp_path, mounted=False, **every)
+async def test_directory_is_checked_for_existence_mount_and_free_space(tmp_path: Path) -> None:
+    no_thresholds = {"degraded_below_percent": 0, "unhealthy_below_percent": 0}
+    result = await probe(tmp_path, mounted=False, **no_thresholds)
     assert (result.status, "free" in result.sentence) == (Status.HEALTHY, True), result.sentence
     assert list(tmp_path.iterdir()) == []
-    alone = await asked(tmp_path, **every)
-    assert (alone.status, alone.sentence) == (
+    unmounted = await probe(tmp_path, **no_thresholds)
+    assert (unmounted.status, unmounted.sentence) == (
         Status.UNHEALTHY,
         f"nothing is mounted at {tmp_path}; if it is an ordinary directory, set mounted: false",
     )
-    assert (await asked(tmp_path, degraded_below_percent=100, unhealthy_below_percent=0, mounted=False)).status is Status.DEGRADED
-    gone = await asked(tmp_path / "gone")
-    assert (gone.status, "No such file or directory" in gone.sentence) == (Status.UNHEALTHY, True), gone.sentence
+    assert (await probe(tmp_path, degraded_below_percent=100, unhealthy_below_percent=0, mounted=False)).status is Status.DEGRADED
+    missing = await probe(tmp_path / "gone")
+    assert (missing.status, "No such file or directory" in missing.sentence) == (Status.UNHEALTHY, True), missing.sentence
 
 
 async def test_nodes_that_check_one_share_do_not_disturb_each_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The share is slow: a write returns only when both nodes have begun theirs."""
     share = tmp_path / "share"
-    began = tmp_path / "began"
+    started_dir = tmp_path / "began"
     share.mkdir()
-    began.mkdir()
+    started_dir.mkdir()
     slow_fsync = f"""\
 import os, time
 def fsync(_):
-    os.mkdir(f"{began}/{{os.getpid()}}")
+    os.mkdir(f"{started_dir}/{{os.getpid()}}")
     for _ in range(6000):
-        if len(os.listdir("{began}")) < 2: time.sleep(0.01)
+        if len(os.listdir("{started_dir}")) < 2: time.sleep(0.01)
 os.fsync = fsync
 """
     monkeypatch.setattr("checks.storage.PROGRAM", slow_fsync + PROGRAM)
-    results = await asyncio.gather(*(asked(share, Level.READINESS, mounted=False) for _ in range(2)))
+    results = await asyncio.gather(*(probe(share, Level.READINESS, mounted=False) for _ in range(2)))
     assert [result.status for result in results] == [Status.HEALTHY] * 2
     assert list(share.iterdir()) == []
 
 
-IN_A_NAMESPACE = """\
+NAMESPACE_SCRIPT = """\
 import asyncio, os, subprocess, sys
 from pathlib import Path
 from checks.base import Level, RunLog
@@ -108,22 +108,22 @@ run("umount", place)
 
 
 @pytest.mark.slow
-def test_one_that_is_full_and_one_that_hangs(tmp_path: Path) -> None:
-    wanted = ("unshare", "mkfs.ext4", "fsfreeze", "losetup")
-    if os.geteuid() != 0 or any(shutil.which(program) is None for program in wanted):
+def test_full_and_hung_file_systems_are_unhealthy(tmp_path: Path) -> None:
+    programs = ("unshare", "mkfs.ext4", "fsfreeze", "losetup")
+    if os.geteuid() != 0 or any(shutil.which(program) is None for program in programs):
         left_out("no root or no file system tools: a full or hung file system", "run the tests as root, with e2fsprogs")
-    command = ["unshare", "--mount", sys.executable, "-c", IN_A_NAMESPACE, str(tmp_path), os.readlink("/proc/self/ns/mnt")]  # noqa: PTH115
-    done = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=240)
-    if "mount" in done.stderr and not done.stdout:
+    command = ["unshare", "--mount", sys.executable, "-c", NAMESPACE_SCRIPT, str(tmp_path), os.readlink("/proc/self/ns/mnt")]  # noqa: PTH115
+    process = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=240)
+    if "mount" in process.stderr and not process.stdout:
         left_out("no loop device: a hung file system", "run the tests where loop devices may be used")
-    assert done.stdout.splitlines() == [
+    assert process.stdout.splitlines() == [
         "healthy",
         *["unhealthy disk_full disk"] * 2,
         *["unhealthy inodes_exhausted inodes"] * 2,
         "unhealthy timeout",
         f"{tmp_path}/mounted is hung: the previous probe is still blocked on it",
         "healthy",
-    ], done.stderr
+    ], process.stderr
 
 
 @pytest.mark.parametrize(
@@ -136,6 +136,6 @@ def test_inodes_are_mentioned_only_when_they_run_low(free_inodes: int, expected:
     assert (expected[0] in finding.sentence, finding.cause) == (True, expected[1])
 
 
-def test_a_path_is_absolute() -> None:
+def test_relative_path_is_refused() -> None:
     with pytest.raises(ValidationError, match="expected an absolute path"):
         StorageOptions(path=Path("data"))

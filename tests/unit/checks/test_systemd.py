@@ -7,7 +7,7 @@ from checks.systemd import evaluate
 
 
 @pytest.mark.parametrize(
-    ("load", "active", "sub", "result", "said"),
+    ("load", "active", "sub", "result", "expected"),
     [
         ("loaded", "active", "running", "success", "healthy: job.service is active (running)"),
         ("loaded", "reloading", "reload", "success", "healthy: job.service is reloading"),
@@ -18,6 +18,6 @@ from checks.systemd import evaluate
         ("", "", "", "", "unknown: job.service is not known"),
     ],
 )
-def test_what_its_state_means(load: str, active: str, sub: str, result: str, said: str) -> None:
-    found = {"LoadState": load, "ActiveState": active, "SubState": sub, "Result": result}
-    assert ": ".join(evaluate("job.service", Level.LIVENESS, found, 0)[:2]) == said
+def test_unit_state_determines_status_and_message(load: str, active: str, sub: str, result: str, expected: str) -> None:
+    properties = {"LoadState": load, "ActiveState": active, "SubState": sub, "Result": result}
+    assert ": ".join(evaluate("job.service", Level.LIVENESS, properties, 0)[:2]) == expected

@@ -16,6 +16,6 @@ def test_an_address_is_kept_as_it_was_written() -> None:
 
 
 @pytest.mark.parametrize("address", ["localhost", "localhost:x", ":1"])
-def test_what_is_no_address_is_refused(address: str) -> None:
+def test_invalid_address_is_refused(address: str) -> None:
     with pytest.raises(ValidationError, match="HOST:PORT"):
         TcpOptions(address=address)

@@ -26,28 +26,28 @@ def options_at(host: str, port: int) -> dict[str, object]:
 
 @pytest.fixture
 def authority(tmp_path: Path) -> trustme.CA:
-    made = trustme.CA()
-    made.cert_pem.write_to_path(tmp_path / "ca.pem")
-    return made
+    ca = trustme.CA()
+    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
+    return ca
 
 
 @asynccontextmanager
 async def serving(authority: trustme.CA, *names: str, days: float = 90) -> AsyncIterator[int]:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    ends = dt.datetime.now(dt.UTC) + dt.timedelta(days=days)
-    authority.issue_cert(*names, not_before=ends - dt.timedelta(days=99), not_after=ends).configure_cert(context)
+    expires_at = dt.datetime.now(dt.UTC) + dt.timedelta(days=days)
+    authority.issue_cert(*names, not_before=expires_at - dt.timedelta(days=99), not_after=expires_at).configure_cert(context)
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0, ssl=context)
     async with server:
         yield server.sockets[0].getsockname()[1]
 
 
-async def asked(port: int, folder: Path, **options: object) -> Result:
-    given = {"address": f"127.0.0.1:{port}", "ca": folder / "ca.pem", **options}
-    return await TlsCheck(Level.READINESS, TlsOptions.model_validate(given)).probe(20.0, RunLog())
+async def probe(port: int, directory: Path, **options: object) -> Result:
+    config = {"address": f"127.0.0.1:{port}", "ca": directory / "ca.pem", **options}
+    return await TlsCheck(Level.READINESS, TlsOptions.model_validate(config)).probe(20.0, RunLog())
 
 
 @pytest.mark.parametrize(
-    ("names", "days", "asked_for", "status", "words"),
+    ("names", "days", "checked_names", "status", "message"),
     [
         (["127.0.0.1"], 90, [], Status.HEALTHY, "127.0.0.1 expires in 90 days"),
         (["127.0.0.1"], 10, [], Status.DEGRADED, "expires in 10 days (degraded_before_expiry: 14 days)"),
@@ -63,42 +63,46 @@ async def asked(port: int, folder: Path, **options: object) -> Result:
         ),
     ],
 )
-async def test_its_end_and_its_names(
-    authority: trustme.CA, tmp_path: Path, names: list[str], days: float, asked_for: list[str], status: Status, words: str
+async def test_certificate_expiry_and_names_are_checked(
+    authority: trustme.CA, tmp_path: Path, names: list[str], days: float, checked_names: list[str], status: Status, message: str
 ) -> None:
     async with serving(authority, *names, days=days) as port:
-        result = await asked(port, tmp_path, names=asked_for)
-    assert (result.status, words in result.sentence) == (status, True), result.sentence
+        result = await probe(port, tmp_path, names=checked_names)
+    assert (result.status, message in result.sentence) == (status, True), result.sentence
 
 
 async def test_an_intermediate_ca_that_expires_first_counts(authority: trustme.CA, tmp_path: Path) -> None:
     child = authority.create_child_ca()
-    ends = (dt.datetime.now(dt.UTC) + dt.timedelta(days=10)).replace(microsecond=0)
+    expires_at = (dt.datetime.now(dt.UTC) + dt.timedelta(days=10)).replace(microsecond=0)
     old = x509.load_pem_x509_certificate(child.cert_pem.bytes())
-    builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 1, old.not_valid_before_utc, ends, list(old.extensions))
+    builder = x509.CertificateBuilder(
+        old.issuer, old.subject, old.public_key(), 1, old.not_valid_before_utc, expires_at, list(old.extensions)
+    )
     child._certificate = builder.sign(authority._private_key, hashes.SHA256())
     async with serving(child, "127.0.0.1") as port:
-        result = await asked(port, tmp_path)
-    assert (result.status, result.facts) == (Status.DEGRADED, TlsFacts("127.0.0.1", ends.timestamp()))
+        result = await probe(port, tmp_path)
+    assert (result.status, result.facts) == (Status.DEGRADED, TlsFacts("127.0.0.1", expires_at.timestamp()))
     assert "CA certificate" in result.sentence
 
 
 @pytest.mark.usefixtures("authority")
-async def test_who_signed_it_must_be_trusted(tmp_path: Path) -> None:
+async def test_certificate_from_an_untrusted_ca_is_unhealthy(tmp_path: Path) -> None:
     async with serving(trustme.CA(), "127.0.0.1") as port:
-        result = await asked(port, tmp_path)
+        result = await probe(port, tmp_path)
     assert (result.status, "is not trusted" in result.sentence) == (Status.UNHEALTHY, True), result.sentence
 
 
 @pytest.mark.slow
-async def test_a_real_postgres_is_asked_in_its_own_way(
+async def test_real_postgres_is_checked_through_its_own_tls_negotiation(
     authority: trustme.CA, tmp_path: Path, make_postgres: Callable[[], PostgresServer]
 ) -> None:
     server = make_postgres()
     await asyncio.to_thread(server.initdb)
     await asyncio.to_thread(server.start)
-    off = await asked(server.port, tmp_path, protocol="postgres")
-    assert (off.status, "does not support TLS (ssl = off)" in off.sentence) == (Status.UNHEALTHY, True), off.sentence
+    without_tls = await probe(server.port, tmp_path, protocol="postgres")
+    assert (without_tls.status, "does not support TLS (ssl = off)" in without_tls.sentence) == (Status.UNHEALTHY, True), (
+        without_tls.sentence
+    )
     issued = authority.issue_cert("127.0.0.1")
     issued.cert_chain_pems[0].write_to_path(server.data_dir / "server.crt")
     issued.private_key_pem.write_to_path(server.data_dir / "server.key")
@@ -107,10 +111,10 @@ async def test_a_real_postgres_is_asked_in_its_own_way(
         chown_to_os_user(server.data_dir / file)
     await asyncio.to_thread(server.psql, "ALTER SYSTEM SET ssl = on")
     await asyncio.to_thread(server.psql, "SELECT pg_reload_conf()")
-    on = await asked(server.port, tmp_path, protocol="postgres")
-    assert on.status is Status.HEALTHY, on.sentence
+    with_tls = await probe(server.port, tmp_path, protocol="postgres")
+    assert with_tls.status is Status.HEALTHY, with_tls.sentence
 
 
-def test_what_is_left_of_it() -> None:
+def test_remaining_validity_determines_the_status() -> None:
     options = TlsOptions(address="db:5432", degraded_before_expiry=10 * DAY_S, unhealthy_before_expiry=DAY_S)
     assert [evaluate(options, "db", days * DAY_S)[0] for days in (11, 9, 0.5)] == [Status.HEALTHY, Status.DEGRADED, Status.UNHEALTHY]

@@ -28,11 +28,11 @@ from pathlib import Path
 from tests.servers.freezing import freeze
 
 POLL_S = 0.02
-ASK_TIMEOUT_S = 2.0
+REQUEST_TIMEOUT_S = 2.0
 STOP_TIMEOUT_S = 10.0
 LEADER_TIMEOUT_S = 20.0
 
-_ASK = """
+_REQUEST_SCRIPT = """
 import sys, urllib.request
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 body = sys.argv[4].encode() or None
@@ -61,7 +61,7 @@ class Tls:
     cert: Path
     key: Path
     port: int = 8501
-    ask_for_client_cert: bool = False
+    requires_client_cert: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class ServerPlan:
     """
 
     name: str
-    folder: Path
+    directory: Path
     binary: Path
     address: str = "127.0.0.1"
     join: tuple[str, ...] = ()
@@ -87,24 +87,24 @@ class ServerPlan:
     prefix: tuple[str, ...] = ()
     leave_on_stop: bool = False
     quick_gossip: bool = True
-    cleans_up: bool = True
+    removes_dead_servers: bool = True
     """Whether Consul removes a dead server, and all sessions of its host, after about 10 s. This is Consul's default."""
 
     @property
     def url(self) -> str:
-        return f"http://{_in_url(self.address)}:{self.http_port}"
+        return f"http://{_url_host(self.address)}:{self.http_port}"
 
     def configuration(self) -> dict[str, object]:
         """Return a minimal configuration without gRPC, WAN or service mesh. With `quick_gossip`, a failure is detected within a second."""
         base: dict[str, object] = {
             "node_name": self.name,
-            "data_dir": str(self.folder / "data"),
+            "data_dir": str(self.directory / "data"),
             "server": True,
             "bootstrap_expect": self.servers,
             "bind_addr": self.address,
             "advertise_addr": self.address,
             "client_addr": self.address,
-            "retry_join": [_in_url(address) for address in self.join],
+            "retry_join": [_url_host(address) for address in self.join],
             "retry_interval": "200ms",
             "ports": {
                 "http": self.http_port,
@@ -123,7 +123,7 @@ class ServerPlan:
             "peering": {"enabled": False},
             "log_level": "info",
         }
-        if not self.cleans_up:
+        if not self.removes_dead_servers:
             base["autopilot"] = {"cleanup_dead_servers": False}
         if self.quick_gossip:
             base["gossip_lan"] = {"gossip_interval": "50ms", "probe_interval": "200ms", "probe_timeout": "100ms", "suspicion_mult": 2}
@@ -138,7 +138,7 @@ class ServerPlan:
                 "ca_file": str(self.tls.ca_file),
                 "cert_file": str(self.tls.cert),
                 "key_file": str(self.tls.key),
-                "verify_incoming": self.tls.ask_for_client_cert,
+                "verify_incoming": self.tls.requires_client_cert,
             }
             base["tls"] = {"https": https}
         return base
@@ -163,16 +163,16 @@ class ConsulServer:
 
     @property
     def log(self) -> Path:
-        return self.plan.folder / "consul.log"
+        return self.plan.directory / "consul.log"
 
     def start(self) -> None:
         """Start the process without waiting for it; see `ConsulCluster.wait_leader`."""
         assert not self.running, f"{self.plan.name} runs"
-        self.plan.folder.mkdir(parents=True, exist_ok=True)
-        file = self.plan.folder / "consul.json"
+        self.plan.directory.mkdir(parents=True, exist_ok=True)
+        file = self.plan.directory / "consul.json"
         file.write_text(json.dumps(self.plan.configuration()), encoding="utf-8")
         command = (*self.plan.prefix, str(self.plan.binary), "agent", f"-config-file={file}")
-        environment = {"PATH": os.environ.get("PATH", ""), "HOME": str(self.plan.folder), "GOMAXPROCS": "2"}
+        environment = {"PATH": os.environ.get("PATH", ""), "HOME": str(self.plan.directory), "GOMAXPROCS": "2"}
         with self.log.open("ab") as log:
             self._process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True, env=environment
@@ -205,28 +205,28 @@ class ConsulServer:
         """Resume the frozen process."""
         os.kill(self.pid, signal.SIGCONT)
 
-    def ask(self, path: str, method: str = "GET", body: str = "", timeout_s: float = ASK_TIMEOUT_S) -> bytes:
+    def request(self, path: str, method: str = "GET", body: str = "", timeout_s: float = REQUEST_TIMEOUT_S) -> bytes:
         """Send one HTTP request and return the response body. Raise OSError if there is no response, or an error status."""
         token = "" if self.plan.acl is None else self.plan.acl.management_token
         if self.plan.prefix:
             arguments = (f"{self.plan.url}{path}", token, method, body, str(timeout_s))
-            command = (*self.plan.prefix, sys.executable, "-S", "-c", _ASK, *arguments)
-            done = subprocess.run(command, capture_output=True, check=False, timeout=timeout_s + 5)
-            if done.returncode != 0:
-                raise OSError(f"{self.plan.name} {path}: {done.stderr.decode(errors='replace').strip().splitlines()[-1:]}")
-            return done.stdout
+            command = (*self.plan.prefix, sys.executable, "-S", "-c", _REQUEST_SCRIPT, *arguments)
+            result = subprocess.run(command, capture_output=True, check=False, timeout=timeout_s + 5)
+            if result.returncode != 0:
+                raise OSError(f"{self.plan.name} {path}: {result.stderr.decode(errors='replace').strip().splitlines()[-1:]}")
+            return result.stdout
         request = urllib.request.Request(  # noqa: S310 - http, and our own server
             f"{self.plan.url}{path}", headers={"X-Consul-Token": token}, method=method, data=body.encode() or None
         )
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:
-            with opener.open(request, timeout=timeout_s) as answer:
-                return bytes(answer.read())
+            with opener.open(request, timeout=timeout_s) as response:
+                return bytes(response.read())
         except urllib.error.HTTPError as error:
             with error:
                 raise OSError(f"{self.plan.name} {path}: {error.code} {error.read()[:300].decode(errors='replace')}") from error
 
-    def end_of_log(self, lines: int = 15) -> str:
+    def log_tail(self, lines: int = 15) -> str:
         """Return the last lines of the log, for an error message."""
         return "\n".join(self.log.read_text(encoding="utf-8", errors="replace").splitlines()[-lines:]) if self.log.exists() else "no log"
 
@@ -266,9 +266,9 @@ class ConsulCluster:
 
     def leader(self) -> ConsulServer | None:
         """Return the server that a majority of all servers reports as leader, or None."""
-        said = [address for server in self.servers if server.running and (address := _leader_said_by(server))]
+        reported_leaders = [address for server in self.servers if server.running and (address := _leader_reported_by(server))]
         for server in self.servers:
-            if said.count(f"{_in_url(server.plan.address)}:8300") * 2 > len(self.servers):
+            if reported_leaders.count(f"{_url_host(server.plan.address)}:8300") * 2 > len(self.servers):
                 return server
         return None
 
@@ -280,50 +280,50 @@ class ConsulCluster:
         deadline_s = time.monotonic() + timeout_s
         while time.monotonic() < deadline_s:
             leader = self.leader()
-            if leader is not None and (among is None or leader in among) and _takes_writes(leader) and self._are_registered(leader):
+            if leader is not None and (among is None or leader in among) and _accepts_writes(leader) and self._are_registered(leader):
                 return leader
             time.sleep(POLL_S)
-        ends = "\n".join(f"--- {server.plan.name}\n{server.end_of_log()}" for server in self.servers)
-        raise ConsulNotReady(f"no leader within {timeout_s:g} s\n{ends}")
+        log_tails = "\n".join(f"--- {server.plan.name}\n{server.log_tail()}" for server in self.servers)
+        raise ConsulNotReady(f"no leader within {timeout_s:g} s\n{log_tails}")
 
     def _are_registered(self, leader: ConsulServer) -> bool:
         """Return whether every running server is in the catalogue. A new leader registers them shortly after its first write."""
         try:
-            nodes = json.loads(leader.ask("/v1/catalog/nodes?consistent", timeout_s=1.0))
+            nodes = json.loads(leader.request("/v1/catalog/nodes?consistent", timeout_s=1.0))
         except OSError:
             return False
         return {server.plan.name for server in self.servers if server.running} <= {node["Node"] for node in nodes}
 
-    def make_leader(self, wanted: ConsulServer, timeout_s: float = LEADER_TIMEOUT_S) -> None:
+    def make_leader(self, target: ConsulServer, timeout_s: float = LEADER_TIMEOUT_S) -> None:
         """Transfer the leadership to this server."""
         deadline_s = time.monotonic() + timeout_s
-        while (leader := self.wait_leader(timeout_s)) is not wanted:
+        while (leader := self.wait_leader(timeout_s)) is not target:
             with suppress(OSError, StopIteration):
-                identity = next(p["ID"] for p in self._raft_peers(leader) if p["Node"] == wanted.plan.name)
-                leader.ask(f"/v1/operator/raft/transfer-leader?id={identity}", "POST", timeout_s=5.0)
+                server_id = next(p["ID"] for p in self._raft_peers(leader) if p["Node"] == target.plan.name)
+                leader.request(f"/v1/operator/raft/transfer-leader?id={server_id}", "POST", timeout_s=5.0)
             if time.monotonic() > deadline_s:
-                raise ConsulNotReady(f"{wanted.plan.name} did not become leader within {timeout_s:g} s")
+                raise ConsulNotReady(f"{target.plan.name} did not become leader within {timeout_s:g} s")
 
     @staticmethod
     def _raft_peers(leader: ConsulServer) -> list[dict[str, str]]:
-        peers: list[dict[str, str]] = json.loads(leader.ask("/v1/operator/raft/configuration"))["Servers"]
+        peers: list[dict[str, str]] = json.loads(leader.request("/v1/operator/raft/configuration"))["Servers"]
         return peers
 
-    def token_for(self, rules: str, description: str = "quorate's tests") -> str:
+    def create_token(self, rules: str, description: str = "quorate's tests") -> str:
         """Create a token with exactly these ACL rules."""
         server = self.wait_leader()
         name = f"policy-{secrets.token_hex(4)}"
-        server.ask("/v1/acl/policy", "PUT", json.dumps({"Name": name, "Rules": rules}))
-        made = json.loads(server.ask("/v1/acl/token", "PUT", json.dumps({"Description": description, "Policies": [{"Name": name}]})))
-        return str(made["SecretID"])
+        server.request("/v1/acl/policy", "PUT", json.dumps({"Name": name, "Rules": rules}))
+        token = json.loads(server.request("/v1/acl/token", "PUT", json.dumps({"Description": description, "Policies": [{"Name": name}]})))
+        return str(token["SecretID"])
 
 
-def plans_of(
-    names: Sequence[str], addresses: Sequence[str], folder: Path, binary: Path, acl: Acl | None = None, tls: Tls | None = None
+def cluster_plans(
+    names: Sequence[str], addresses: Sequence[str], directory: Path, binary: Path, acl: Acl | None = None, tls: Tls | None = None
 ) -> tuple[ServerPlan, ...]:
     """Return the plans of servers that join each other."""
     return tuple(
-        ServerPlan(name, folder / name, binary, address, tuple(addresses), len(names), acl=acl, tls=tls)
+        ServerPlan(name, directory / name, binary, address, tuple(addresses), len(names), acl=acl, tls=tls)
         for name, address in zip(names, addresses, strict=True)
     )
 
@@ -342,10 +342,10 @@ def loopback_cluster(
     On a busy machine a `raft_multiplier` of 1 causes spurious elections. A higher value adds a second to the startup.
     """
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="q-consul-")))
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="q-consul-")))
         addresses = addresses or free_loopback_addresses(servers)
         names = [f"consul{number}" for number in range(1, servers + 1)]
-        plans = plans_of(names, addresses, folder, binary, acl, tls)
+        plans = cluster_plans(names, addresses, directory, binary, acl, tls)
         cluster = ConsulCluster([ConsulServer(replace(plan, raft_multiplier=raft_multiplier)) for plan in plans])
         stack.callback(cluster.kill)
         cluster.start()
@@ -372,21 +372,21 @@ def _is_free(address: str, port: int) -> bool:
         return True
 
 
-def _leader_said_by(server: ConsulServer) -> str | None:
+def _leader_reported_by(server: ConsulServer) -> str | None:
     try:
-        return str(json.loads(server.ask("/v1/status/leader", timeout_s=1.0)))
+        return str(json.loads(server.request("/v1/status/leader", timeout_s=1.0)))
     except (OSError, ValueError):
         return None
 
 
-def _takes_writes(leader: ConsulServer) -> bool:
+def _accepts_writes(leader: ConsulServer) -> bool:
     write = [{"KV": {"Verb": "set", "Key": "_ready", "Value": "MQ=="}}]
     try:
-        leader.ask("/v1/txn", "PUT", json.dumps(write), timeout_s=1.0)
+        leader.request("/v1/txn", "PUT", json.dumps(write), timeout_s=1.0)
     except OSError:
         return False
     return True
 
 
-def _in_url(address: str) -> str:
+def _url_host(address: str) -> str:
     return f"[{address}]" if ":" in address else address

@@ -16,9 +16,9 @@ from actions.dns import consul as dns_consul
 from actions.dns.consul import ConsulOptions
 from actions.endpoint import Leader, LeaderEndpoint
 from agent.demo.throwaway_postgres import free_port
-from tests.contract.name_keepers import COMMON, Keeper, Keepers, blocking
+from tests.contract.name_keepers import COMMON_OPTIONS, DnsHarness, DnsHarnesses, async_harness
 from tests.guards import GUARD
-from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, free_loopback_addresses, loopback_cluster, plans_of
+from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, cluster_plans, free_loopback_addresses, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
 from tests.servers.name_servers import answers
@@ -31,8 +31,8 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module")
 def consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsulServer]:
     """One Consul server with its DNS interface enabled."""
-    folder = tmp_path_factory.mktemp("consul")
-    (plan,) = plans_of(("consul1",), free_loopback_addresses(1), folder, require_part("Consul"))
+    directory = tmp_path_factory.mktemp("consul")
+    (plan,) = cluster_plans(("consul1",), free_loopback_addresses(1), directory, require_part("Consul"))
     server = ConsulServer(replace(plan, dns_port=free_port()))
     cluster = ConsulCluster([server])
     try:
@@ -48,97 +48,97 @@ def options(consul: ConsulServer, *names: str) -> ConsulOptions:
     return ConsulOptions(provider="consul", url=consul.plan.url, name=names, ttl=3, addresses=addresses)
 
 
-async def test_clients_are_told_by_dns(consul: ConsulServer) -> None:
-    one = dns_consul.ConsulName(options(consul, "db", "rw"))
+async def test_names_resolve_to_the_leader_through_consul_dns(consul: ConsulServer) -> None:
+    endpoint = dns_consul.ConsulName(options(consul, "db", "rw"))
 
-    def told(name: str, kind: str) -> dict[str, int]:
+    def resolve(name: str, kind: str) -> dict[str, int]:
         return answers(consul.plan.address, consul.plan.dns_port, name, kind)
 
-    await one.update(FIRST, GUARD)
-    assert (await one.read_state(FIRST)).is_current
+    await endpoint.update(FIRST, GUARD)
+    assert (await endpoint.read_state(FIRST)).is_current
     for name in ("db.query.consul", "rw.query.consul"):
-        assert await asyncio.to_thread(told, name, "A") == {"192.0.2.11": 3, "192.0.2.111": 3}
-    assert await asyncio.to_thread(told, "db.service.consul", "AAAA") == {"2001:db8::11": 0}
-    await one.update(SECOND, GUARD)
-    assert await asyncio.to_thread(told, "rw.query.consul", "A") == {"192.0.2.12": 3}
-    assert await asyncio.to_thread(told, "db.query.consul", "AAAA") == {}
-    await one.close()
+        assert await asyncio.to_thread(resolve, name, "A") == {"192.0.2.11": 3, "192.0.2.111": 3}
+    assert await asyncio.to_thread(resolve, "db.service.consul", "AAAA") == {"2001:db8::11": 0}
+    await endpoint.update(SECOND, GUARD)
+    assert await asyncio.to_thread(resolve, "rw.query.consul", "A") == {"192.0.2.12": 3}
+    assert await asyncio.to_thread(resolve, "db.query.consul", "AAAA") == {}
+    await endpoint.close()
 
 
-async def test_a_query_of_another_hand_is_mended(consul: ConsulServer) -> None:
-    one = dns_consul.ConsulName(options(consul, "mended"))
-    await one.update(FIRST, GUARD)
-    (query,) = [each for each in json.loads(consul.ask("/v1/query")) if each["Name"] == "mended"]
-    consul.ask(f"/v1/query/{query['ID']}", "PUT", json.dumps({"Name": "mended", "Service": {"Service": "db"}}))
-    direction = await one.read_state(FIRST)
-    assert (direction.is_current, direction.sentence) == (False, "the prepared query mended has a different definition")
-    await one.update(FIRST, GUARD)
-    assert (await one.read_state(FIRST)).is_current
-    await one.close()
+async def test_manually_changed_prepared_query_is_repaired(consul: ConsulServer) -> None:
+    endpoint = dns_consul.ConsulName(options(consul, "mended"))
+    await endpoint.update(FIRST, GUARD)
+    (query,) = [entry for entry in json.loads(consul.request("/v1/query")) if entry["Name"] == "mended"]
+    consul.request(f"/v1/query/{query['ID']}", "PUT", json.dumps({"Name": "mended", "Service": {"Service": "db"}}))
+    state = await endpoint.read_state(FIRST)
+    assert (state.is_current, state.sentence) == (False, "the prepared query mended has a different definition")
+    await endpoint.update(FIRST, GUARD)
+    assert (await endpoint.read_state(FIRST)).is_current
+    await endpoint.close()
 
 
-async def test_instances_of_others_are_left_alone(consul: ConsulServer) -> None:
+async def test_service_instances_registered_by_others_are_left_alone(consul: ConsulServer) -> None:
     """A service of the same name on one of Consul's own nodes does not belong to quorate."""
-    consul.ask("/v1/agent/service/register", "PUT", json.dumps({"Name": "shared", "Address": "203.0.113.9"}))
-    eventually(lambda: json.loads(consul.ask("/v1/catalog/service/shared")))
-    one = dns_consul.ConsulName(options(consul, "shared"))
-    await one.update(SECOND, GUARD)
-    assert (await one.read_state(SECOND)).is_current
-    there = {each["ServiceAddress"] for each in json.loads(consul.ask("/v1/catalog/service/shared"))}
-    assert there == {"203.0.113.9", "192.0.2.12"}
-    told = await asyncio.to_thread(answers, consul.plan.address, consul.plan.dns_port, "shared.query.consul", "A")
-    assert told == {"192.0.2.12": 3}, "clients are sent only to the leader"
-    await one.close()
+    consul.request("/v1/agent/service/register", "PUT", json.dumps({"Name": "shared", "Address": "203.0.113.9"}))
+    eventually(lambda: json.loads(consul.request("/v1/catalog/service/shared")))
+    endpoint = dns_consul.ConsulName(options(consul, "shared"))
+    await endpoint.update(SECOND, GUARD)
+    assert (await endpoint.read_state(SECOND)).is_current
+    addresses = {entry["ServiceAddress"] for entry in json.loads(consul.request("/v1/catalog/service/shared"))}
+    assert addresses == {"203.0.113.9", "192.0.2.12"}
+    resolved = await asyncio.to_thread(answers, consul.plan.address, consul.plan.dns_port, "shared.query.consul", "A")
+    assert resolved == {"192.0.2.12": 3}, "clients are sent only to the leader"
+    await endpoint.close()
 
 
-async def test_what_is_no_consul(tmp_path: Path) -> None:
+async def test_missing_token_file_and_unreachable_consul_are_reported(tmp_path: Path) -> None:
     secret = tmp_path / "token"
-    one = dns_consul.ConsulName(ConsulOptions(provider="consul", url="http://127.0.0.1:1", name="db", token_file=secret))
+    endpoint = dns_consul.ConsulName(ConsulOptions(provider="consul", url="http://127.0.0.1:1", name="db", token_file=secret))
     with pytest.raises(ActionError, match=r"token_file: cannot read /"):
-        await one.read_state(FIRST)
+        await endpoint.read_state(FIRST)
     secret.write_text("x", encoding="ascii")
     with pytest.raises(ActionError, match="Consul is unreachable: Connection refused"):
-        await one.read_state(FIRST)
-    await one.close()
+        await endpoint.read_state(FIRST)
+    await endpoint.close()
 
 
 # ------------------------------------------------------------------ harness for tests/contract
 
 
-class ConsulKeeper(Keeper):
+class ConsulHarness(DnsHarness):
     """One Consul server with ACLs."""
 
     has_aliases = False
 
-    def __init__(self, cluster: ConsulCluster, folder: Path) -> None:
+    def __init__(self, cluster: ConsulCluster, directory: Path) -> None:
         self.server = cluster.servers[0]
-        self._folder = folder
-        self.token = cluster.token_for('node "quorate" {policy="write"} service "db" {policy="write"} query "db" {policy="write"}')
+        self._directory = directory
+        self.token = cluster.create_token('node "quorate" {policy="write"} service "db" {policy="write"} query "db" {policy="write"}')
 
     def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
-        file = self._folder / f"token-{secret is None}"
+        file = self._directory / f"token-{secret is None}"
         file.write_text(secret or self.token, encoding="ascii")
-        return dns_consul.ConsulName(ConsulOptions(provider="consul", url=self.server.plan.url, token_file=file, **COMMON))
+        return dns_consul.ConsulName(ConsulOptions(provider="consul", url=self.server.plan.url, token_file=file, **COMMON_OPTIONS))
 
-    def told(self) -> set[str]:
-        said = json.loads(self.server.ask("/v1/query/db/execute"))
-        return {node["Service"]["Address"] for node in said["Nodes"]}
+    def resolve(self) -> set[str]:
+        reply = json.loads(self.server.request("/v1/query/db/execute"))
+        return {node["Service"]["Address"] for node in reply["Nodes"]}
 
-    def by_hand(self, address: str, mark: str | None = None) -> None:
-        (there,) = [each for each in json.loads(self.server.ask("/v1/catalog/service/db")) if each["ServiceID"] == "db"]
-        epoch, _, node = (mark or "").partition(" ")
-        meta = there["ServiceMeta"] if mark is None else {"quorate-epoch": epoch, "quorate-node": node}
-        service = {"ID": "db", "Service": "db", "Address": address, "Port": there["ServicePort"], "Meta": meta}
-        self.server.ask("/v1/catalog/register", "PUT", json.dumps({"Node": "quorate", "Address": "127.0.0.1", "Service": service}))
+    def set_manually(self, address: str, epoch_text: str | None = None) -> None:
+        (registered,) = [entry for entry in json.loads(self.server.request("/v1/catalog/service/db")) if entry["ServiceID"] == "db"]
+        epoch, _, node = (epoch_text or "").partition(" ")
+        meta = registered["ServiceMeta"] if epoch_text is None else {"quorate-epoch": epoch, "quorate-node": node}
+        service = {"ID": "db", "Service": "db", "Address": address, "Port": registered["ServicePort"], "Meta": meta}
+        self.server.request("/v1/catalog/register", "PUT", json.dumps({"Node": "quorate", "Address": "127.0.0.1", "Service": service}))
 
     def stop(self) -> None:
         self.server.kill()
 
 
 @contextmanager
-def _consul(folder: Path) -> Iterator[Keeper]:
+def _consul(directory: Path) -> Iterator[DnsHarness]:
     with loopback_cluster(require_part("Consul"), servers=1, acl=Acl()) as cluster:
-        yield ConsulKeeper(cluster, folder)
+        yield ConsulHarness(cluster, directory)
 
 
-KEEPERS: Keepers = {"consul": blocking(_consul)}
+HARNESSES: DnsHarnesses = {"consul": async_harness(_consul)}

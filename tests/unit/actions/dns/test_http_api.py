@@ -41,25 +41,25 @@ async def api() -> AsyncIterator[HttpApi]:
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    one = HttpApi("the keeper", f"http://localhost:{runner.addresses[0][1]}", lambda: {"X-API-Key": SECRET}, Tls())
-    yield one
-    await one.close()
+    client = HttpApi("the keeper", f"http://localhost:{runner.addresses[0][1]}", lambda: {"X-API-Key": SECRET}, Tls())
+    yield client
+    await client.close()
     await runner.cleanup()
 
 
-async def test_a_question_and_its_answer(api: HttpApi) -> None:
+async def test_request_sends_body_and_query_and_returns_json(api: HttpApi) -> None:
     assert await api.request_json("PATCH", "/x", {"a": 1}, {"b": "2"}) == {"asked": '{"a": 1}', "query": "b=2"}
 
 
 @pytest.mark.parametrize(("path", "wait_s"), [("/busy", 12.0), ("/busy-somehow", DEFAULT_RETRY_AFTER_S)])
-async def test_a_rate_limit_says_how_long(api: HttpApi, path: str, wait_s: float) -> None:
-    with pytest.raises(RateLimited) as asked:
+async def test_rate_limit_error_carries_the_retry_delay(api: HttpApi, path: str, wait_s: float) -> None:
+    with pytest.raises(RateLimited) as caught:
         await api.request_json("GET", path)
-    assert asked.value.wait_s == wait_s
+    assert caught.value.wait_s == wait_s
 
 
 @pytest.mark.parametrize(
-    ("path", "said"),
+    ("path", "message"),
     [
         ("/denied", "the keeper denied access (HTTP 403): the key is invalid or lacks the permission"),
         ("/bad", "the keeper returned HTTP 422: Name is not canonical"),
@@ -67,19 +67,19 @@ async def test_a_rate_limit_says_how_long(api: HttpApi, path: str, wait_s: float
         ("/cut", "the request to the keeper failed (ServerDisconnectedError)"),
     ],
 )
-async def test_each_failure_is_one_sentence_without_the_secret(api: HttpApi, path: str, said: str) -> None:
-    with pytest.raises(ActionError) as failed:
+async def test_each_failure_has_a_one_line_message_without_the_secret(api: HttpApi, path: str, message: str) -> None:
+    with pytest.raises(ActionError) as caught:
         await api.request_json("GET", path)
-    assert str(failed.value) == said
+    assert str(caught.value) == message
 
 
-async def test_nobody_there() -> None:
+async def test_unreachable_api_is_reported() -> None:
     api = HttpApi("the keeper", "http://127.0.0.1:1", dict, Tls())
     with pytest.raises(ActionError, match="the keeper is unreachable"):
         await api.request_json("GET", "/")
     await api.close()
 
 
-def test_what_an_api_says_is_wrong() -> None:
+def test_error_detail_joins_the_apis_error_messages() -> None:
     assert error_detail({"errors": [{"message": "one"}, {"message": "two"}]}) == ": one; two"
     assert [error_detail(body) for body in (None, [], {}, {"errors": []})] == [""] * 4

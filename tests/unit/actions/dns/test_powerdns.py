@@ -15,7 +15,7 @@ from actions.dns.powerdns import PowerDnsOptions
 from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.zone import RecordKey, RecordType
 from actions.endpoint import Leader, LeaderEndpoint
-from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking, send, told_by
+from tests.contract.name_keepers import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses, async_harness, resolve_at, send
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
@@ -26,68 +26,68 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[PowerDnsServer]:
-    with PowerDnsServer(require_part("PowerDNS")) as one:
-        one.start()
-        yield one
+    with PowerDnsServer(require_part("PowerDNS")) as powerdns:
+        powerdns.start()
+        yield powerdns
 
 
 def options(server: PowerDnsServer, zone: str = ZONE) -> PowerDnsOptions:
     return PowerDnsOptions(provider="powerdns", name=("@", "rw"), zone=zone, url=server.url, api_key_file=server.key_file)
 
 
-async def test_the_zones_own_name_keeps_its_other_records(server: PowerDnsServer) -> None:
-    one = dns_powerdns.PowerDns(options(server))
-    await one.update(Leader("pg-main", 7, "pg1", "2001:db8::11"), GUARD)
-    await one.close()
+async def test_update_of_the_zone_apex_keeps_its_other_records(server: PowerDnsServer) -> None:
+    endpoint = dns_powerdns.PowerDns(options(server))
+    await endpoint.update(Leader("pg-main", 7, "pg1", "2001:db8::11"), GUARD)
+    await endpoint.close()
     assert answers("127.0.0.1", server.port, ZONE, "AAAA") == {"2001:db8::11": 5}
     assert answers("127.0.0.1", server.port, f"rw.{ZONE}", "AAAA") == {"2001:db8::11": 5}
     assert len(answers("127.0.0.1", server.port, ZONE, "NS")) == 2
 
 
-@pytest.mark.parametrize("counts", ["", "DEFAULT"], ids=["manual serials", "automatic serials"])
-async def test_a_secondary_hears_of_a_turn(counts: str) -> None:
+@pytest.mark.parametrize("soa_edit", ["", "DEFAULT"], ids=["manual serials", "automatic serials"])
+async def test_update_propagates_to_a_secondary(soa_edit: str) -> None:
     """A secondary transfers the zone only if its serial has increased, and it must be notified immediately."""
     with PowerDnsServer(require_part("PowerDNS")) as primary, BindServer(require_part("BIND"), primary) as secondary:
         primary.start()
-        primary.tell("set-kind", ZONE, "primary")
-        primary.tell("set-meta", ZONE, "ALSO-NOTIFY", f"[{secondary.address}]:{secondary.port}")
-        if counts:
-            primary.tell("set-meta", ZONE, "SOA-EDIT-API", counts)
+        primary.pdnsutil("set-kind", ZONE, "primary")
+        primary.pdnsutil("set-meta", ZONE, "ALSO-NOTIFY", f"[{secondary.address}]:{secondary.port}")
+        if soa_edit:
+            primary.pdnsutil("set-meta", ZONE, "SOA-EDIT-API", soa_edit)
         secondary.start()
         secondary.wait()
-        one = dns_powerdns.PowerDns(options(primary))
+        endpoint = dns_powerdns.PowerDns(options(primary))
         for node in (11, 12):
-            await one.update(Leader("pg-main", node, f"pg{node}", f"192.0.2.{node}"), GUARD)
-            wanted = {f"192.0.2.{node}": 5}
+            await endpoint.update(Leader("pg-main", node, f"pg{node}", f"192.0.2.{node}"), GUARD)
+            expected = {f"192.0.2.{node}": 5}
             await eventually_async(
-                lambda wanted=wanted: answers("::1", secondary.port, f"rw.{ZONE}", "A") == wanted, 15, "the secondary is updated"
+                lambda expected=expected: answers("::1", secondary.port, f"rw.{ZONE}", "A") == expected, 15, "the secondary is updated"
             )
-        await one.close()
+        await endpoint.close()
 
 
-async def test_a_zone_that_it_does_not_keep(server: PowerDnsServer) -> None:
-    keeper = dns_powerdns.PowerDns(options(server, "elsewhere.test"))
+async def test_unknown_zone_is_reported(server: PowerDnsServer) -> None:
+    endpoint = dns_powerdns.PowerDns(options(server, "elsewhere.test"))
     with pytest.raises(ActionError, match=r"PowerDNS has no zone elsewhere\.test"):
-        await keeper.read((RecordKey("elsewhere.test", RecordType.A),))
-    await keeper.close()
+        await endpoint.read((RecordKey("elsewhere.test", RecordType.A),))
+    await endpoint.close()
 
 
 async def test_the_key_may_come_from_the_environment(server: PowerDnsServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    keeper = dns_powerdns.PowerDns(options(server).model_copy(update={"api_key_file": None}))
+    endpoint = dns_powerdns.PowerDns(options(server).model_copy(update={"api_key_file": None}))
     with pytest.raises(ActionError, match="denied access"):
-        await keeper.read((RecordKey(ZONE, RecordType.A),))
+        await endpoint.read((RecordKey(ZONE, RecordType.A),))
     monkeypatch.setenv("PDNS_API_KEY", server.api_key)
-    assert await keeper.read((RecordKey(f"ns1.{ZONE}", RecordType.A),))
-    await keeper.close()
+    assert await endpoint.read((RecordKey(f"ns1.{ZONE}", RecordType.A),))
+    await endpoint.close()
 
 
 # ------------------------------------------------------------------ harness for tests/contract
 
 
-class PowerDnsKeeper(Keeper):
+class PowerDnsHarness(DnsHarness):
     """PowerDNS, updated through its HTTP API."""
 
-    compares = False
+    has_cas = False
 
     def __init__(self, server: PowerDnsServer) -> None:
         self.server = server
@@ -97,16 +97,24 @@ class PowerDnsKeeper(Keeper):
         if secret is not None:
             key = self.server.directory / "wrong.key"
             key.write_text(secret, encoding="ascii")
-        return dns_powerdns.PowerDns(PowerDnsOptions(provider="powerdns", zone=ZONE, url=self.server.url, api_key_file=key, **COMMON))
+        return dns_powerdns.PowerDns(
+            PowerDnsOptions(provider="powerdns", zone=ZONE, url=self.server.url, api_key_file=key, **COMMON_OPTIONS)
+        )
 
-    def told(self) -> set[str]:
-        return told_by("127.0.0.1", self.server.port)
+    def resolve(self) -> set[str]:
+        return resolve_at("127.0.0.1", self.server.port)
 
-    def by_hand(self, address: str, mark: str | None = None) -> None:
-        wanted = [(NAME, "A", address), *([] if mark is None else [(MARK, "TXT", f'"{mark}"')])]
+    def set_manually(self, address: str, epoch_text: str | None = None) -> None:
+        records = [(NAME, "A", address), *([] if epoch_text is None else [(EPOCH_RECORD, "TXT", f'"{epoch_text}"')])]
         rrsets = [
-            {"name": f"{n}.", "type": k, "ttl": 5, "changetype": "REPLACE", "records": [{"content": c, "disabled": False}]}
-            for n, k, c in wanted
+            {
+                "name": f"{name}.",
+                "type": record_type,
+                "ttl": 5,
+                "changetype": "REPLACE",
+                "records": [{"content": content, "disabled": False}],
+            }
+            for name, record_type, content in records
         ]
         url = f"{self.server.url}/api/v1/servers/localhost/zones/{ZONE}."
         send("PATCH", url, {"rrsets": rrsets}, {"X-API-Key": self.server.api_key})
@@ -115,30 +123,30 @@ class PowerDnsKeeper(Keeper):
         self.server.kill()
 
 
-class UpdatedPowerDnsKeeper(PowerDnsKeeper):
+class PowerDnsRfc2136Harness(PowerDnsHarness):
     """PowerDNS, updated through RFC 2136 dynamic updates, which support compare-and-set."""
 
-    compares = True
+    has_cas = True
 
     def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
         key = self.server.tsig_file if secret is None else write_key(self.server.directory, "quorate", secret)
         server = f"127.0.0.1:{self.server.port}"
-        options = Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, secondaries=(), tsig_file=key, **COMMON)
+        options = Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, secondaries=(), tsig_file=key, **COMMON_OPTIONS)
         return dns_rfc2136.Rfc2136(options)
 
 
 @contextmanager
-def _powerdns(_: Path) -> Iterator[Keeper]:
+def _powerdns(_: Path) -> Iterator[DnsHarness]:
     with PowerDnsServer(require_part("PowerDNS")) as server:
         server.start()
-        yield PowerDnsKeeper(server)
+        yield PowerDnsHarness(server)
 
 
 @contextmanager
-def _updated_powerdns(_: Path) -> Iterator[Keeper]:
+def _powerdns_rfc2136(_: Path) -> Iterator[DnsHarness]:
     with PowerDnsServer(require_part("PowerDNS")) as server:
         server.start()
-        yield UpdatedPowerDnsKeeper(server)
+        yield PowerDnsRfc2136Harness(server)
 
 
-KEEPERS: Keepers = {"powerdns": blocking(_powerdns), "rfc2136 on PowerDNS": blocking(_updated_powerdns)}
+HARNESSES: DnsHarnesses = {"powerdns": async_harness(_powerdns), "rfc2136 on PowerDNS": async_harness(_powerdns_rfc2136)}

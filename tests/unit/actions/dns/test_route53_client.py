@@ -16,13 +16,13 @@ LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11")
 
 
 @pytest.fixture(autouse=True)
-def somebody(monkeypatch: pytest.MonkeyPatch) -> None:
+def aws_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test")
 
 
 @pytest.fixture
-async def throttling() -> AsyncIterator[str]:
+async def throttling_url() -> AsyncIterator[str]:
     """The URL of an API that responds with Amazon's throttling error."""
 
     async def answer(_: web.Request) -> web.StreamResponse:
@@ -38,18 +38,18 @@ async def throttling() -> AsyncIterator[str]:
     await runner.cleanup()
 
 
-async def test_a_rate_limit_is_passed_on(throttling: str) -> None:
-    one = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url=throttling))
+async def test_throttling_is_reported_as_a_rate_limit(throttling_url: str) -> None:
+    endpoint = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url=throttling_url))
     with pytest.raises(RateLimited, match="rate limiting"):
-        await one.read_state(LEADER)
-    await one.close()
+        await endpoint.read_state(LEADER)
+    await endpoint.close()
 
 
-async def test_an_agent_that_is_nobody_there(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_missing_aws_credentials_are_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "none"))
-    one = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url="http://127.0.0.1:1"))
+    endpoint = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url="http://127.0.0.1:1"))
     with pytest.raises(ActionError, match="NoCredentialsError"):
-        await one.read_state(LEADER)
-    await one.close()
+        await endpoint.read_state(LEADER)
+    await endpoint.close()

@@ -16,6 +16,6 @@ class Refused(PostgresAction[None]):
         raise psycopg.errors.InsufficientPrivilege("must be superuser")
 
 
-async def test_what_postgres_refuses_is_one_sentence() -> None:
+async def test_postgres_error_becomes_a_one_line_action_error() -> None:
     with pytest.raises(ActionError, match=r"^refused failed with a Postgres error: must be superuser$"):
         await Refused(instance(), PostgresSession(instance())).apply(GUARD)

@@ -5,11 +5,11 @@ import pytest
 from actions.base import ActionTimeout
 from actions.postgres import archive as postgres_archive
 from actions.postgres.archive import latest_timeline, restore_command_age_s
-from tests.polling import PATIENCE_S
+from tests.polling import WAIT_LIMIT_S
 from tests.unit.actions.examples import instance
 
 
-def test_a_folder_in_which_nothing_works_waits_for_nothing(tmp_path: Path) -> None:
+def test_restore_command_age_is_zero_when_none_is_running(tmp_path: Path) -> None:
     assert restore_command_age_s(tmp_path) == 0
 
 
@@ -20,12 +20,12 @@ def test_a_folder_in_which_nothing_works_waits_for_nothing(tmp_path: Path) -> No
 async def test_the_latest_timeline_is_the_last_before_a_gap(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, latest: int
 ) -> None:
-    monkeypatch.setattr(postgres_archive, "START_RESTORE_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(postgres_archive, "START_RESTORE_TIMEOUT_S", WAIT_LIMIT_S)
     assert await latest_timeline(instance(data_dir=tmp_path), command, 10) == latest
     assert not list(tmp_path.iterdir()), "the fetched files are discarded"
 
 
-async def test_an_archive_that_hangs_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hung_archive_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(postgres_archive, "START_RESTORE_TIMEOUT_S", 0.3)
     with pytest.raises(ActionTimeout):
         await latest_timeline(instance(data_dir=tmp_path), "sleep 500", 10)

@@ -39,11 +39,11 @@ CASES = {
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_coverage(case):
+def test_coverage_reports_restorable_periods_holes_and_missing_segments(case):
     backups, archived, restorable, holes, missing, is_broken = CASES[case]
-    found = coverage([backup(*each) for each in backups], archived, FAILOVER)
-    assert (pairs(found.restorable), pairs(found.holes), found.is_broken) == (restorable, holes, is_broken)
-    assert found.missing == tuple(segment_name(*each, SIZE) for each in missing)
+    result = coverage([backup(*position) for position in backups], archived, FAILOVER)
+    assert (pairs(result.restorable), pairs(result.holes), result.is_broken) == (restorable, holes, is_broken)
+    assert result.missing == tuple(segment_name(*position, SIZE) for position in missing)
 
 
 def test_a_segment_that_was_archived_late_does_not_extend_its_period():
@@ -53,17 +53,17 @@ def test_a_segment_that_was_archived_late_does_not_extend_its_period():
 
 @pytest.mark.parametrize("seed", range(30))
 def test_a_time_is_restorable_if_a_replay_from_some_backup_reaches_it(seed):
-    chance = random.Random(seed)  # noqa: S311 (test data)
-    size = chance.choice((1 << 20, SIZE, 1 << 30))
-    present = {number for number in range(1, 40) if chance.random() < 0.85}
-    starts = sorted({1, *chance.sample(range(2, 40), 3)})
-    found: Coverage = coverage([backup(1, number, size) for number in starts], wal(1, *present, size=size), History(1))
+    rng = random.Random(seed)  # noqa: S311 (test data)
+    size = rng.choice((1 << 20, SIZE, 1 << 30))
+    present = {number for number in range(1, 40) if rng.random() < 0.85}
+    starts = sorted({1, *rng.sample(range(2, 40), 3)})
+    result: Coverage = coverage([backup(1, number, size) for number in starts], wal(1, *present, size=size), History(1))
     for number in range(1, 42):
         reaching = [f"1/{start}" for start in starts if start <= number and present.issuperset(range(start, number + 1))]
-        chosen = found.backup_for(10 * number)
+        chosen = result.backup_for(10 * number)
         assert ([chosen.label] if chosen else []) == reaching[-1:]
 
 
-def test_a_segment_that_the_primary_regards_as_archived_is_due():
-    found = coverage([backup(1, 2)], wal(1, 2, 3), History(1), segment_name(1, 4, SIZE))
-    assert (found.is_broken, found.missing) == (True, (segment_name(1, 4, SIZE),))
+def test_missing_segment_that_the_primary_regards_as_archived_breaks_coverage():
+    result = coverage([backup(1, 2)], wal(1, 2, 3), History(1), segment_name(1, 4, SIZE))
+    assert (result.is_broken, result.missing) == (True, (segment_name(1, 4, SIZE),))

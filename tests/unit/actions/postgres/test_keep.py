@@ -7,14 +7,14 @@ from actions.postgres import keep
 
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Path:
-    folder = tmp_path / "data"
-    folder.mkdir(mode=0o700)
-    (folder / "postgresql.conf").write_text("mine")
-    (folder / "pg_hba.conf").symlink_to("/etc/elsewhere")
-    return folder
+    directory = tmp_path / "data"
+    directory.mkdir(mode=0o700)
+    (directory / "postgresql.conf").write_text("mine")
+    (directory / "pg_hba.conf").symlink_to("/etc/elsewhere")
+    return directory
 
 
-def test_what_is_kept_comes_back_and_what_was_not_there_goes(data_dir: Path) -> None:
+def test_saved_files_are_restored_and_files_from_the_source_are_removed(data_dir: Path) -> None:
     keep.save_own_files(data_dir)
     assert keep.is_rewind_unfinished(data_dir)
     (data_dir / "postgresql.conf").write_text("the source's")
@@ -30,7 +30,7 @@ def test_what_is_kept_comes_back_and_what_was_not_there_goes(data_dir: Path) -> 
     assert [entry.name for entry in data_dir.parent.iterdir()] == ["data"]
 
 
-def test_a_members_certificate_is_its_own(data_dir: Path) -> None:
+def test_members_certificates_and_key_are_preserved(data_dir: Path) -> None:
     """A certificate names its host, and the key must stay private."""
     files = [data_dir / name for name in ("server.crt", "server.key", "root.crt", "root.crl")]
     for file in files:
@@ -42,15 +42,15 @@ def test_a_members_certificate_is_its_own(data_dir: Path) -> None:
     assert [(file.read_text(), file.stat().st_mode & 0o777) for file in files] == [("mine", 0o600)] * 4
 
 
-def test_what_the_configuration_names_is_its_own_wherever_it_stands(data_dir: Path) -> None:
+def test_files_named_by_the_configuration_are_preserved_in_subdirectories(data_dir: Path) -> None:
     """Otherwise a rewind would replace the settings in conf.d with the source's, such as its memory, addresses and certificates."""
     (data_dir / "conf.d" / "tls").mkdir(parents=True)
     (data_dir / "postgresql.conf").write_text("#include_dir = 'no'\nINCLUDE_DIR 'conf.d' # ours\ninclude_if_exists = 'absent.conf'\n")
     (data_dir / "conf.d" / "a.conf").write_text("ssl_key_file = 'conf.d/tls/our.key'\nhba_file = '/etc/hba'\ninclude 'more'\n")
     (data_dir / "conf.d" / "more").write_text("include 'a.conf'\n")
     (data_dir / "conf.d" / "tls" / "our.key").write_text("mine")
-    own = keep.own_files(data_dir)
-    assert set(own) >= {"conf.d/a.conf", "conf.d/more", "conf.d/tls/our.key", "absent.conf", "postgresql.conf"}
+    local_files = keep.own_files(data_dir)
+    assert set(local_files) >= {"conf.d/a.conf", "conf.d/more", "conf.d/tls/our.key", "absent.conf", "postgresql.conf"}
     keep.save_own_files(data_dir)
     (data_dir / "postgresql.conf").write_text("include_dir 'conf.d'")
     (data_dir / "conf.d" / "a.conf").write_text("the source's")
@@ -59,14 +59,14 @@ def test_what_the_configuration_names_is_its_own_wherever_it_stands(data_dir: Pa
     keep.restore_own_files(data_dir)
     assert not (data_dir / "conf.d" / "z.conf").exists()
     assert (data_dir / "conf.d" / "tls" / "our.key").read_text() == "mine"
-    assert keep.own_files(data_dir) == own
+    assert keep.own_files(data_dir) == local_files
 
 
-def test_ending_what_never_began_is_no_error(data_dir: Path) -> None:
+def test_discarding_without_saved_files_is_not_an_error(data_dir: Path) -> None:
     keep.discard_saved_files(data_dir)
 
 
-def test_what_a_crash_left_of_the_draft_is_not_taken_for_the_kept(data_dir: Path) -> None:
+def test_draft_left_by_a_crash_is_not_mistaken_for_saved_files(data_dir: Path) -> None:
     draft = keep.saved_files_dir(data_dir).with_name("data.quorate-rewind-draft")
     draft.mkdir()
     (draft / "postgresql.conf").write_text("half")
@@ -75,7 +75,7 @@ def test_what_a_crash_left_of_the_draft_is_not_taken_for_the_kept(data_dir: Path
     assert (keep.saved_files_dir(data_dir) / "postgresql.conf").read_text() == "mine"
 
 
-def test_a_private_folder_has_the_owner_and_at_most_the_groups_reading(data_dir: Path) -> None:
+def test_private_directory_keeps_the_owner_and_allows_at_most_group_read(data_dir: Path) -> None:
     data_dir.chmod(0o755)
     keep.make_private_directory(data_dir / "x", data_dir.stat())
     assert (data_dir / "x").stat().st_mode & 0o777 == 0o750

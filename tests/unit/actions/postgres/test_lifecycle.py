@@ -12,7 +12,7 @@ from tests.guards import GUARD
 from tests.unit.actions.examples import instance
 
 
-def test_a_standby_of_nobody_and_of_somebody() -> None:
+def test_standby_settings_with_and_without_an_upstream() -> None:
     assert standby_settings(instance(), None) == {"primary_conninfo": "", "primary_slot_name": ""}
     upstream = Upstream("n2", "192.0.2.12", 5432)
     settings = standby_settings(instance(), upstream, "slot")
@@ -21,41 +21,41 @@ def test_a_standby_of_nobody_and_of_somebody() -> None:
     assert "synchronous_standby_names" not in settings, "this setting is left unchanged"
 
 
-@pytest.mark.parametrize("sign", ["'", '"', "\\", "$", "`", "\n"])
-def test_a_path_that_means_something_to_a_shell_is_refused(sign: str) -> None:
+@pytest.mark.parametrize("character", ["'", '"', "\\", "$", "`", "\n"])
+def test_path_with_shell_metacharacters_is_refused(character: str) -> None:
     with pytest.raises(ActionError, match="cannot pass on"):
-        _shell_safe(Path(f"/etc/a{sign}b"))
+        _shell_safe(Path(f"/etc/a{character}b"))
     assert _shell_safe(Path("/etc/with space")) == "/etc/with space"
 
 
-async def test_what_is_no_whole_cluster_is_not_started(tmp_path: Path) -> None:
-    made = instance(data_dir=tmp_path / "data")
-    made.data_dir.mkdir()
-    start = Start(made, PostgresSession(made))
+async def test_incomplete_cluster_is_not_started(tmp_path: Path) -> None:
+    pg_instance = instance(data_dir=tmp_path / "data")
+    pg_instance.data_dir.mkdir()
+    start = Start(pg_instance, PostgresSession(pg_instance))
     with pytest.raises(ActionError, match="not contain a complete database cluster"):
         await start.apply(GUARD)
-    save_own_files(made.data_dir)
+    save_own_files(pg_instance.data_dir)
     with pytest.raises(ActionError, match="needs a new base backup"):
         await start.apply(GUARD)
-    assert list(made.data_dir.iterdir()) == [], "nothing was written"
+    assert list(pg_instance.data_dir.iterdir()) == [], "nothing was written"
 
 
-@pytest.mark.parametrize(("version", "is_made"), [("14", True), ("15", False)])
-async def test_a_start_makes_the_folder_for_statistics_that_a_reboot_took(tmp_path: Path, version: str, is_made: bool) -> None:
-    made = instance(data_dir=tmp_path / "data", bin_dir=tmp_path, socket_dir=tmp_path, log_file=tmp_path / "log")
+@pytest.mark.parametrize(("version", "is_created"), [("14", True), ("15", False)])
+async def test_start_recreates_the_statistics_directory_lost_in_a_reboot(tmp_path: Path, version: str, is_created: bool) -> None:
+    pg_instance = instance(data_dir=tmp_path / "data", bin_dir=tmp_path, socket_dir=tmp_path, log_file=tmp_path / "log")
     for name in ("global/pg_control", "PG_VERSION"):
-        (made.data_dir / name).parent.mkdir(parents=True, exist_ok=True)
-        (made.data_dir / name).write_text(f"{version}\n")
+        (pg_instance.data_dir / name).parent.mkdir(parents=True, exist_ok=True)
+        (pg_instance.data_dir / name).write_text(f"{version}\n")
     for name, script in (("postgres", f"echo {tmp_path}/14-main.pg_stat_tmp"), ("pg_ctl", "exit 1")):
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)
     with pytest.raises(ActionError, match="failed to start"):
-        await Start(made, PostgresSession(made)).apply(GUARD)
-    assert (tmp_path / "14-main.pg_stat_tmp").is_dir() is is_made
+        await Start(pg_instance, PostgresSession(pg_instance)).apply(GUARD)
+    assert (tmp_path / "14-main.pg_stat_tmp").is_dir() is is_created
 
 
-async def test_a_fence_needs_no_service(tmp_path: Path) -> None:
-    made = instance(data_dir=tmp_path)
-    left = subprocess.Popen(["/bin/sleep", "60"], cwd=tmp_path)  # noqa: ASYNC220
-    await Fence(made, PostgresSession(made), budget_s=0.5).apply(GUARD)
-    assert left.wait(5) == -9
+async def test_fence_kills_processes_without_a_running_server(tmp_path: Path) -> None:
+    pg_instance = instance(data_dir=tmp_path)
+    leftover = subprocess.Popen(["/bin/sleep", "60"], cwd=tmp_path)  # noqa: ASYNC220
+    await Fence(pg_instance, PostgresSession(pg_instance), budget_s=0.5).apply(GUARD)
+    assert leftover.wait(5) == -9

@@ -9,7 +9,7 @@ from tests.unit.actions.examples import instance
 PAGE = 8192
 SEGMENT = 1 << 24
 
-TEXT = """\
+CONTROLDATA = """\
 pg_control version number:            1300
 Database system identifier:           7710594993971055926
 Database cluster state:               {state}
@@ -23,40 +23,42 @@ Bytes per WAL segment:                16777216
 """
 
 
-def wal(folder: Path, lsn: int, length: int) -> None:
-    (folder / "pg_wal").mkdir(exist_ok=True)
-    with (folder / "pg_wal" / f"00000002{lsn // SEGMENT >> 8:08X}{lsn // SEGMENT & 0xFF:08X}").open("wb") as file:
+def write_record_length(directory: Path, lsn: int, length: int) -> None:
+    (directory / "pg_wal").mkdir(exist_ok=True)
+    with (directory / "pg_wal" / f"00000002{lsn // SEGMENT >> 8:08X}{lsn // SEGMENT & 0xFF:08X}").open("wb") as file:
         file.seek(lsn % SEGMENT)
         file.write(length.to_bytes(4, "little"))
 
 
-def test_a_clean_primary_ends_where_its_shutdown_record_ends(tmp_path: Path) -> None:
-    wal(tmp_path, 0x3000028, 114)
-    facts = parse_controldata(TEXT.format(state="shut down", recovered="0/0", timeline=0), tmp_path)
+def test_cleanly_stopped_primary_ends_after_its_shutdown_record(tmp_path: Path) -> None:
+    write_record_length(tmp_path, 0x3000028, 114)
+    facts = parse_controldata(CONTROLDATA.format(state="shut down", recovered="0/0", timeline=0), tmp_path)
     assert facts == OfflineFacts(ControlState.SHUT_DOWN, "7710594993971055926", 2, 0x3000028, 0x30000A0, 2, 0x3000020)
     assert facts.clean
     assert facts.initialised
 
 
-def test_a_standby_has_at_least_what_its_pages_need(tmp_path: Path) -> None:
-    facts = parse_controldata(TEXT.format(state="shut down in recovery", recovered="0/4000000", timeline=3), tmp_path)
+def test_standby_has_at_least_its_minimum_recovery_point(tmp_path: Path) -> None:
+    facts = parse_controldata(CONTROLDATA.format(state="shut down in recovery", recovered="0/4000000", timeline=3), tmp_path)
     assert (facts.timeline, facts.at_least_lsn, facts.clean) == (3, 0x4000000, True)
 
 
 def test_a_crashed_primary_has_at_least_its_checkpoint(tmp_path: Path) -> None:
-    facts = parse_controldata(TEXT.format(state="in production", recovered="0/0", timeline=0), tmp_path)
+    facts = parse_controldata(CONTROLDATA.format(state="in production", recovered="0/0", timeline=0), tmp_path)
     assert (facts.at_least_lsn, facts.clean) == (0x3000028, False)
 
 
-@pytest.mark.parametrize("text", ["", TEXT.format(state="on holiday", recovered="0/0", timeline=0), "Database cluster state: shut down\n"])
-def test_what_is_not_understood_is_said_so(tmp_path: Path, text: str) -> None:
+@pytest.mark.parametrize(
+    "text", ["", CONTROLDATA.format(state="on holiday", recovered="0/0", timeline=0), "Database cluster state: shut down\n"]
+)
+def test_unparsable_controldata_is_reported(tmp_path: Path, text: str) -> None:
     with pytest.raises(ActionError, match="cannot parse"):
         parse_controldata(text, tmp_path)
 
 
-def test_a_shutdown_record_that_is_gone_is_said_so(tmp_path: Path) -> None:
+def test_missing_shutdown_record_is_reported(tmp_path: Path) -> None:
     with pytest.raises(ActionError, match=r"cannot read .*000000020000000000000003"):
-        parse_controldata(TEXT.format(state="shut down", recovered="0/0", timeline=0), tmp_path)
+        parse_controldata(CONTROLDATA.format(state="shut down", recovered="0/0", timeline=0), tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -69,16 +71,16 @@ def test_a_shutdown_record_that_is_gone_is_said_so(tmp_path: Path) -> None:
         (0x3002000 - 16, PAGE + 100, 0x3004000 + 24 + (PAGE + 100 - 16 - (PAGE - 24)) + 4),  # crosses two page boundaries
     ],
 )
-def test_where_a_record_ends(tmp_path: Path, lsn: int, length: int, end: int) -> None:
-    wal(tmp_path, lsn, length)
+def test_record_end_accounts_for_alignment_and_page_headers(tmp_path: Path, lsn: int, length: int, end: int) -> None:
+    write_record_length(tmp_path, lsn, length)
     assert record_end(tmp_path, 2, lsn, SEGMENT, PAGE) == end
 
 
-def test_garbage_in_place_of_a_record_is_no_position(tmp_path: Path) -> None:
-    wal(tmp_path, 0x3000028, 0)
+def test_record_with_an_impossible_length_is_rejected(tmp_path: Path) -> None:
+    write_record_length(tmp_path, 0x3000028, 0)
     with pytest.raises(ActionError, match="impossible length"):
         record_end(tmp_path, 2, 0x3000028, SEGMENT, PAGE)
 
 
-async def test_an_empty_folder_is_no_cluster(tmp_path: Path) -> None:
+async def test_empty_directory_is_not_an_initialised_cluster(tmp_path: Path) -> None:
     assert not (await read_offline(instance(data_dir=tmp_path))).initialised

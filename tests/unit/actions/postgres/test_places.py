@@ -19,11 +19,11 @@ def data_dir(tmp_path: Path) -> Path:
     return tmp_path / "data"
 
 
-def names(folder: Path) -> list[str]:
-    return sorted(path.name for path in folder.iterdir())
+def names(directory: Path) -> list[str]:
+    return sorted(path.name for path in directory.iterdir())
 
 
-def test_a_copys_files_never_go_where_the_old_ones_are() -> None:
+def test_copy_uses_a_different_directory_than_the_old_files() -> None:
     first = places.alternate_directory(Path("/fast"), "n1")
     second = places.alternate_directory(first, "n1")
     assert (first, second) == (Path("/fast/quorate-n1-1"), Path("/fast/quorate-n1-2"))
@@ -32,20 +32,20 @@ def test_a_copys_files_never_go_where_the_old_ones_are() -> None:
 
 
 def test_a_tablespace_stays_on_this_members_own_disk(data_dir: Path) -> None:
-    found = places.tablespace_mapping(data_dir, "n1", {16400: "/there/fast", 16500: "/there/new"})
+    mapping = places.tablespace_mapping(data_dir, "n1", {16400: "/there/fast", 16500: "/there/new"})
     assert places.has_tablespace_in(data_dir, str(data_dir.parent / "fast"))
     assert not places.has_tablespace_in(data_dir, "/there/fast")
-    assert found == {"/there/fast": data_dir.parent / "fast/quorate-n1-1", "/there/new": Path("/there/new/quorate-n1-1")}
+    assert mapping == {"/there/fast": data_dir.parent / "fast/quorate-n1-1", "/there/new": Path("/there/new/quorate-n1-1")}
 
 
-def test_only_the_own_old_files_are_removed(data_dir: Path) -> None:
+def test_only_this_clusters_linked_files_are_removed(data_dir: Path) -> None:
     places.remove_linked_files(data_dir)
     places.remove_linked_files(data_dir)
     assert names(data_dir.parent / "fast") == ["PG_15_202209061", "mine", "quorate-n1-1"]
     assert names(data_dir.parent / "wal") == ["lost+found", "quorate-n1-1"]
 
 
-def test_a_folder_that_an_earlier_copy_made_goes_whole(data_dir: Path) -> None:
+def test_directory_created_by_an_earlier_copy_is_removed_entirely(data_dir: Path) -> None:
     link = data_dir / "pg_tblspc/16400"
     link.unlink()
     link.symlink_to(data_dir.parent / "fast/quorate-n1-1")
@@ -53,7 +53,7 @@ def test_a_folder_that_an_earlier_copy_made_goes_whole(data_dir: Path) -> None:
     assert names(data_dir.parent / "fast") == ["PG_15_202209061", "PG_16_202307071", "mine"]
 
 
-def test_what_is_no_link_is_left_to_the_swap(data_dir: Path) -> None:
+def test_pg_wal_that_is_not_a_link_is_left_for_the_swap(data_dir: Path) -> None:
     (data_dir / "pg_wal").unlink()
     (data_dir / "pg_wal").mkdir()
     (data_dir / "pg_wal/0001").touch()

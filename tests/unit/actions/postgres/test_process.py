@@ -15,9 +15,9 @@ from tests.polling import eventually
 
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Path:
-    folder = tmp_path / "data"
-    folder.mkdir()
-    return folder
+    directory = tmp_path / "data"
+    directory.mkdir()
+    return directory
 
 
 @pytest.fixture
@@ -30,27 +30,27 @@ def worker(data_dir: Path) -> Iterator[subprocess.Popen[bytes]]:
     child.wait()
 
 
-def test_a_server_is_known_by_pid_and_start(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
-    found = process.current_postmaster(data_dir)
-    assert found is not None
-    assert found.pid == worker.pid
+def test_postmaster_is_found_through_its_pid_file(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
+    postmaster = process.current_postmaster(data_dir)
+    assert postmaster is not None
+    assert postmaster.pid == worker.pid
     assert process.processes_of(data_dir) == (worker.pid,)
 
 
-def test_a_stranger_with_the_noted_number_is_no_server(data_dir: Path) -> None:
+def test_unrelated_process_with_the_recorded_pid_is_not_the_postmaster(data_dir: Path) -> None:
     (data_dir / "postmaster.pid").write_text(f"{os.getpid()}\n")
     assert process.current_postmaster(data_dir) is None
     assert not process.signal_server_process(os.getpid(), data_dir, signal.SIGKILL)
 
 
-def test_somebody_elses_shell_is_none_of_the_servers_processes(data_dir: Path) -> None:
+def test_another_users_shell_is_not_a_server_process(data_dir: Path) -> None:
     """Such a shell is not killed, so counting it would make every fence fail."""
-    folder = data_dir if os.geteuid() == 0 else Path("/usr")
-    if folder == data_dir:
+    directory = data_dir if os.geteuid() == 0 else Path("/usr")
+    if directory == data_dir:
         set_path_owner(data_dir, 65534)
-    shell = subprocess.Popen(["/bin/sleep", "60"], cwd=folder)
+    shell = subprocess.Popen(["/bin/sleep", "60"], cwd=directory)
     try:
-        assert shell.pid not in process.processes_of(folder)
+        assert shell.pid not in process.processes_of(directory)
     finally:
         shell.kill()
         shell.wait()
@@ -62,19 +62,19 @@ async def test_a_shell_of_the_servers_own_user_is_not_waited_for(data_dir: Path,
     assert server is not None
     shell = subprocess.Popen(["/bin/sleep", "60"], cwd=data_dir)  # noqa: ASYNC220
     try:
-        strangers = process.unrelated_processes(server, data_dir)
-        assert strangers == {shell.pid}
+        unrelated = process.unrelated_processes(server, data_dir)
+        assert unrelated == {shell.pid}
         worker.kill()
         async with asyncio.timeout(60):
-            await process.wait_until_gone(data_dir, strangers)
+            await process.wait_until_gone(data_dir, unrelated)
     finally:
         shell.kill()
         shell.wait()
 
 
-def test_the_dead_count_for_nothing(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
-    found = process.current_postmaster(data_dir)
-    assert found is not None
+def test_zombie_is_not_a_server_process(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
+    postmaster = process.current_postmaster(data_dir)
+    assert postmaster is not None
     worker.kill()  # not reaped, so it becomes a zombie
     eventually(lambda: process.current_postmaster(data_dir) is None)
     assert process.processes_of(data_dir) == ()
@@ -82,34 +82,36 @@ def test_the_dead_count_for_nothing(data_dir: Path, worker: subprocess.Popen[byt
 
 
 @pytest.mark.parametrize("text", ["", "x\n", "\n", "-5\n"])
-def test_a_lock_that_says_nothing_is_nobodys(data_dir: Path, text: str) -> None:
+def test_invalid_pid_file_yields_no_postmaster(data_dir: Path, text: str) -> None:
     (data_dir / "postmaster.pid").write_text(text)
     assert process.current_postmaster(data_dir) is None
 
 
-def test_locks_of_the_dead_go_and_those_of_others_stay(data_dir: Path, tmp_path: Path, worker: subprocess.Popen[bytes]) -> None:
+def test_stale_locks_are_removed_and_those_of_other_servers_are_kept(
+    data_dir: Path, tmp_path: Path, worker: subprocess.Popen[bytes]
+) -> None:
     lock = data_dir / "postmaster.pid"
-    own = tmp_path / ".s.PGSQL.5432.lock"
-    other = tmp_path / ".s.PGSQL.5433.lock"
-    own.write_text(f"{worker.pid}\n{data_dir}\n")
-    other.write_text(f"{worker.pid}\n/somewhere/else\n")
+    our_lock = tmp_path / ".s.PGSQL.5432.lock"
+    other_lock = tmp_path / ".s.PGSQL.5433.lock"
+    our_lock.write_text(f"{worker.pid}\n{data_dir}\n")
+    other_lock.write_text(f"{worker.pid}\n/somewhere/else\n")
     process.remove_stale_locks(data_dir, tmp_path, 5432)
     assert lock.exists(), "the server is still alive"
     worker.kill()
     worker.wait()
     process.remove_stale_locks(data_dir, tmp_path, 5433)
-    assert (lock.exists(), own.exists(), other.exists()) == (False, True, True)
+    assert (lock.exists(), our_lock.exists(), other_lock.exists()) == (False, True, True)
     process.remove_stale_locks(data_dir, tmp_path, 5432)
-    assert not own.exists()
+    assert not our_lock.exists()
 
 
-def test_an_empty_lock_of_one_killed_in_its_first_instant_goes(data_dir: Path, tmp_path: Path) -> None:
+def test_empty_lock_of_a_server_killed_at_startup_is_removed(data_dir: Path, tmp_path: Path) -> None:
     (tmp_path / ".s.PGSQL.5432.lock").touch()
     process.remove_stale_locks(data_dir, tmp_path, 5432)
     assert not (tmp_path / ".s.PGSQL.5432.lock").exists()
 
 
-def test_a_nap_is_counted_once(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
+def test_sleep_count_is_stable_while_asleep_and_none_while_busy(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
     first = eventually(lambda: process.sleep_count(worker.pid))
     assert process.sleep_count(worker.pid) == first
     assert process.sleep_count(-1) is None
@@ -121,7 +123,7 @@ def test_a_nap_is_counted_once(data_dir: Path, worker: subprocess.Popen[bytes]) 
         busy.wait()
 
 
-async def test_leftovers_are_known_by_name_and_argument(data_dir: Path, tmp_path: Path) -> None:
+async def test_leftover_processes_are_found_by_name_and_argument(data_dir: Path, tmp_path: Path) -> None:
     tool = tmp_path / "pg_tool"
     tool.symlink_to("/bin/sleep")
     argument = Path(f"60.{os.getpid()}")

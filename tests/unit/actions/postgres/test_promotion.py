@@ -13,19 +13,19 @@ async def no_step(_: str) -> None:
     raise AssertionError("no step may start")
 
 
-def test_nobody_can_be_called_nobody() -> None:
+def test_unused_sync_name_cannot_be_a_node_name() -> None:
     assert " " in UNUSED_NAME
     assert UNUSED_NAME in sync_setting((UNUSED_NAME, "b"))
 
 
-async def test_what_is_down_is_not_promoted(tmp_path: Path) -> None:
-    made = instance(data_dir=tmp_path)
-    action = Promote(made, PostgresSession(made))
+async def test_stopped_server_is_not_promoted(tmp_path: Path) -> None:
+    pg_instance = instance(data_dir=tmp_path)
+    action = Promote(pg_instance, PostgresSession(pg_instance))
     with pytest.raises(ActionError, match="not running"):
         await action.apply(Guard(permit=lambda: None, step=no_step))
 
 
-async def test_names_of_what_is_down_cannot_be_set(tmp_path: Path) -> None:
-    made = instance(socket_dir=tmp_path)
+async def test_sync_names_cannot_be_set_on_a_stopped_server(tmp_path: Path) -> None:
+    pg_instance = instance(socket_dir=tmp_path)
     with pytest.raises(ActionError, match="cannot connect to"):
-        await SetSyncNames(made, PostgresSession(made), ("b",)).apply(Guard(permit=lambda: None, step=no_step))
+        await SetSyncNames(pg_instance, PostgresSession(pg_instance), ("b",)).apply(Guard(permit=lambda: None, step=no_step))

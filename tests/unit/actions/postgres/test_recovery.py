@@ -5,29 +5,29 @@ from actions.postgres.recovery import LOCK_SETTING, lock, unlock, was_primary, w
 from tests.unit.actions.examples import instance
 
 
-def test_a_lock_comes_last_once_and_leaves_every_other_line(tmp_path: Path) -> None:
-    auto = tmp_path / "postgresql.auto.conf"
-    auto.write_text("# a comment\nsuperuser_reserved_connections = 5\n")
+def test_lock_setting_is_appended_once_and_other_lines_are_kept(tmp_path: Path) -> None:
+    auto_conf = tmp_path / "postgresql.auto.conf"
+    auto_conf.write_text("# a comment\nsuperuser_reserved_connections = 5\n")
     lock(tmp_path)
     lock(tmp_path)
-    assert auto.read_bytes() == b"# a comment\nsuperuser_reserved_connections = 5\n" + LOCK_SETTING.encode() + b"\n"
+    assert auto_conf.read_bytes() == b"# a comment\nsuperuser_reserved_connections = 5\n" + LOCK_SETTING.encode() + b"\n"
     unlock(tmp_path)
-    assert auto.read_text() == "# a comment\nsuperuser_reserved_connections = 5\n"
+    assert auto_conf.read_text() == "# a comment\nsuperuser_reserved_connections = 5\n"
 
 
-def test_what_was_never_locked_is_not_written(tmp_path: Path) -> None:
+def test_unlock_without_a_lock_writes_nothing(tmp_path: Path) -> None:
     unlock(tmp_path)
     assert not (tmp_path / "postgresql.auto.conf").exists()
 
 
-def test_a_primary_is_known_until_another_timeline_is_here(tmp_path: Path) -> None:
-    own = replace(instance(), data_dir=tmp_path)
+def test_primary_marker_is_valid_until_a_newer_timeline_appears(tmp_path: Path) -> None:
+    local = replace(instance(), data_dir=tmp_path)
     (tmp_path / "pg_wal").mkdir()
     (tmp_path / "pg_wal" / "000000020000000000000003").touch()
-    assert not was_primary(own)
-    write_primary_marker(own)
-    write_primary_marker(own)
-    assert was_primary(own)
-    assert not was_primary(replace(own, node="another"))
+    assert not was_primary(local)
+    write_primary_marker(local)
+    write_primary_marker(local)
+    assert was_primary(local)
+    assert not was_primary(replace(local, node="another"))
     (tmp_path / "pg_wal" / "000000030000000000000003").touch()
-    assert not was_primary(own)
+    assert not was_primary(local)

@@ -11,35 +11,35 @@ from actions.postgres.session import PostgresSession
 from tests.unit.actions.examples import instance
 
 
-def cluster(folder: Path, content: str) -> None:
+def write_cluster(directory: Path, content: str) -> None:
     for name in ("global/pg_control", "base/1/1", "PG_VERSION"):
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(content)
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(content)
 
 
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Path:
-    folder = tmp_path / "data"
-    cluster(folder, "old")
-    (folder / "gone").mkdir()
-    (folder / "link").symlink_to("/nowhere")
-    (folder / "lost+found").mkdir()
-    staging = rejoin.make_staging(folder, folder.stat().st_uid)
-    cluster(staging, "new")
+    directory = tmp_path / "data"
+    write_cluster(directory, "old")
+    (directory / "gone").mkdir()
+    (directory / "link").symlink_to("/nowhere")
+    (directory / "lost+found").mkdir()
+    staging = rejoin.make_staging(directory, directory.stat().st_uid)
+    write_cluster(staging, "new")
     (staging / rejoin.COMPLETE_MARKER).touch()
-    return folder
+    return directory
 
 
-def test_a_copy_is_made_beside_the_data_directory(data_dir: Path) -> None:
+def test_copy_is_staged_next_to_the_data_directory(data_dir: Path) -> None:
     assert rejoin.staging_directory(data_dir) == data_dir.with_name("data.quorate-copy")
     assert rejoin.staging_directory(data_dir).stat().st_mode & 0o027 == 0
 
 
-def test_a_mount_point_gets_its_copy_inside() -> None:
+def test_copy_is_staged_inside_a_data_directory_that_is_a_mount_point() -> None:
     assert rejoin.staging_directory(Path("/proc")) == Path("/proc/quorate-copy")
 
 
-def test_a_swap_leaves_only_the_new(data_dir: Path) -> None:
+def test_swap_leaves_only_the_new_files(data_dir: Path) -> None:
     inode = data_dir.stat().st_ino
     rejoin.swap(data_dir)
     assert sorted(path.name for path in data_dir.iterdir()) == ["PG_VERSION", "base", "global", "lost+found"]
@@ -57,29 +57,29 @@ def test_without_a_complete_copy_nothing_is_touched(data_dir: Path) -> None:
 
 
 @pytest.mark.parametrize("method", ["unlink", "rename", "iterdir"])
-@pytest.mark.parametrize("after", range(9))
-def test_a_swap_that_breaks_off_is_gone_on_with(data_dir: Path, monkeypatch: pytest.MonkeyPatch, method: str, after: int) -> None:
-    true = getattr(Path, method)
-    left = after
+@pytest.mark.parametrize("allowed_calls", range(9))
+def test_interrupted_swap_is_resumed(data_dir: Path, monkeypatch: pytest.MonkeyPatch, method: str, allowed_calls: int) -> None:
+    original = getattr(Path, method)
+    remaining_calls = allowed_calls
 
-    def counted(self: Path, *arguments: object, **more: object) -> object:
-        nonlocal left
-        left -= 1
-        if left < 0:
+    def interrupting(self: Path, *arguments: object, **kwargs: object) -> object:
+        nonlocal remaining_calls
+        remaining_calls -= 1
+        if remaining_calls < 0:
             raise KeyboardInterrupt
-        return true(self, *arguments, **more)
+        return original(self, *arguments, **kwargs)
 
     with monkeypatch.context() as patch:
-        patch.setattr(Path, method, counted)
+        patch.setattr(Path, method, interrupting)
         try:
             rejoin.swap(data_dir)
-            broke = False
+            was_interrupted = False
         except KeyboardInterrupt:
-            broke = True
-    if broke and not is_initialised(data_dir):
+            was_interrupted = True
+    if was_interrupted and not is_initialised(data_dir):
         assert rejoin.is_swap_unfinished(data_dir)
         rejoin.swap(data_dir)
-    elif broke:
+    elif was_interrupted:
         assert (data_dir / "global" / "pg_control").read_text() == ("old" if (data_dir / "gone").exists() else "new")
         return
     assert (data_dir / "global" / "pg_control").read_text() == "new"
@@ -87,34 +87,34 @@ def test_a_swap_that_breaks_off_is_gone_on_with(data_dir: Path, monkeypatch: pyt
 
 
 @pytest.mark.parametrize("wrote", [False, True])
-async def test_a_rewind_that_broke_off_after_a_long_time_is_known_to_have_written(tmp_path: Path, wrote: bool) -> None:
-    made = instance(data_dir=tmp_path / "data", bin_dir=tmp_path)
-    made.data_dir.mkdir()
-    keep.save_own_files(made.data_dir)
+async def test_failed_rewind_is_known_to_have_written_even_after_long_output(tmp_path: Path, wrote: bool) -> None:
+    pg_instance = instance(data_dir=tmp_path / "data", bin_dir=tmp_path)
+    pg_instance.data_dir.mkdir()
+    keep.save_own_files(pg_instance.data_dir)
     lines = (
         f"echo need to copy 9 MB; yes '   1/9216 kB (0%) copied' | head -c {2 * OUTPUT_LIMIT_BYTES}" if wrote else "echo servers diverged"
     )
     (tmp_path / "pg_rewind").write_text(f"#!/bin/sh\n{lines}\nexit 1\n")
     (tmp_path / "pg_rewind").chmod(0o755)
     with pytest.raises(ActionError, match="pg_rewind failed"):
-        await rejoin.Rewind(made, PostgresSession(made), Upstream("n2", "192.0.2.12", 5432))._rewind()
-    assert keep.is_rewind_unfinished(made.data_dir) is wrote
+        await rejoin.Rewind(pg_instance, PostgresSession(pg_instance), Upstream("n2", "192.0.2.12", 5432))._rewind()
+    assert keep.is_rewind_unfinished(pg_instance.data_dir) is wrote
 
 
 @pytest.mark.parametrize("mode", [rejoin.Rewind, rejoin.Copy])
-async def test_the_time_of_a_rejoin_counts_since_it_last_went_on(tmp_path: Path, mode: type[rejoin.Rewind | rejoin.Copy]) -> None:
+async def test_progress_extends_the_deadline_of_a_rejoin(tmp_path: Path, mode: type[rejoin.Rewind | rejoin.Copy]) -> None:
     """Otherwise a rejoin that takes more than an hour would be cancelled and restarted forever."""
-    made = instance(data_dir=tmp_path / "data", bin_dir=tmp_path, rejoin_timeout_s=0.0)
-    made.data_dir.mkdir()
+    pg_instance = instance(data_dir=tmp_path / "data", bin_dir=tmp_path, rejoin_timeout_s=0.0)
+    pg_instance.data_dir.mkdir()
     for name in ("pg_rewind", "pg_basebackup"):
         (tmp_path / name).write_text("#!/bin/sh\ncase $* in *--progress*) echo '1/9 kB (11%) copied';; esac\n")
         (tmp_path / name).chmod(0o755)
-    heard = []
+    extensions = []
 
-    class Heard(mode):  # type: ignore[valid-type, misc]
+    class RecordingAction(mode):  # type: ignore[valid-type, misc]
         def extend_deadline(self) -> None:
-            heard.append(self.name)
+            extensions.append(self.name)
 
-    action = Heard(made, PostgresSession(made), Upstream("n2", "127.0.0.1", 1))
+    action = RecordingAction(pg_instance, PostgresSession(pg_instance), Upstream("n2", "127.0.0.1", 1))
     await (action._rewind() if mode is rejoin.Rewind else action._fetch())
-    assert heard
+    assert extensions

@@ -17,7 +17,7 @@ def facts(timeline: int, *history: tuple[int, int]) -> UpstreamFacts:
 
 
 @pytest.mark.parametrize(
-    ("own", "upstream", "sentence"),
+    ("local_position", "upstream", "sentence"),
     [
         (FinalPosition(1, 0x5000), facts(1), ""),
         (FinalPosition(1, 0x9000), facts(1), ""),
@@ -36,21 +36,23 @@ def facts(timeline: int, *history: tuple[int, int]) -> UpstreamFacts:
         (FinalPosition(3, 0x5000), facts(2), "n2 is on timeline 2, which is older than the local timeline 3"),
     ],
 )
-def test_why_one_cannot_stream_from_the_other(own: FinalPosition, upstream: UpstreamFacts, sentence: str) -> None:
-    assert divergence_reason(own, N2, upstream) == sentence
+def test_divergence_reason_explains_why_a_standby_cannot_stream(
+    local_position: FinalPosition, upstream: UpstreamFacts, sentence: str
+) -> None:
+    assert divergence_reason(local_position, N2, upstream) == sentence
 
 
-async def test_half_a_record_of_before_does_not_count_once_a_receiver_has_begun(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_partial_record_is_ignored_once_the_wal_receiver_has_started(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise, on a busy host, a standby that has not diverged would be asked to rewind."""
 
     async def position(*_: object) -> FinalPosition:
         return FinalPosition(1, 0x5100)
 
-    async def standing(_: object) -> RecoveryStatus:
+    async def recovery_status(_: object) -> RecoveryStatus:
         return RecoveryStatus(in_recovery=True, received_lsn=0x5100, replayed_lsn=0x5000)
 
     monkeypatch.setattr(postgres_replication, "final_position", position)
-    monkeypatch.setattr(postgres_replication, "read_recovery_status", standing)
+    monkeypatch.setattr(postgres_replication, "read_recovery_status", recovery_status)
     follow = Follow(instance(), PostgresSession(instance()), N2)
     assert await follow._position() == FinalPosition(1, 0x5100), "at first, all received WAL counts"
     follow._timeline = 2

@@ -21,7 +21,7 @@ def backup(segment: int, timeline: int = 1) -> Backup:
 
 
 def archive(**timelines: tuple[int, ...]) -> dict[str, float]:
-    segments = {segment_name(int(name[1:]), each, SIZE): each * 100 + 50.0 for name, numbers in timelines.items() for each in numbers}
+    segments = {segment_name(int(name[1:]), number, SIZE): number * 100 + 50.0 for name, numbers in timelines.items() for number in numbers}
     return segments | {history_name(int(name[1:])): 0.0 for name in timelines if name != "t1"}
 
 
@@ -39,7 +39,7 @@ def archive(**timelines: tuple[int, ...]) -> dict[str, float]:
         (None, "b7"),
     ],
 )
-def test_the_backup_for_a_target(target_wall_s: float | None, expected: str) -> None:
+def test_backup_is_chosen_for_a_target_time(target_wall_s: float | None, expected: str) -> None:
     arguments = (1, [backup(2), backup(6), backup(7)], archive(t1=(2, 3, 5, 6, 7, 8), t9=(8,)), History(1), Target(target_wall_s))
     if len(expected) > 2:
         with pytest.raises(ActionError, match=expected):
@@ -56,7 +56,7 @@ def test_a_hole_after_the_newest_backup_allows_only_an_earlier_target() -> None:
         choose_source(*arguments, Target())
 
 
-def test_a_timeline_that_has_archived_nothing_is_not_named() -> None:
+def test_timeline_without_archived_wal_is_not_chosen() -> None:
     assert choose_source(1, [backup(2)], archive(t1=(2, 3)), History(2, ((1, 4 * SIZE + 99),)), Target(300)).timeline == 1
 
 
@@ -75,12 +75,12 @@ def test_a_lost_groups_timeline_is_not_guessed(old_segments: tuple[int, ...], fo
 
 
 @pytest.mark.parametrize(
-    ("old_segments", "began_wall_s", "expected"),
+    ("old_segments", "started_wall_s", "expected"),
     [((2, 3), 0, (2,)), ((2, 3, 4, 5), 560, (2,)), ((2, 3, 4, 5), 400, (1, 2))],
     ids=["a failover with a repaired hole", "a restore", "a rehearsal beside production"],
 )
-def test_a_timeline_before_the_newest_backup_counts_if_it_has_continued(old_segments: tuple, began_wall_s: int, expected: tuple) -> None:
-    archived = archive(t1=old_segments, t2=(4, 5)) | {history_name(2): began_wall_s}
+def test_a_timeline_before_the_newest_backup_counts_if_it_has_continued(old_segments: tuple, started_wall_s: int, expected: tuple) -> None:
+    archived = archive(t1=old_segments, t2=(4, 5)) | {history_name(2): started_wall_s}
     assert candidate_timelines([backup(2), backup(5, timeline=2)], archived) == expected
 
 
@@ -94,7 +94,7 @@ def test_a_timeline_before_the_newest_backup_counts_if_it_has_continued(old_segm
         (8 * SIZE, "lack"),
     ],
 )
-def test_the_backup_for_an_lsn(lsn: int, expected: str) -> None:
+def test_backup_is_chosen_for_a_target_lsn(lsn: int, expected: str) -> None:
     arguments = (1, [backup(2), backup(6)], archive(t1=(2, 3, 5, 6, 7)), History(1), Target(lsn=lsn))
     if len(expected) > 2:
         with pytest.raises(ActionError, match=expected):
@@ -123,7 +123,7 @@ def test_a_damaged_backup_is_used_only_if_it_is_named() -> None:
         ({"t1": (2, 3, 4, 5)}, {"t1": (2, 3), "t2": (4,)}, None),
     ],
 )
-def test_the_repository_that_continues_the_others_is_used(first: dict, second: dict, expected: int | None) -> None:
+def test_most_complete_repository_is_chosen(first: dict, second: dict, expected: int | None) -> None:
     sources = []
     for number, timelines in enumerate((first, second), start=1):
         history = History(2, ((1, 4 * SIZE + 99),)) if "t2" in timelines else History(1)

@@ -25,14 +25,14 @@ from actions.postgres.restore_target import Target, parse_target
         ("before-xid:4294968037", Target(xid=4294968037, is_inclusive=False)),
     ],
 )
-def test_each_form(text: str, expected: Target) -> None:
+def test_each_target_syntax_is_parsed(text: str, expected: Target) -> None:
     assert parse_target(text) == expected
 
 
 @pytest.mark.parametrize(
     "text", ["", "741", "latest", "before-migration", "name:", "name:a\nb", f"name:{'é' * 32}", "xid:2", "xid:-5", "lsn:16", "backup:--set"]
 )
-def test_anything_else_is_refused(text: str) -> None:
+def test_invalid_target_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="expected"):
         parse_target(text)
 

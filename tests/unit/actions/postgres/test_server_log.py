@@ -27,23 +27,23 @@ FAILED = "LOG:  startup process (PID 7) exited with exit code 1"
         ([READY, "STATEMENT:  SELECT 'PANIC:  a client wrote this'"], ""),
     ],
 )
-def test_only_what_ended_the_last_run_is_its_cause(messages: list[str], cause: str) -> None:
+def test_cause_is_only_the_message_that_ended_the_last_run(messages: list[str], cause: str) -> None:
     assert find_cause([f"2026-01-01 00:00:00 UTC [7] {message}" for message in messages]) == cause
 
 
 def test_a_failed_start_is_explained_by_its_own_lines(tmp_path: Path) -> None:
-    one = instance(data_dir=tmp_path, log_file=tmp_path / "log")
-    assert start_error(one) == ""
-    one.log_file.write_text(f"{PANIC}\n{FATAL}\n{CLIENT}\nLOG:  shut down\n")
-    assert start_error(one, len(PANIC)) == FATAL
-    assert start_error(one, len(PANIC) + len(FATAL) + 1) == "LOG:  shut down"
+    pg_instance = instance(data_dir=tmp_path, log_file=tmp_path / "log")
+    assert start_error(pg_instance) == ""
+    pg_instance.log_file.write_text(f"{PANIC}\n{FATAL}\n{CLIENT}\nLOG:  shut down\n")
+    assert start_error(pg_instance, len(PANIC)) == FATAL
+    assert start_error(pg_instance, len(PANIC) + len(FATAL) + 1) == "LOG:  shut down"
 
 
 def test_a_log_from_before_the_last_run_explains_nothing(tmp_path: Path) -> None:
-    one = instance(data_dir=tmp_path, log_file=tmp_path / "log")
+    pg_instance = instance(data_dir=tmp_path, log_file=tmp_path / "log")
     (tmp_path / "global").mkdir()
     (tmp_path / "global" / "pg_control").touch()
-    one.log_file.write_text(PANIC)
-    assert exit_cause(one) == PANIC
-    os.utime(one.log_file, (1, 1))
-    assert exit_cause(one) == ""
+    pg_instance.log_file.write_text(PANIC)
+    assert exit_cause(pg_instance) == PANIC
+    os.utime(pg_instance.log_file, (1, 1))
+    assert exit_cause(pg_instance) == ""

@@ -7,8 +7,8 @@ from actions.postgres.slots import maintain_kept_slots
 from tests.unit.actions.examples import instance
 
 
-async def test_a_leader_that_is_away_leaves_the_slots_as_they_are() -> None:
+async def test_maintaining_slots_fails_when_the_leader_is_unreachable() -> None:
     """Which slots are kept on real servers is tested in tests/integration/test_postgres_as_found.py."""
-    own = instance(kept_slots=("dr_site",))
+    local = instance(kept_slots=("dr_site",))
     with pytest.raises(ActionError, match="cannot connect to n2 at"):
-        await maintain_kept_slots(own, PostgresSession(own), Upstream("n2", "127.0.0.1", 1))
+        await maintain_kept_slots(local, PostgresSession(local), Upstream("n2", "127.0.0.1", 1))

@@ -15,12 +15,12 @@ from tests.servers.misbehaving import answering, hung, refused
 
 
 @asynccontextmanager
-async def consul(status: int, text: str, seen: list[web.Request] | None = None) -> AsyncIterator[str]:
+async def consul(status: int, text: str, requests: list[web.Request] | None = None) -> AsyncIterator[str]:
     """Run a server that sends the same response to every request, and yield its URL."""
 
     async def answer(request: web.Request) -> web.Response:
-        if seen is not None:
-            seen.append(request)
+        if requests is not None:
+            requests.append(request)
         return web.Response(status=status, text=text)
 
     app = web.Application()
@@ -34,22 +34,22 @@ async def consul(status: int, text: str, seen: list[web.Request] | None = None) 
         await runner.cleanup()
 
 
-def client(url: str, **more: object) -> ConsulClient:
-    return ConsulClient(ConsulConfig.model_validate({"url": url, "timeout": "60s", **more}))
+def client(url: str, **overrides: object) -> ConsulClient:
+    return ConsulClient(ConsulConfig.model_validate({"url": url, "timeout": "60s", **overrides}))
 
 
-async def test_it_reads_consistently_and_shows_its_token(tmp_path: Path) -> None:
+async def test_read_is_consistent_and_sends_the_token(tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("hunter2\n", encoding="utf-8")
-    seen: list[web.Request] = []
-    async with consul(200, "[]", seen) as url:
+    requests: list[web.Request] = []
+    async with consul(200, "[]", requests) as url:
         assert await client(url, token_file=str(token)).read("catalog/service/db") == []
-    assert seen[0].path_qs == "/v1/catalog/service/db?consistent=1"
-    assert seen[0].headers["X-Consul-Token"] == "hunter2"
+    assert requests[0].path_qs == "/v1/catalog/service/db?consistent=1"
+    assert requests[0].headers["X-Consul-Token"] == "hunter2"
 
 
 @pytest.mark.parametrize(
-    ("status", "text", "words"),
+    ("status", "text", "message"),
     [
         (403, "Permission denied: token with AccessorID '1' lacks permission", "denied access"),
         (409, json.dumps({"Errors": [{"What": "Permission denied: lacks 'key:write'"}]}), "denied access"),
@@ -58,20 +58,20 @@ async def test_it_reads_consistently_and_shows_its_token(tmp_path: Path) -> None
         (200, "<html>", "invalid response"),
     ],
 )
-async def test_what_consul_refuses_is_one_sentence(status: int, text: str, words: str) -> None:
+async def test_consul_error_becomes_a_one_line_message(status: int, text: str, message: str) -> None:
     async with consul(status, text) as url:
-        with pytest.raises(ActionError, match=words) as caught:
+        with pytest.raises(ActionError, match=message) as caught:
             await client(url).write((kv_operation("set", "a", "b"),))
     assert "\n" not in str(caught.value)
 
 
-async def test_a_stale_index_is_told_from_errors() -> None:
+async def test_stale_index_raises_cas_conflict() -> None:
     async with consul(409, json.dumps({"Errors": [{"OpIndex": 0, "What": 'failed to set key "a", index is stale'}]})) as url:
         with pytest.raises(CasConflict):
             await client(url).write((kv_operation("cas", "a", "b", 3),))
 
 
-async def test_no_consul_there_is_one_sentence(tmp_path: Path) -> None:
+async def test_connection_failures_are_reported_clearly(tmp_path: Path) -> None:
     async with hung() as port:
         with pytest.raises(ActionTimeout, match=f"^Consul at http://127.0.0.1:{port} did not respond within 0.5 s$"):
             await client(f"http://127.0.0.1:{port}", timeout="500ms").read("x")
@@ -84,7 +84,7 @@ async def test_no_consul_there_is_one_sentence(tmp_path: Path) -> None:
         await client("https://127.0.0.1:1", ca=str(tmp_path / "missing.pem")).read("x")
 
 
-def test_operations_are_as_consul_reads_them() -> None:
+def test_operations_and_entries_use_consuls_json_format() -> None:
     assert kv_operation("cas", "a", "b", 0) == {"KV": {"Verb": "cas", "Key": "a", "Value": "Yg==", "Index": 0}}
     assert kv_operation("delete", "a") == {"KV": {"Verb": "delete", "Key": "a"}}
     assert Entry.from_json({"Key": "a", "ModifyIndex": 3, "Value": "Yg=="}) == Entry("a", 3, "b")

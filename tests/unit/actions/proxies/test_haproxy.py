@@ -9,7 +9,7 @@ import pytest
 from actions.base import ActionError
 from actions.endpoint import Leader
 from actions.proxies.haproxy import HAProxyEndpoint, HAProxyOptions, Server, parse_servers
-from tests.contract.proxy_scenes import NODES, Scene
+from tests.contract.proxy_scenes import NODES, ProxyHarness
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.servers.haproxy import BACKEND, HAProxyServer
@@ -20,14 +20,16 @@ LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
 COLUMNS = "# be_name srv_name srv_op_state srv_admin_state srv_uweight srv_iweight"
 
 
-def endpoint(socket: str, **more: object) -> HAProxyEndpoint:
-    return HAProxyEndpoint(HAProxyOptions.model_validate({"sockets": [socket], "backend": "app", "timeout": "1s", **more}))
+def endpoint(socket: str, **overrides: object) -> HAProxyEndpoint:
+    return HAProxyEndpoint(HAProxyOptions.model_validate({"sockets": [socket], "backend": "app", "timeout": "1s", **overrides}))
 
 
-def commands(servers: Mapping[str, tuple[int, int]], **more: object) -> list[str]:
+def commands(servers: Mapping[str, tuple[int, int]], **overrides: object) -> list[str]:
     """Return the commands needed for servers with these admin states and weights. Their configured weight is 10."""
-    known = [Server(name, is_up=True, admin_state=state, weight=weight, configured_weight=10) for name, (state, weight) in servers.items()]
-    return list(endpoint("/s", **more)._commands(known, "pg1"))
+    current = [
+        Server(name, is_up=True, admin_state=state, weight=weight, configured_weight=10) for name, (state, weight) in servers.items()
+    ]
+    return list(endpoint("/s", **overrides)._commands(current, "pg1"))
 
 
 def test_columns_are_found_by_their_names() -> None:
@@ -38,7 +40,7 @@ def test_columns_are_found_by_their_names() -> None:
             parse_servers(broken)
 
 
-def test_the_leader_comes_before_the_others_go() -> None:
+def test_leader_is_enabled_before_the_others_are_disabled() -> None:
     assert commands({"pg1": (1, 0), "pg2": (0, 10)}) == [
         "set server app/pg1 weight 100%",
         "set server app/pg1 state ready",
@@ -48,18 +50,18 @@ def test_the_leader_comes_before_the_others_go() -> None:
 
 
 @pytest.mark.parametrize("state", [1, 5, 2, 0x20, 0x41])
-def test_a_server_in_any_maintenance_is_out(state: int) -> None:
+def test_server_in_any_maintenance_state_counts_as_disabled(state: int) -> None:
     assert commands({"pg1": (0, 10), "pg2": (state, 10)}) == []
     assert commands({"pg1": (0, 10), "pg2": (state, 10)}, others="drain") == []
     assert commands({"pg1": (state, 10)}) == ["set server app/pg1 state ready"]
 
 
-def test_drained_is_out_only_where_that_is_wanted() -> None:
+def test_drained_server_counts_as_disabled_only_with_others_drain() -> None:
     assert commands({"pg1": (0, 10), "pg2": (8, 10)}, others="drain") == []
     assert commands({"pg1": (0, 10), "pg2": (8, 10)}, close_sessions=False) == ["set server app/pg2 state maint"]
 
 
-def test_a_weight_of_ones_own() -> None:
+def test_weight_option_overrides_the_configured_weight() -> None:
     assert commands({"pg1": (0, 10)}, weight=50) == ["set server app/pg1 weight 50"]
     assert commands({"pg1": (0, 50)}, weight=50) == []
 
@@ -69,7 +71,7 @@ def test_a_leader_without_a_server_is_an_error() -> None:
         commands({"pg2": (0, 10)})
 
 
-async def test_something_else_at_the_socket_is_one_sentence() -> None:
+async def test_invalid_reply_or_unreachable_socket_is_reported_clearly() -> None:
     async with answering(b"\xff\x00 who is there?\r\n") as port:
         with pytest.raises(ActionError, match=f"^HAProxy at 127.0.0.1:{port} did not return the state of backend app: . who is there"):
             await endpoint(f"127.0.0.1:{port}").read_state(LEADER)
@@ -82,11 +84,11 @@ async def test_something_else_at_the_socket_is_one_sentence() -> None:
 # ------------------------------------------------------------------ harness for tests/contract
 
 
-class HAProxyScene(Scene):
+class HAProxyHarness(ProxyHarness):
     """Two HAProxy instances, one controlled through its Unix socket and one over TCP."""
 
-    turned_by = HAProxyEndpoint
-    compares = False
+    endpoint_type = HAProxyEndpoint
+    has_cas = False
 
     def __init__(self, stack: ExitStack) -> None:
         super().__init__(stack)
@@ -98,25 +100,25 @@ class HAProxyScene(Scene):
     def options(self) -> Mapping[str, object]:
         return {"sockets": [self.servers[0].socket, self.servers[1].address], "backend": BACKEND}
 
-    def reached(self) -> str | None:
+    def reached_node(self) -> str | None:
         # Repeated, because HAProxy uses round robin.
-        found = {name_behind("127.0.0.1", server.port) for server in self.servers for _ in NODES}
-        return found.pop() if len(found) == 1 else None
+        nodes = {name_behind("127.0.0.1", server.port) for server in self.servers for _ in NODES}
+        return nodes.pop() if len(nodes) == 1 else None
 
-    def is_served(self) -> bool:
+    def is_serving(self) -> bool:
         """Return whether clients are served, allowing one retry because sessions with the former leader are closed."""
         return all(name_behind("127.0.0.1", server.port) or name_behind("127.0.0.1", server.port) for server in self.servers)
 
-    def spoil(self) -> None:
+    def tamper(self) -> None:
         for node in NODES:
-            self.servers[1].said(f"set server {BACKEND}/{node} state ready")
+            self.servers[1].run_command(f"set server {BACKEND}/{node} state ready")
 
     def restart(self) -> None:
         self.servers[0].kill()
         self.servers[0].start()
 
     @contextmanager
-    def out_of_order(self) -> Iterator[None]:
+    def unresponsive(self) -> Iterator[None]:
         for server in self.servers:
             server.freeze()
         try:

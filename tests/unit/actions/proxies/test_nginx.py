@@ -13,30 +13,30 @@ from actions.base import ActionError
 from actions.endpoint import Leader, Superseded
 from actions.proxies.nginx import NginxEndpoint, NginxOptions, _connect_address
 from agent.demo.throwaway_postgres import free_port
-from tests.contract.proxy_scenes import NODES, Scene
+from tests.contract.proxy_scenes import NODES, ProxyHarness
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.misbehaving import answering
 from tests.servers.named_backend import name_behind, named_backend
-from tests.servers.nginx import NOBODY, UPSTREAM, NginxServer
+from tests.servers.nginx import EMPTY_UPSTREAM, UPSTREAM, NginxServer
 
 LEADER = Leader("pg-main", 7, "pg1", "2001:db8::11", 5432)
-RAW = {"upstream": "pg-main", "path": "/etc/nginx/quorate/pg-main.conf", "listen": ("127.0.0.1:8098", "127.0.0.1:8099")}
+OPTIONS = {"upstream": "pg-main", "path": "/etc/nginx/quorate/pg-main.conf", "listen": ("127.0.0.1:8098", "127.0.0.1:8099")}
 
 
-def endpoint(**more: object) -> NginxEndpoint:
-    return NginxEndpoint(NginxOptions.model_validate({**RAW, **more}))
+def endpoint(**overrides: object) -> NginxEndpoint:
+    return NginxEndpoint(NginxOptions.model_validate({**OPTIONS, **overrides}))
 
 
-def of(nginx: NginxServer, **more: object) -> NginxEndpoint:
+def endpoint_for(nginx: NginxServer, **overrides: object) -> NginxEndpoint:
     """Return an endpoint that controls this nginx."""
-    own = {"path": str(nginx.file), "listen": nginx.told_at, "reload": (*nginx.command, "-s", "reload")}
-    return endpoint(**{"upstream": UPSTREAM, "timeout": "20s", **own, **more})
+    server_options = {"path": str(nginx.file), "listen": nginx.status_addresses, "reload": (*nginx.command, "-s", "reload")}
+    return endpoint(**{"upstream": UPSTREAM, "timeout": "20s", **server_options, **overrides})
 
 
 @pytest.mark.parametrize(
-    ("wrong", "words"),
+    ("invalid", "message"),
     [
         ({"listen": ("8099", "127.0.0.1:8098")}, "an IP address of this host with a free port"),
         ({"listen": ("localhost:8099", "127.0.0.1:8098")}, "an IP address of this host with a free port"),
@@ -53,9 +53,9 @@ def of(nginx: NginxServer, **more: object) -> NginxEndpoint:
         ({"settings": {"keepalive": "16; } evil {"}}, "should match pattern"),
     ],
 )
-def test_a_wrong_option_says_what_was_expected(wrong: dict[str, object], words: str) -> None:
-    with pytest.raises(ValidationError, match=words):
-        endpoint(**wrong)
+def test_invalid_option_is_rejected_with_an_explanation(invalid: dict[str, object], message: str) -> None:
+    with pytest.raises(ValidationError, match=message):
+        endpoint(**invalid)
 
 
 def test_the_leader_is_the_only_server() -> None:
@@ -67,32 +67,32 @@ def test_the_leader_is_the_only_server() -> None:
     ]
 
 
-def test_who_listens_everywhere_is_asked_over_loopback() -> None:
+def test_wildcard_listen_address_is_queried_over_loopback() -> None:
     assert _connect_address("0.0.0.0:8099") == ("127.0.0.1", 8099)
     assert _connect_address("[::]:8099") == ("::1", 8099)
     assert _connect_address("192.0.2.11:8099") == ("192.0.2.11", 8099)
 
 
-async def test_a_port_that_somebody_else_has_is_told_before_anything_is_written(tmp_path: Path) -> None:
+async def test_port_in_use_by_another_server_is_reported_before_writing(tmp_path: Path) -> None:
     file = tmp_path / "leader.conf"
     async with answering(b"HTTP/1.0 404 Not Found\r\n\r\nwho asks?") as port:
-        one = endpoint(path=str(file), block="http", listen=(f"127.0.0.1:{free_port()}", f"127.0.0.1:{port}"))
+        nginx_endpoint = endpoint(path=str(file), block="http", listen=(f"127.0.0.1:{free_port()}", f"127.0.0.1:{port}"))
         with pytest.raises(ActionError, match=f"another server responds on 127.0.0.1:{port}: who asks"):
-            await one.update(LEADER, GUARD)
+            await nginx_endpoint.update(LEADER, GUARD)
     assert not file.exists()
 
 
-async def test_one_that_does_not_run_begins_with_the_new_leader(tmp_path: Path) -> None:
+async def test_file_is_written_for_the_new_leader_even_if_nginx_is_not_running(tmp_path: Path) -> None:
     file = tmp_path / "leader.conf"
-    one = endpoint(
+    nginx_endpoint = endpoint(
         path=str(file),
         listen=[f"127.0.0.1:{free_port()}" for _ in range(2)],
         reload=("/bin/sh", "-c", "echo nginx.pid is not there; exit 1"),
     )
     with pytest.raises(ActionError, match=r"reload command exited with code 1: nginx.pid is not there$"):
-        await one.update(LEADER, GUARD)
+        await nginx_endpoint.update(LEADER, GUARD)
     assert "server [2001:db8::11]:5432;" in file.read_text(encoding="utf-8")
-    assert "nginx is not running, or its stream block does not include" in (await one.read_state(LEADER)).sentence
+    assert "nginx is not running, or its stream block does not include" in (await nginx_endpoint.read_state(LEADER)).sentence
 
 
 # ------------------------------------------------------------------ with a real nginx
@@ -108,81 +108,81 @@ def nginx() -> Iterator[NginxServer]:
 @pytest.mark.slow
 async def test_nginx_loads_the_settings_of_the_example(nginx: NginxServer) -> None:
     example = yaml.safe_load(NginxEndpoint.example)[0]["nginx"]
-    endpoint = of(nginx, block=example["block"], settings=example["settings"])
+    endpoint = endpoint_for(nginx, block=example["block"], settings=example["settings"])
     leader = Leader("pg-main", 1, "pg1", "127.0.0.1", 5432)
     await endpoint.update(leader, GUARD)
     assert (await endpoint.read_state(leader)).is_current
 
 
 @pytest.mark.slow
-async def test_what_nginx_refuses_is_told_and_does_not_stay(nginx: NginxServer) -> None:
+async def test_configuration_that_nginx_rejects_is_reported_and_rolled_back(nginx: NginxServer) -> None:
     first, second = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
     broken = {"settings": {"no_such_directive": "1"}}
     with pytest.raises(ActionError, match=r"\[emerg\] .* unknown directive .*; nginx keeps its previous configuration"):
-        await of(nginx, **broken).update(first, GUARD)
-    assert nginx.file.read_text(encoding="utf-8") == NOBODY
-    await of(nginx).update(first, GUARD)
-    kept = nginx.file.read_text(encoding="utf-8")
+        await endpoint_for(nginx, **broken).update(first, GUARD)
+    assert nginx.file.read_text(encoding="utf-8") == EMPTY_UPSTREAM
+    await endpoint_for(nginx).update(first, GUARD)
+    previous = nginx.file.read_text(encoding="utf-8")
     with pytest.raises(ActionError, match="unknown directive"):
-        await of(nginx, **broken).update(second, GUARD)
-    assert nginx.file.read_text(encoding="utf-8") == kept
-    assert (await of(nginx).read_state(first)).is_current
-    assert not (await of(nginx).read_state(second)).is_current
+        await endpoint_for(nginx, **broken).update(second, GUARD)
+    assert nginx.file.read_text(encoding="utf-8") == previous
+    assert (await endpoint_for(nginx).read_state(first)).is_current
+    assert not (await endpoint_for(nginx).read_state(second)).is_current
 
 
 @pytest.mark.slow
-async def test_once_it_is_turned_no_client_reaches_the_old_leader(nginx: NginxServer) -> None:
+async def test_no_client_reaches_the_former_leader_after_an_update(nginx: NginxServer) -> None:
     """The old workers keep accepting clients for 0.1 s after the new ones start."""
     with named_backend("pg1") as first, named_backend("pg2") as second:
-        await of(nginx).update(Leader("pg-main", 1, "pg1", "127.0.0.1", first), GUARD)
+        await endpoint_for(nginx).update(Leader("pg-main", 1, "pg1", "127.0.0.1", first), GUARD)
         await eventually_async(
             lambda: name_behind("127.0.0.1", nginx.port) == "pg1", what="the workers with the empty upstream have exited"
         )
         for epoch in range(2, 12):
             node, port = ("pg1", first) if epoch % 2 else ("pg2", second)
-            await of(nginx).update(Leader("pg-main", epoch, node, "127.0.0.1", port), GUARD)
+            await endpoint_for(nginx).update(Leader("pg-main", epoch, node, "127.0.0.1", port), GUARD)
             assert [await asyncio.to_thread(name_behind, "127.0.0.1", nginx.port) for _ in range(20)] == [node] * 20
 
 
 @pytest.mark.slow
-async def test_a_reload_that_did_not_happen_is_not_believed(nginx: NginxServer) -> None:
+async def test_reload_without_effect_is_detected(nginx: NginxServer) -> None:
     first, second = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
-    idle = of(nginx, reload=("/bin/true",), timeout="200ms")
+    without_reload = endpoint_for(nginx, reload=("/bin/true",), timeout="200ms")
     with pytest.raises(ActionError, match=r"did not load .* within 0.2 s .*; nothing is listening on .* does not include the file"):
-        await idle.update(first, GUARD)
-    await of(nginx).update(first, GUARD)
+        await without_reload.update(first, GUARD)
+    await endpoint_for(nginx).update(first, GUARD)
     with pytest.raises(ActionError, match=r"did not load .* within 0.2 s .*; nginx app routes clients to pg1"):
-        await idle.update(second, GUARD)
-    direction = await idle.read_state(second)
-    assert (direction.is_current, direction.epoch, direction.sentence) == (False, 2, "nginx app routes clients to pg1")
-    await of(nginx).update(second, GUARD)
-    assert (await idle.read_state(second)).is_current
+        await without_reload.update(second, GUARD)
+    state = await without_reload.read_state(second)
+    assert (state.is_current, state.epoch, state.sentence) == (False, 2, "nginx app routes clients to pg1")
+    await endpoint_for(nginx).update(second, GUARD)
+    assert (await without_reload.read_state(second)).is_current
 
 
 @pytest.mark.slow
 async def test_two_upstreams_cannot_share_their_ports(nginx: NginxServer, tmp_path: Path) -> None:
-    await of(nginx).update(LEADER, GUARD)
+    await endpoint_for(nginx).update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"another server responds on .*: quorate app: "):
-        await of(nginx, upstream="other", path=str(tmp_path / "other.conf")).read_state(LEADER)
+        await endpoint_for(nginx, upstream="other", path=str(tmp_path / "other.conf")).read_state(LEADER)
 
 
 @pytest.mark.slow
-async def test_an_older_leader_gives_way_to_what_runs_even_without_the_file(nginx: NginxServer) -> None:
+async def test_older_epoch_is_superseded_by_the_running_configuration_even_without_the_file(nginx: NginxServer) -> None:
     older, newer = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
-    await of(nginx).update(newer, GUARD)
-    nginx.file.write_text(NOBODY, encoding="utf-8")
+    await endpoint_for(nginx).update(newer, GUARD)
+    nginx.file.write_text(EMPTY_UPSTREAM, encoding="utf-8")
     with pytest.raises(Superseded, match="pg2 in epoch 2, which is newer than epoch 1"):
-        await of(nginx).update(older, GUARD)
-    assert nginx.file.read_text(encoding="utf-8") == NOBODY
+        await endpoint_for(nginx).update(older, GUARD)
+    assert nginx.file.read_text(encoding="utf-8") == EMPTY_UPSTREAM
 
 
 # ------------------------------------------------------------------ harness for tests/contract
 
 
-class NginxStreamScene(Scene):
+class NginxStreamHarness(ProxyHarness):
     """An nginx with the upstream in its stream block."""
 
-    turned_by = NginxEndpoint
+    endpoint_type = NginxEndpoint
     block = "stream"
 
     def __init__(self, stack: ExitStack) -> None:
@@ -191,16 +191,16 @@ class NginxStreamScene(Scene):
         self.nginx.start()
 
     def options(self) -> Mapping[str, object]:
-        return {**of(self.nginx)._options.model_dump(mode="json", exclude_none=True), "block": self.block}
+        return {**endpoint_for(self.nginx)._options.model_dump(mode="json", exclude_none=True), "block": self.block}
 
-    def reached(self) -> str | None:
-        found = {name_behind("127.0.0.1", self.nginx.port) for _ in NODES}
-        return found.pop() if len(found) == 1 else None
+    def reached_node(self) -> str | None:
+        nodes = {name_behind("127.0.0.1", self.nginx.port) for _ in NODES}
+        return nodes.pop() if len(nodes) == 1 else None
 
-    def is_served(self) -> bool:
+    def is_serving(self) -> bool:
         return name_behind("127.0.0.1", self.nginx.port) is not None
 
-    def spoil(self) -> None:
+    def tamper(self) -> None:
         first, second = (str(port) for port in self.ports.values())
         text = self.nginx.file.read_text(encoding="utf-8")
         self.nginx.file.write_text(text.replace(first, second) if first in text else text.replace(second, first), encoding="utf-8")
@@ -211,7 +211,7 @@ class NginxStreamScene(Scene):
         self.nginx.start()
 
     @contextmanager
-    def out_of_order(self) -> Iterator[None]:
+    def unresponsive(self) -> Iterator[None]:
         self.nginx.freeze()
         try:
             yield
@@ -219,7 +219,7 @@ class NginxStreamScene(Scene):
             self.nginx.thaw()
 
 
-class NginxHttpScene(NginxStreamScene):
+class NginxHttpHarness(NginxStreamHarness):
     """An nginx with the upstream in its http block."""
 
     block = "http"

@@ -16,36 +16,36 @@ from actions.proxies.traefik import TraefikConsulOptions, TraefikFileOptions
 from agent.configuration.schema import field_docstrings
 
 ROOT = Path(__file__).parents[4]
-GOOD: dict[type[EndpointOptions], dict[str, object]] = {
+VALID_OPTIONS: dict[type[EndpointOptions], dict[str, object]] = {
     HAProxyOptions: {"sockets": ["/run/haproxy/admin.sock", "[2001:db8::1]:9999"], "backend": "pg-main"},
     ConsulServiceOptions: {"name": "pg-main", "url": "https://[2001:db8::1]:8501/", "token_file": "/etc/quorate/consul.token"},
     TraefikConsulOptions: {"service": "db"},
     TraefikFileOptions: {"service": "db", "path": "/etc/traefik/dynamic/db.yaml", "load_balancer": {"healthCheck": {"path": "/"}}},
     PgBouncerOptions: {"consoles": ["127.0.0.1:6432"], "databases": ["app"], "include": "/etc/pgbouncer/leader.ini"},
 }
-KINDS = pytest.mark.parametrize("kind", GOOD, ids=lambda kind: kind.__name__)
+KINDS = pytest.mark.parametrize("kind", VALID_OPTIONS, ids=lambda kind: kind.__name__)
 
 
 @KINDS
-def test_what_is_shown_can_be_read_again(kind: type[BaseModel]) -> None:
-    read = kind.model_validate(GOOD[kind])  # type: ignore[index]
-    assert json.loads(read.model_dump_json())["timeout"] == "2s"
-    assert kind.model_validate_json(read.model_dump_json()) == read
+def test_options_round_trip_through_json(kind: type[BaseModel]) -> None:
+    options = kind.model_validate(VALID_OPTIONS[kind])  # type: ignore[index]
+    assert json.loads(options.model_dump_json())["timeout"] == "2s"
+    assert kind.model_validate_json(options.model_dump_json()) == options
 
 
 @KINDS
-def test_each_key_has_its_sentence(kind: type[BaseModel]) -> None:
+def test_every_option_is_documented(kind: type[BaseModel]) -> None:
     assert kind.model_fields.keys() <= field_docstrings(kind).keys()
     assert kind.model_json_schema()["properties"]["timeout"]["type"] == "string"
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("500ms", 0.5), ("2s", 2.0), ("1.5m", 90.0)])
 def test_durations_have_a_unit(text: str, seconds: float) -> None:
-    assert HAProxyOptions.model_validate({**GOOD[HAProxyOptions], "timeout": text}).timeout == seconds
+    assert HAProxyOptions.model_validate({**VALID_OPTIONS[HAProxyOptions], "timeout": text}).timeout == seconds
 
 
 @pytest.mark.parametrize(
-    ("kind", "wrong", "words"),
+    ("kind", "invalid", "message"),
     [
         (HAProxyOptions, {"timeout": 5}, "a duration with a unit"),
         (HAProxyOptions, {"timeout": "5 parsecs"}, "a duration with a unit"),
@@ -78,12 +78,12 @@ def test_durations_have_a_unit(text: str, seconds: float) -> None:
         (PgBouncerOptions, {"patience": "6s"}, "less than or equal to 5"),
     ],
 )
-def test_a_wrong_value_says_what_was_expected(kind: type[EndpointOptions], wrong: dict[str, object], words: str) -> None:
-    with pytest.raises(ValidationError, match=words):
-        kind.model_validate({**GOOD[kind], **wrong})
+def test_invalid_value_is_rejected_with_an_explanation(kind: type[EndpointOptions], invalid: dict[str, object], message: str) -> None:
+    with pytest.raises(ValidationError, match=message):
+        kind.model_validate({**VALID_OPTIONS[kind], **invalid})
 
 
-def test_to_judge_a_file_no_client_is_loaded() -> None:
+def test_importing_the_options_loads_no_client_library() -> None:
     script = (
         "import sys, actions.proxies.options; print([name for name in ('aiohttp', 'asyncio', 'psycopg', 'ssl') if name in sys.modules])"
     )

@@ -26,20 +26,20 @@ from tests.guards import GUARD
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
 
 
-def test_addresses_of_both_families() -> None:
+def test_ipv6_addresses_and_host_names_are_split_and_joined() -> None:
     assert split_socket("[2001:db8::1]:6432") == ("2001:db8::1", 6432)
     assert join_address("2001:db8::1", 80) == "[2001:db8::1]:80"
     assert join_address("db.example.test", 80) == "db.example.test:80"
 
 
-async def test_a_name_stands_for_its_addresses() -> None:
+async def test_host_is_resolved_to_its_addresses() -> None:
     assert await resolve_host("2001:DB8::1", 1.0) == {"2001:db8::1"}
     assert "127.0.0.1" in await resolve_host("localhost", 5.0)
     with pytest.raises(ActionError, match=r"a\.\.b is not a valid host name"):
         await resolve_host("a..b", 1.0)
 
 
-def test_a_service_without_a_port_needs_one_of_the_signposts() -> None:
+def test_service_without_a_port_requires_one_in_the_endpoint() -> None:
     portless = Leader("files", 1, "pg1", "192.0.2.11")
     assert (port_of(LEADER, None), port_of(LEADER, 80), port_of(portless, 80)) == (5432, 80, 80)
     with pytest.raises(ActionError, match="files has no port"):
@@ -49,7 +49,7 @@ def test_a_service_without_a_port_needs_one_of_the_signposts() -> None:
 # ------------------------------------------------------------------ update marks
 
 
-def test_a_mark_is_read_as_it_was_written() -> None:
+def test_update_mark_round_trips_through_text() -> None:
     mark = UpdateMark.of(LEADER)
     assert UpdateMark.parse(mark.text) == mark
     assert [UpdateMark.parse(text) for text in ("", "7", "[]", '{"epoch": "x"}', '{"group": "a", "epoch": 1}')] == [None] * 5
@@ -67,7 +67,7 @@ def test_only_a_newer_epoch_of_the_same_group_wins() -> None:
 # ------------------------------------------------------------------ files
 
 
-async def test_a_file_is_replaced_whole_and_keeps_its_mode(tmp_path: Path) -> None:
+async def test_file_is_replaced_atomically_and_keeps_its_mode(tmp_path: Path) -> None:
     path = tmp_path / "leader.yaml"
     path.touch(mode=0o640)
     link = tmp_path / "link.yaml"
@@ -78,10 +78,10 @@ async def test_a_file_is_replaced_whole_and_keeps_its_mode(tmp_path: Path) -> No
     assert (text.splitlines()[1:], mark) == (["a: 1"], UpdateMark.of(LEADER))
     assert path.stat().st_mode & 0o777 == 0o640
     assert link.is_symlink()
-    assert sorted(each.name for each in tmp_path.iterdir()) == ["leader.yaml", "link.yaml"]
+    assert sorted(entry.name for entry in tmp_path.iterdir()) == ["leader.yaml", "link.yaml"]
 
 
-async def test_somebody_elses_file_is_left_alone(tmp_path: Path) -> None:
+async def test_file_not_written_by_quorate_is_left_alone(tmp_path: Path) -> None:
     path = tmp_path / "traefik.yaml"
     path.write_text("http: {}\n", encoding="utf-8")
     with pytest.raises(ActionError, match="not written by quorate"):
@@ -89,12 +89,12 @@ async def test_somebody_elses_file_is_left_alone(tmp_path: Path) -> None:
     assert path.read_text(encoding="utf-8") == "http: {}\n"
 
 
-async def test_a_file_that_cannot_be_written_says_why(tmp_path: Path) -> None:
+async def test_write_error_names_the_file_and_the_cause(tmp_path: Path) -> None:
     with pytest.raises(ActionError, match=r"cannot write .*leader\.yaml: No such file or directory"):
         await MarkedFile(tmp_path / "missing" / "leader.yaml", "#", 1.0).update(LEADER, "", GUARD)
 
 
-async def test_a_disk_that_hangs_costs_one_thread(tmp_path: Path) -> None:
+async def test_hung_disk_blocks_only_one_thread(tmp_path: Path) -> None:
     path = tmp_path / "pipe"
     os.mkfifo(path)
     file = MarkedFile(path, "#", 0.05)
@@ -109,44 +109,44 @@ async def test_a_disk_that_hangs_costs_one_thread(tmp_path: Path) -> None:
 # ------------------------------------------------------------------ several proxies as one endpoint
 
 
-async def direction(*, here: bool, sentence: str, epoch: int | None = None) -> EndpointState:
-    return EndpointState(here, epoch, sentence)
+async def make_state(*, is_current: bool, sentence: str, epoch: int | None = None) -> EndpointState:
+    return EndpointState(is_current, epoch, sentence)
 
 
 async def fails(error: Exception) -> EndpointState:
     raise error
 
 
-async def test_several_are_here_when_all_are() -> None:
-    both = await read_all([direction(here=True, sentence="a", epoch=3), direction(here=True, sentence="b", epoch=4)])
+async def test_combined_state_is_current_only_if_all_are() -> None:
+    both = await read_all([make_state(is_current=True, sentence="a", epoch=3), make_state(is_current=True, sentence="b", epoch=4)])
     assert both == EndpointState(is_current=True, epoch=4, sentence="a")
-    assert await read_all([direction(here=True, sentence="a"), direction(here=False, sentence="b")]) == EndpointState(
+    assert await read_all([make_state(is_current=True, sentence="a"), make_state(is_current=False, sentence="b")]) == EndpointState(
         is_current=False, sentence="b"
     )
 
 
-async def test_one_that_cannot_be_asked_is_not_here_and_does_not_hide_the_rest() -> None:
-    found = await read_all([direction(here=True, sentence="a"), fails(ActionError("b is away"))])
-    assert found == EndpointState(is_current=False, sentence="b is away")
+async def test_unreachable_proxy_makes_the_state_not_current_and_raises_only_if_all_fail() -> None:
+    state = await read_all([make_state(is_current=True, sentence="a"), fails(ActionError("b is away"))])
+    assert state == EndpointState(is_current=False, sentence="b is away")
     with pytest.raises(ActionError, match="a is away; b is away"):
         await read_all([fails(ActionError("a is away")), fails(ActionError("b is away"))])
 
 
 @pytest.mark.parametrize("error", [ActionTooLate("over"), Superseded("newer"), ZeroDivisionError("a bug")])
-async def test_what_ends_a_turn_for_good_is_not_hidden_among_errors(error: Exception) -> None:
-    turned: list[str] = []
+async def test_fatal_error_is_not_hidden_by_other_errors_of_an_update(error: Exception) -> None:
+    updated: list[str] = []
 
-    async def turn() -> None:
+    async def update() -> None:
         await asyncio.sleep(0)
-        turned.append("c")
+        updated.append("c")
 
-    turns: list[Awaitable[None]] = [fails(ActionError("a is away")), fails(error), turn()]  # type: ignore[list-item]
+    updates: list[Awaitable[None]] = [fails(ActionError("a is away")), fails(error), update()]  # type: ignore[list-item]
     with pytest.raises(type(error)):
-        await update_all(turns)
-    assert turned == ["c"]
+        await update_all(updates)
+    assert updated == ["c"]
 
 
-async def test_an_error_of_the_connection_is_one_sentence() -> None:
+async def test_connection_error_becomes_a_one_line_message() -> None:
     with pytest.raises(ActionError, match=r"^HAProxy is unreachable: Connection refused$"):
         async with request_deadline("HAProxy", 1.0):
             raise ConnectionRefusedError(111, "Connection refused")

@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from actions.endpoint import Leader
 from actions.proxies.pgbouncer import DatabaseTargets, PgBouncerEndpoint, _resolve_or_empty
 from actions.proxies.pgbouncer_options import PgBouncerOptions
-from tests.contract.proxy_scenes import NODES, Scene
+from tests.contract.proxy_scenes import NODES, ProxyHarness
 from tests.plugins.left_out import require_part
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer, port_behind
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
@@ -14,9 +14,9 @@ from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
 
 
-def options(**more: object) -> PgBouncerOptions:
+def options(**overrides: object) -> PgBouncerOptions:
     raw = {"consoles": ["127.0.0.1:1"], "databases": ["app", "log"], "include": "/etc/pgbouncer/leader.ini", "timeout": "500ms"}
-    return PgBouncerOptions.model_validate({**raw, **more})
+    return PgBouncerOptions.model_validate({**raw, **overrides})
 
 
 def test_the_include_names_the_leader_for_each_database() -> None:
@@ -28,22 +28,22 @@ def test_the_include_names_the_leader_for_each_database() -> None:
     ]
 
 
-def test_all_that_is_not_right_is_said() -> None:
+def test_state_message_lists_every_problem() -> None:
     assert DatabaseTargets({}, (), ()).is_current
     assert DatabaseTargets({}, (), (), all_paused=None).is_current, "an old PgBouncer does not report this"
     assert DatabaseTargets({}, (), (), all_paused=True).sentence == "has all databases paused"
-    for off in (
+    for targets in (
         DatabaseTargets({"app": "nowhere"}, (), ()),
         DatabaseTargets({}, ("app",), ()),
         DatabaseTargets({}, (), ("app",)),
         DatabaseTargets({}, (), (), all_paused=True),
     ):
-        assert not off.is_current
+        assert not targets.is_current
     everything = DatabaseTargets({"app": "192.0.2.12:5432"}, ("log",), ("app",))
     assert everything.sentence == "routes app to 192.0.2.12:5432, has log paused, still has clients of app on the old leader"
 
 
-async def test_what_is_no_host_has_no_address() -> None:
+async def test_invalid_host_resolves_to_no_addresses() -> None:
     """A former leader whose name no longer resolves must not block the switch to the new one."""
     assert await _resolve_or_empty("127.0.0.1", 1.0) == {"127.0.0.1"}
     for host in ("/run/postgresql", "a socket", "old..example"):
@@ -53,15 +53,15 @@ async def test_what_is_no_host_has_no_address() -> None:
 # ------------------------------------------------------------------ harness for tests/contract
 
 
-REFUSED_MOST = 3
+MAX_REFUSALS = 3
 """The most consecutive clients that PgBouncer may refuse while it logs in to the new leader. The most observed is 1."""
 
 
-class PgBouncerScene(Scene):
+class PgBouncerHarness(ProxyHarness):
     """A PgBouncer with one configuration for each leader, in front of two Postgres servers."""
 
-    turned_by = PgBouncerEndpoint
-    compares = False
+    endpoint_type = PgBouncerEndpoint
+    has_cas = False
     including = False
 
     def __init__(self, stack: ExitStack) -> None:
@@ -80,27 +80,27 @@ class PgBouncerScene(Scene):
         return {node: server.port for node, server in servers.items()}
 
     def options(self) -> Mapping[str, object]:
-        way = {"include": str(self.pgbouncer.include), "settings": {DATABASE: "dbname=postgres"}}
+        include_options = {"include": str(self.pgbouncer.include), "settings": {DATABASE: "dbname=postgres"}}
         return {
             "consoles": [self.pgbouncer.address],
             "password_file": str(self.password_file),
             "databases": [DATABASE],
-            **(way if self.including else {"prepared": self.pgbouncer.prepared}),
+            **(include_options if self.including else {"prepared": self.pgbouncer.prepared}),
         }
 
-    def reached(self) -> str | None:
+    def reached_node(self) -> str | None:
         with self.pgbouncer.connect() as client:
             port = port_behind(client)
-        return next((node for node, own in self.ports.items() if own == port), None)
+        return next((node for node, node_port in self.ports.items() if node_port == port), None)
 
-    def is_served(self) -> bool:
+    def is_serving(self) -> bool:
         """Return whether clients are served, allowing retries.
 
         PgBouncer drops an unfinished login to the former leader, and refuses clients until the next login has succeeded.
         """
-        return any(self.reached() for _ in range(REFUSED_MOST + 1))
+        return any(self.reached_node() for _ in range(MAX_REFUSALS + 1))
 
-    def spoil(self) -> None:
+    def tamper(self) -> None:
         """Leave PgBouncer as an agent would that crashed between KILL and RESUME."""
         self.pgbouncer.console(f'KILL "{DATABASE}"')
 
@@ -109,7 +109,7 @@ class PgBouncerScene(Scene):
         self.pgbouncer.start()
 
     @contextmanager
-    def out_of_order(self) -> Iterator[None]:
+    def unresponsive(self) -> Iterator[None]:
         self.pgbouncer.freeze()
         try:
             yield
@@ -117,8 +117,8 @@ class PgBouncerScene(Scene):
             self.pgbouncer.thaw()
 
 
-class PgBouncerIncludeScene(PgBouncerScene):
+class PgBouncerIncludeHarness(PgBouncerHarness):
     """A PgBouncer whose databases are in an included file that the agent writes."""
 
-    compares = True
+    has_cas = True
     including = True

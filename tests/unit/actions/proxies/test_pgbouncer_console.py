@@ -13,7 +13,7 @@ from tests.servers.misbehaving import answering, hung, refused
 from tests.unit.actions.proxies.test_pgbouncer import LEADER, options
 
 
-class Newer(Console):
+class NewerConsole(Console):
     """The console of a PgBouncer that supports SHOW STATE. Debian 12's does not (see tests/integration/test_signpost_pgbouncer.py)."""
 
     version = (1, 24, 1)
@@ -23,12 +23,12 @@ class Newer(Console):
         return [{"key": "active", "value": "yes"}, {"key": "paused", "value": self.name}, {"key": "suspended", "value": "no"}]
 
 
-@pytest.mark.parametrize(("said", "all_paused"), [("yes", True), ("no", False)])
-async def test_a_newer_one_says_whether_everybody_waits(said: str, all_paused: bool) -> None:
-    assert await Newer(said, cast("Connection", None), 1.0).is_all_paused() is all_paused
+@pytest.mark.parametrize(("paused", "all_paused"), [("yes", True), ("no", False)])
+async def test_newer_pgbouncer_reports_whether_it_is_paused(paused: str, all_paused: bool) -> None:
+    assert await NewerConsole(paused, cast("Connection", None), 1.0).is_all_paused() is all_paused
 
 
-async def test_no_pgbouncer_there_is_one_sentence() -> None:
+async def test_connection_failures_are_reported_clearly() -> None:
     async with hung() as port:
         with pytest.raises(ActionError, match=f"^PgBouncer at 127.0.0.1:{port} did not respond within 0.5 s$"):
             await PgBouncerEndpoint(options(consoles=[f"127.0.0.1:{port}"])).read_state(LEADER)

@@ -10,14 +10,14 @@ from tests.guards import GUARD
 from tests.unit.actions.examples import redis
 
 
-async def test_a_server_that_went_elsewhere_is_killed_too(tmp_path: Path) -> None:
+async def test_fence_kills_a_server_that_changed_its_working_directory(tmp_path: Path) -> None:
     """CONFIG SET dir changes the server's working directory."""
     (tmp_path / "data").mkdir()
     server = subprocess.Popen(["/bin/sleep", "60"])  # noqa: ASYNC220
     try:
-        life = identify_process(server.pid)
-        assert life is not None
-        record_role(tmp_path / "data", STANDBY, life)
+        process = identify_process(server.pid)
+        assert process is not None
+        record_role(tmp_path / "data", STANDBY, process)
         await Fence(redis(tmp_path), 1.0).apply(GUARD)
         assert server.wait(5) == -9
     finally:

@@ -21,7 +21,7 @@ def config(tmp_path: Path) -> Path:
     return file
 
 
-def test_the_newest_of_its_files_is_the_one_that_is_written(config: Path, tmp_path: Path) -> None:
+def test_current_aof_file_is_the_newest_incremental_file(config: Path, tmp_path: Path) -> None:
     assert current_aof_file(config, tmp_path) is None
     grow(tmp_path / "all.aof", 9)
     assert current_aof_file(config, tmp_path) == tmp_path / "all.aof"
@@ -30,7 +30,7 @@ def test_the_newest_of_its_files_is_the_one_that_is_written(config: Path, tmp_pa
     assert current_aof_file(config, tmp_path) == tmp_path / "appendonlydir" / "all.aof.10.incr.aof"
 
 
-def test_a_file_that_lost_its_end_has_what_an_older_note_says(config: Path, tmp_path: Path) -> None:
+def test_truncated_file_falls_back_to_an_older_recorded_position(config: Path, tmp_path: Path) -> None:
     file = tmp_path / "all.aof"
     for size, offset in ((100, 90), (200, 190)):
         grow(file, size)
@@ -49,7 +49,7 @@ def test_a_file_that_lost_its_end_has_what_an_older_note_says(config: Path, tmp_
     )
 
 
-def test_a_note_speaks_of_no_other_file(config: Path, tmp_path: Path) -> None:
+def test_recorded_position_does_not_apply_to_a_replaced_file(config: Path, tmp_path: Path) -> None:
     file = tmp_path / "all.aof"
     grow(file, 100)
     record_position(config, tmp_path, 3, 90, 0)
@@ -64,7 +64,7 @@ def test_a_note_speaks_of_no_other_file(config: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{", "[1]", "[[1, 2]]", '[["a", 1, 1, 1]]', "7"])
-def test_a_damaged_note_is_none(config: Path, tmp_path: Path, text: str) -> None:
+def test_damaged_positions_file_is_ignored_and_overwritten(config: Path, tmp_path: Path, text: str) -> None:
     grow(tmp_path / "all.aof", 100)
     (tmp_path / POSITIONS_FILE).write_text(text)
     assert last_position(config, tmp_path) is None

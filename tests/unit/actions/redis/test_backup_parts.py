@@ -68,7 +68,7 @@ def test_a_quoted_value_is_taken_literally(value: str, quote: str) -> None:
 
 
 @pytest.mark.parametrize(("text", "problem"), [("A=1\nhunter2", "^line 2: expected NAME=VALUE$"), ("RESTIC_PASSWORD=", "^no password")])
-def test_an_invalid_env_file(text: str, problem: str) -> None:
+def test_invalid_env_file_is_rejected(text: str, problem: str) -> None:
     with pytest.raises(ValueError, match=problem):
         parse_variables(text)
 
@@ -93,8 +93,8 @@ def test_a_failure_is_plain_text(output: str, failure: str) -> None:
 
 def test_included_files_decide_what_redis_loads(tmp_path: Path) -> None:
     (tmp_path / "local.inc").write_text('APPENDONLY yes\ndbfilename "my dump.rdb"\nrequirepass it\'s\n')
-    found = read_persistence(instance_in(tmp_path, f"appendonly no\n# dbfilename old\ninclude {tmp_path}/*.inc\n"))
-    assert (found.is_append_only, found.dump_name, found.lines) == (True, "my dump.rdb", ('dbfilename "my dump.rdb"',))
+    persistence = read_persistence(instance_in(tmp_path, f"appendonly no\n# dbfilename old\ninclude {tmp_path}/*.inc\n"))
+    assert (persistence.is_append_only, persistence.dump_name, persistence.lines) == (True, "my dump.rdb", ('dbfilename "my dump.rdb"',))
     for invalid in ("include redis.conf", "dbfilename", "appenddirname .."):
         with pytest.raises(ActionError):
             read_persistence(instance_in(tmp_path, invalid))
@@ -130,5 +130,7 @@ async def test_an_interrupted_swap_is_completed(tmp_path: Path, state: dict[str,
         (tmp_path / name).write_text(text)
     for _ in range(2):
         await swap(instance_in(tmp_path, "appenddirname log"), tmp_path / "finished", tmp_path / "kept", lambda: None)
-    found = {str(path.relative_to(tmp_path)): path.read_text() for path in tmp_path.rglob("*") if path.is_file() and path.suffix != ".conf"}
-    assert found == {"dump.rdb": "new", "log/2": "new", "kept/dump.rdb": "old", "kept/log/1": "old"}
+    contents = {
+        str(path.relative_to(tmp_path)): path.read_text() for path in tmp_path.rglob("*") if path.is_file() and path.suffix != ".conf"
+    }
+    assert contents == {"dump.rdb": "new", "log/2": "new", "kept/dump.rdb": "old", "kept/log/1": "old"}

@@ -36,7 +36,7 @@ from actions.redis.process import Process, recorded_process
         ("replicaof no one\nreplicaof 127.0.0.1 0\n", True),
     ],
 )
-def test_the_last_word_on_the_role_counts(tmp_path: Path, text: str, sealed: bool) -> None:
+def test_last_replicaof_directive_decides_whether_the_file_is_sealed(tmp_path: Path, text: str, sealed: bool) -> None:
     file = tmp_path / "redis.conf"
     file.write_text(text)
     assert is_sealed(file) is sealed
@@ -58,29 +58,29 @@ def test_a_seal_keeps_all_other_lines_and_the_files_mode_and_follows_its_link(tm
     assert link.stat().st_ino == before, "a sealed file is not rewritten"
 
 
-SEAL = "import pathlib, sys; from actions.redis.files import seal; seal(pathlib.Path(sys.argv[1]))"
+SEAL_SCRIPT = "import pathlib, sys; from actions.redis.files import seal; seal(pathlib.Path(sys.argv[1]))"
 
 
-def test_a_file_that_is_a_mount_of_its_own_is_sealed_in_place(tmp_path: Path) -> None:
+def test_bind_mounted_file_is_sealed_in_place(tmp_path: Path) -> None:
     """A container's redis.conf is often a bind mount, which a rename cannot replace."""
     file = tmp_path / "redis.conf"
     file.write_bytes(b"# caf\xe9\nreplicaof 192.0.2.1 6379\nport 1\n# much that is no longer there afterwards")
-    alone = ["/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",))]
-    script = ["sh", "-c", 'mount --bind "$4" "$4" && exec "$@"', "sh", sys.executable, "-c", SEAL, str(file)]
-    subprocess.run([*alone, *script], check=True, timeout=240, cwd=Path(__file__).parents[4])
+    unshare = ["/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",))]
+    script = ["sh", "-c", 'mount --bind "$4" "$4" && exec "$@"', "sh", sys.executable, "-c", SEAL_SCRIPT, str(file)]
+    subprocess.run([*unshare, *script], check=True, timeout=240, cwd=Path(__file__).parents[4])
     assert file.read_bytes() == b"# caf\xe9\nport 1\n# much that is no longer there afterwards\nreplicaof 127.0.0.1 0\n"
-    assert [each.name for each in tmp_path.iterdir()] == ["redis.conf"]
+    assert [path.name for path in tmp_path.iterdir()] == ["redis.conf"]
 
 
-def test_a_file_that_is_not_there_is_told(tmp_path: Path) -> None:
+def test_missing_config_file_is_reported(tmp_path: Path) -> None:
     with pytest.raises(ActionError, match=r"cannot read .*redis\.conf: No such file"):
         seal(tmp_path / "redis.conf")
 
 
-def test_only_what_redis_left_half_written_is_deleted(tmp_path: Path) -> None:
-    half = ("temp-4711.rdb", "temp-1797825278.4711.rdb", "temp-rewriteaof-4711.aof", "temp-rewriteaof-bg-4711.aof")
+def test_only_temporary_files_of_redis_are_deleted(tmp_path: Path) -> None:
+    temporary = ("temp-4711.rdb", "temp-1797825278.4711.rdb", "temp-rewriteaof-4711.aof", "temp-rewriteaof-bg-4711.aof")
     kept = ("dump.rdb", "temp-.rdb", "temp-4711.rdb.old", "my-temp-4711.rdb", "temp-mine.aof", "temp-0.rdb", "temp-1.rdb")
-    for name in (*half, *kept[:-2]):
+    for name in (*temporary, *kept[:-2]):
         (tmp_path / name).write_text("data")
     (tmp_path / "temp-0.rdb").mkdir()
     (tmp_path / "temp-1.rdb").symlink_to("dump.rdb")
@@ -88,51 +88,51 @@ def test_only_what_redis_left_half_written_is_deleted(tmp_path: Path) -> None:
     assert {path.name for path in tmp_path.iterdir()} == set(kept)
 
 
-def test_who_writes_while_an_older_writer_hangs_comes_after_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_write_waits_for_an_older_writer_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An action that timed out leaves its thread behind. The next write must not fail because of that thread, and must come last."""
     file = tmp_path / "redis.conf"
     file.write_text("port 1\n")
-    hangs = threading.Event()
-    disk = threading.Event()
+    is_hanging = threading.Event()
+    disk_released = threading.Event()
 
     def hang(_: int) -> None:
-        hangs.set()
-        disk.wait(10)
+        is_hanging.set()
+        disk_released.wait(10)
 
     monkeypatch.setattr(os, "fsync", hang)
     with ThreadPoolExecutor(2) as pool:
         older = pool.submit(seal, file)
-        assert hangs.wait(10)
+        assert is_hanging.wait(10)
         newer = pool.submit(seal, file)
         concurrent.futures.wait([newer], 0.2)
-        disk.set()
+        disk_released.set()
         older.result(10)
         newer.result(10)
     assert is_sealed(file)
 
 
-def test_the_role_names_one_life(tmp_path: Path) -> None:
+def test_recorded_role_identifies_the_process(tmp_path: Path) -> None:
     assert recorded_process(tmp_path) is None
     record_role(tmp_path, "leader", Process(os.getpid(), 77))
     assert recorded_process(tmp_path) == Process(os.getpid(), 77)
 
 
-def test_a_promotion_and_a_reader_that_write_at_once_do_not_lose_each_others_line(tmp_path: Path) -> None:
+def test_concurrent_history_writes_lose_no_entry(tmp_path: Path) -> None:
     """A promotion that cannot record its entry is undone by killing the server, which loses the data that is only in memory."""
-    lines = [HistoryEntry(f"{number:040x}", number, 0, 5) for number in range(MAX_HISTORY_ENTRIES)]
+    entries = [HistoryEntry(f"{number:040x}", number, 0, 5) for number in range(MAX_HISTORY_ENTRIES)]
     with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda line: record_history_entry(tmp_path, line), lines))
-    assert set(read_history(tmp_path)) == set(lines)
+        list(pool.map(lambda entry: record_history_entry(tmp_path, entry), entries))
+    assert set(read_history(tmp_path)) == set(entries)
 
 
-def test_histories_are_bounded_and_nonsense_is_none(tmp_path: Path) -> None:
+def test_history_is_bounded_and_an_invalid_file_reads_as_empty(tmp_path: Path) -> None:
     assert read_history(tmp_path) == ()
     for number in range(MAX_HISTORY_ENTRIES + 2):
         record_history_entry(tmp_path, HistoryEntry(f"{number:040x}", number, number - 1, 5))
     record_history_entry(tmp_path, HistoryEntry(f"{9:040x}", 99, 8, 5))
-    known = read_history(tmp_path)
-    assert len(known) == MAX_HISTORY_ENTRIES
-    assert known[-1] == HistoryEntry(f"{9:040x}", 99, 8, 5)
-    for nonsense in ("{", '{"a": 1}', "[[1]]", "7"):
-        (tmp_path / HISTORY_FILE).write_text(nonsense)
+    stored = read_history(tmp_path)
+    assert len(stored) == MAX_HISTORY_ENTRIES
+    assert stored[-1] == HistoryEntry(f"{9:040x}", 99, 8, 5)
+    for invalid in ("{", '{"a": 1}', "[[1]]", "7"):
+        (tmp_path / HISTORY_FILE).write_text(invalid)
         assert read_history(tmp_path) == ()

@@ -6,7 +6,7 @@ from actions.instance import Login
 from actions.redis.instance import Address
 
 
-def test_a_password_stands_in_no_text() -> None:
+def test_address_never_shows_its_password() -> None:
     address = Address("192.0.2.1", 6379, Login("a", "hunter2"))
     assert "hunter2" not in repr(address)
     assert str(address) == "Redis at 192.0.2.1:6379"

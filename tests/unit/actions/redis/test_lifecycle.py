@@ -14,12 +14,12 @@ from tests.guards import GUARD
 from tests.unit.actions.examples import redis
 
 
-def instance_in(folder: Path) -> RedisInstance:
-    (folder / "data").mkdir()
-    return redis(folder, program="/no/such/redis-server")
+def instance_in(directory: Path) -> RedisInstance:
+    (directory / "data").mkdir()
+    return redis(directory, program="/no/such/redis-server")
 
 
-async def test_a_start_needs_its_file_and_its_program(tmp_path: Path) -> None:
+async def test_start_fails_without_its_config_file_or_program(tmp_path: Path) -> None:
     instance = instance_in(tmp_path)
     with pytest.raises(ActionError, match=r"cannot read .*redis\.conf"):
         await Start(instance).apply(GUARD)
@@ -29,5 +29,5 @@ async def test_a_start_needs_its_file_and_its_program(tmp_path: Path) -> None:
     assert is_sealed(instance.config_file), "sealed before it is started"
 
 
-async def test_what_does_not_run_is_stopped(tmp_path: Path) -> None:
+async def test_stopping_a_stopped_server_succeeds(tmp_path: Path) -> None:
     assert await Stop(instance_in(tmp_path)).apply(GUARD) is None

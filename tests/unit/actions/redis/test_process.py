@@ -36,34 +36,34 @@ def run(tmp_path: Path) -> Iterator[Run]:
         yield start
 
 
-def test_the_server_is_found_by_where_it_works_and_its_forks_are_not_it(tmp_path: Path, run: Run) -> None:
+def test_server_is_found_by_its_working_directory_and_forks_are_ignored(tmp_path: Path, run: Run) -> None:
     data_dir = tmp_path / "data"
     assert find_server(data_dir) is None
     child = run("redis-rdb-bgsave 127.0.0.1:1")
     assert (find_server(data_dir), processes_of(data_dir)) == (None, (child.pid,))
     server = run("redis-server 127.0.0.1:1")
-    found = find_server(data_dir)
-    assert found is not None
-    assert found.pid == server.pid
+    process = find_server(data_dir)
+    assert process is not None
+    assert process.pid == server.pid
     assert find_server(tmp_path) is None
-    record_role(data_dir, LEADER, Process(found.pid, found.start_ticks + 1))
-    assert find_server(data_dir) == found, "a record with the same pid but another start time is ignored"
-    record_role(tmp_path, LEADER, found)
-    assert (find_server(tmp_path), processes_of(tmp_path)) == (found, (found.pid,)), "CONFIG SET dir may have changed its directory"
+    record_role(data_dir, LEADER, Process(process.pid, process.start_ticks + 1))
+    assert find_server(data_dir) == process, "a record with the same pid but another start time is ignored"
+    record_role(tmp_path, LEADER, process)
+    assert (find_server(tmp_path), processes_of(tmp_path)) == (process, (process.pid,)), "CONFIG SET dir may have changed its directory"
     server.kill()
     eventually(lambda: processes_of(tmp_path) == (), what="a zombie counts as exited")
 
 
-def test_somebody_elses_shell_is_none_of_its_processes_but_a_server_is_whoever_runs_it(tmp_path: Path) -> None:
-    folder = tmp_path if os.geteuid() == 0 else Path("/usr")
+def test_another_users_shell_is_ignored_but_another_users_server_is_found(tmp_path: Path) -> None:
+    directory = tmp_path if os.geteuid() == 0 else Path("/usr")
     program = tmp_path / "redis-server"
     shutil.copy("/bin/sleep", program)
-    if folder == tmp_path:
+    if directory == tmp_path:
         set_path_owner(tmp_path, 65534)
-    shell, server = (subprocess.Popen([name, "60"], cwd=folder) for name in ("/bin/sleep", program))
+    shell, server = (subprocess.Popen([name, "60"], cwd=directory) for name in ("/bin/sleep", program))
     try:
-        found = processes_of(folder)
-        assert (shell.pid in found, server.pid in found) == (False, True)
+        pids = processes_of(directory)
+        assert (shell.pid in pids, server.pid in pids) == (False, True)
     finally:
         for child in (shell, server):
             child.kill()

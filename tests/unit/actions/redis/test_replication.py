@@ -14,33 +14,33 @@ from actions.redis.session import RedisSession
 from agent.toolkit.resp import Reply
 
 
-class Title:
+class FakeSession:
     """A session that stores only the server's process title setting."""
 
-    said = "{title} {listen-addr} {server-mode}"
+    template = "{title} {listen-addr} {server-mode}"
     role = "master"
 
-    async def execute(self, *words: str) -> Reply:
-        if words[1] == "SET":
-            self.said = words[3]
+    async def execute(self, *args: str) -> Reply:
+        if args[1] == "SET":
+            self.template = args[3]
             return "OK"
-        return [words[2], self.said]
+        return [args[2], self.template]
 
     async def info(self) -> dict[str, str]:
         return {"role": self.role, "master_replid": "ab"}
 
 
-async def test_a_timeline_is_said_in_the_title_and_read_again() -> None:
-    title = Title()
-    session = cast("RedisSession", title)
+async def test_timeline_is_published_in_the_process_title_and_read_back() -> None:
+    fake = FakeSession()
+    session = cast("RedisSession", fake)
     assert await read_published_timeline(session) is None
-    line = HistoryEntry("ab", 7, 6, 12345)
-    await publish_timeline(session, line)
-    assert await read_published_timeline(session) == line
-    title.role = "slave"
+    entry = HistoryEntry("ab", 7, 6, 12345)
+    await publish_timeline(session, entry)
+    assert await read_published_timeline(session) == entry
+    fake.role = "slave"
     assert await read_published_timeline(session) is None, "a title that a later run inherited from a rewritten file is ignored"
 
 
-async def test_who_does_not_answer_says_nothing() -> None:
+async def test_timeline_query_fails_for_an_unreachable_server() -> None:
     with pytest.raises(ActionError, match="cannot connect to"):
         await query_timeline(Address("127.0.0.1", 1), 1.0)

@@ -12,38 +12,40 @@ from actions.vip import address as vip_module
 from actions.vip.address import NetlinkVip, Vip, address_lifetime_s
 from actions.vip.link import Link
 from tests.guards import GUARD
-from tests.unit.actions.netns import ip, wired
+from tests.unit.actions.netns import ip, veth_pair
 
-FOUR = Vip(ip_interface("192.0.2.100/24"))
-SIX = Vip(ip_interface("2001:db8::64/64"), "near")
-BOTH = pytest.mark.parametrize("vip", [FOUR, SIX], ids=["ipv4", "ipv6"])
+IPV4_VIP = Vip(ip_interface("192.0.2.100/24"))
+IPV6_VIP = Vip(ip_interface("2001:db8::64/64"), "near")
+BOTH_FAMILIES = pytest.mark.parametrize("vip", [IPV4_VIP, IPV6_VIP], ids=["ipv4", "ipv6"])
 
 
 @pytest.fixture
 def network() -> Iterator[None]:
-    with wired():
+    with veth_pair():
         yield
 
 
-@pytest.mark.parametrize(("left_s", "kernel_s"), [(None, None), (0.01, 1), (0.99, 1), (1.0, 1), (1.01, 2), (1.99, 2), (4.2, 5), (0.0, 1)])
-def test_a_lifetime_is_rounded_up(left_s: float | None, kernel_s: int | None) -> None:
-    assert address_lifetime_s(left_s) == kernel_s
+@pytest.mark.parametrize(
+    ("remaining_s", "kernel_s"), [(None, None), (0.01, 1), (0.99, 1), (1.0, 1), (1.01, 2), (1.99, 2), (4.2, 5), (0.0, 1)]
+)
+def test_a_lifetime_is_rounded_up(remaining_s: float | None, kernel_s: int | None) -> None:
+    assert address_lifetime_s(remaining_s) == kernel_s
 
 
-def test_its_names() -> None:
-    route = NetlinkVip(Vip(ip_interface("192.0.2.100/24")))
-    assert (route.name, route.address) == ("vip 192.0.2.100", "192.0.2.100/24")
+def test_driver_reports_its_name_and_address() -> None:
+    driver = NetlinkVip(Vip(ip_interface("192.0.2.100/24")))
+    assert (driver.name, driver.address) == ("vip 192.0.2.100", "192.0.2.100/24")
 
 
 @pytest.mark.usefixtures("network")
-@BOTH
-async def test_raised_renewed_and_dropped(vip: Vip) -> None:
+@BOTH_FAMILIES
+async def test_vip_is_assigned_renewed_and_removed(vip: Vip) -> None:
     assert not await NetlinkVip(vip).is_present()
     assert not await NetlinkVip(vip).renew(lambda: 5.0)
     await NetlinkVip(vip).assign(GUARD, lambda: 4.2)
-    shown = ip("addr", "show", "dev", "near")
-    assert f"{vip.address}" in shown
-    assert "valid_lft 5sec preferred_lft 0sec" in shown
+    output = ip("addr", "show", "dev", "near")
+    assert f"{vip.address}" in output
+    assert "valid_lft 5sec preferred_lft 0sec" in output
     assert await NetlinkVip(vip).renew(lambda: None)
     assert ip("addr", "show", "dev", "near", "to", vip.text).count("valid_lft forever") == 1
     await NetlinkVip(vip).announce()
@@ -54,7 +56,7 @@ async def test_raised_renewed_and_dropped(vip: Vip) -> None:
 
 
 @pytest.mark.usefixtures("network")
-async def test_one_groups_address_does_not_take_anothers_along() -> None:
+async def test_removing_one_vip_keeps_another_in_the_same_subnet() -> None:
     """Unless promote_secondaries is set, Linux removes the later addresses of a subnet together with the first."""
     Path("/proc/sys/net/ipv4/conf/near/promote_secondaries").write_text("0", encoding="ascii")
     first, second = (Vip(ip_interface(f"198.51.100.{number}/24"), "near") for number in (7, 8))
@@ -66,28 +68,28 @@ async def test_one_groups_address_does_not_take_anothers_along() -> None:
 
 
 @pytest.mark.usefixtures("network")
-async def test_the_own_interfaces_are_no_rivals() -> None:
+async def test_address_on_a_local_interface_is_not_a_conflict() -> None:
     ip("addr", "add", "192.0.2.100/32", "dev", "far")
-    assert await NetlinkVip(FOUR).probe_conflict() is None
+    assert await NetlinkVip(IPV4_VIP).probe_conflict() is None
 
 
 @pytest.mark.usefixtures("network")
-@BOTH
-async def test_one_that_answers_elsewhere_is_told_by_its_hardware_address(vip: Vip, monkeypatch: pytest.MonkeyPatch) -> None:
+@BOTH_FAMILIES
+async def test_conflict_is_reported_with_the_other_hosts_mac_address(vip: Vip, monkeypatch: pytest.MonkeyPatch) -> None:
     """The probe is faked, because the peer interface belongs to this host and so never counts as a conflict."""
-    asked: list[IPv4Address | IPv6Address] = []
+    probed: list[IPv4Address | IPv6Address] = []
 
-    async def answers(_: Link, address: IPv4Address | IPv6Address) -> bytes:
-        asked.append(address)
+    async def fake_probe(_: Link, address: IPv4Address | IPv6Address) -> bytes:
+        probed.append(address)
         return bytes.fromhex("020000000002")
 
-    monkeypatch.setattr(vip_module, "probe_for_conflict", answers)
-    assert (await NetlinkVip(vip).probe_conflict(), asked) == ("02:00:00:00:00:02", [vip.address.ip])
+    monkeypatch.setattr(vip_module, "probe_for_conflict", fake_probe)
+    assert (await NetlinkVip(vip).probe_conflict(), probed) == ("02:00:00:00:00:02", [vip.address.ip])
 
 
 @pytest.mark.usefixtures("network")
-@pytest.mark.parametrize(("vip", "prefix"), [(FOUR, 32), (FOUR, 25), (SIX, 128)])
-async def test_what_a_hand_put_there_with_another_prefix_is_taken_off_too(vip: Vip, prefix: int) -> None:
+@pytest.mark.parametrize(("vip", "prefix"), [(IPV4_VIP, 32), (IPV4_VIP, 25), (IPV6_VIP, 128)])
+async def test_manually_added_address_with_another_prefix_is_removed_too(vip: Vip, prefix: int) -> None:
     for name in ("near", "far"):
         ip("addr", "add", f"{vip.text}/{prefix}", "dev", name)
     assert await NetlinkVip(vip).is_present()
@@ -98,26 +100,26 @@ async def test_what_a_hand_put_there_with_another_prefix_is_taken_off_too(vip: V
 
 
 @pytest.mark.usefixtures("network")
-async def test_the_vip_itself_is_no_reason_to_leave_its_route_out() -> None:
+async def test_renewal_keeps_the_prefix_route_that_only_the_vip_provides() -> None:
     """If no other address provides the route to its subnet, the VIP does, and a renewal extends both."""
-    alone = Vip(ip_interface("2001:db8:0:1::64/64"), "far")
-    await NetlinkVip(alone).assign(GUARD, lambda: 5.0)
-    assert await NetlinkVip(alone).renew(lambda: 600.0)
+    vip = Vip(ip_interface("2001:db8:0:1::64/64"), "far")
+    await NetlinkVip(vip).assign(GUARD, lambda: 5.0)
+    assert await NetlinkVip(vip).renew(lambda: 600.0)
     expires = re.search(r"^2001:db8:0:1::/64 .*expires (\d+)sec", ip("-6", "route", "show", "dev", "far"), re.MULTILINE)
     assert expires is not None
     assert int(expires[1]) > 5
 
 
 @pytest.mark.usefixtures("network")
-async def test_an_address_on_another_interface_is_no_reason_either() -> None:
-    alone = Vip(ip_interface("2001:db8::64/64"), "far")
-    await NetlinkVip(alone).assign(GUARD, lambda: 5.0)
+async def test_prefix_route_is_added_despite_an_address_on_another_interface() -> None:
+    vip = Vip(ip_interface("2001:db8::64/64"), "far")
+    await NetlinkVip(vip).assign(GUARD, lambda: 5.0)
     assert "2001:db8::/64" in ip("-6", "route", "show", "dev", "far")
 
 
 @pytest.mark.usefixtures("network")
 @pytest.mark.parametrize(
-    ("text", "others", "where"),
+    ("text", "others", "interface"),
     [
         ("192.0.2.100/24", {"far": "192.0.2.65/26"}, "far"),
         ("192.0.2.100/24", {"far": "192.0.0.1/16"}, "near"),
@@ -127,22 +129,22 @@ async def test_an_address_on_another_interface_is_no_reason_either() -> None:
     ],
     ids=["narrower", "wider", "wider ipv6", "narrower ipv6", "manually added vip"],
 )
-async def test_it_goes_where_the_nearest_address_is(text: str, others: dict[str, str], where: str) -> None:
+async def test_vip_goes_to_the_interface_with_the_most_specific_subnet(text: str, others: dict[str, str], interface: str) -> None:
     for name, address in others.items():
         ip("addr", "add", address, "dev", name)
     vip = Vip(ip_interface(text))
     await NetlinkVip(vip).assign(GUARD, lambda: 5.0)
-    assert str(vip.address) in ip("addr", "show", "dev", where)
-    assert str(vip.address) not in ip("addr", "show", "dev", {"far": "near", "near": "far"}[where])
+    assert str(vip.address) in ip("addr", "show", "dev", interface)
+    assert str(vip.address) not in ip("addr", "show", "dev", {"far": "near", "near": "far"}[interface])
 
 
 @pytest.mark.usefixtures("network")
-@BOTH
-async def test_a_right_that_ends_while_it_is_added_takes_it_off_again(vip: Vip) -> None:
-    left = iter([1.0])
+@BOTH_FAMILIES
+async def test_vip_is_removed_if_the_lease_expires_during_assignment(vip: Vip) -> None:
+    lifetimes = iter([1.0])
 
     def lifetime() -> float:
-        seconds = next(left, None)
+        seconds = next(lifetimes, None)
         if seconds is None:
             raise ActionTooLate("over")
         return seconds
@@ -153,14 +155,14 @@ async def test_a_right_that_ends_while_it_is_added_takes_it_off_again(vip: Vip) 
 
 
 @pytest.mark.usefixtures("network")
-async def test_where_it_goes_is_said_or_found() -> None:
+async def test_interface_must_be_configured_or_found_by_subnet() -> None:
     with pytest.raises(ActionError, match=r"^cannot assign 192.0.2.100: this host has no interface eth7$"):
-        await NetlinkVip(Vip(FOUR.address, "eth7")).assign(GUARD, lambda: 1.0)
+        await NetlinkVip(Vip(IPV4_VIP.address, "eth7")).assign(GUARD, lambda: 1.0)
     with pytest.raises(ActionError, match=r"no interface of this host has an address in 198\.51\.100\.0/24"):
         await NetlinkVip(Vip(ip_interface("198.51.100.7/24"))).probe_conflict()
-    there = Vip(ip_interface("198.51.100.7/24"), "far")
-    await NetlinkVip(there).assign(GUARD, lambda: 5.0)
+    on_far = Vip(ip_interface("198.51.100.7/24"), "far")
+    await NetlinkVip(on_far).assign(GUARD, lambda: 5.0)
     assert "198.51.100.7/24" in ip("addr", "show", "dev", "far")
-    assert await NetlinkVip(there).renew(lambda: 5.0)
-    wrong = Vip(ip_interface("198.51.100.7/24"), "near")
-    assert not await NetlinkVip(wrong).renew(lambda: 5.0)
+    assert await NetlinkVip(on_far).renew(lambda: 5.0)
+    on_near = Vip(ip_interface("198.51.100.7/24"), "near")
+    assert not await NetlinkVip(on_near).renew(lambda: 5.0)

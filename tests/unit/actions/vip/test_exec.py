@@ -19,22 +19,22 @@ SH = "/bin/sh"
 
 
 @pytest.fixture(autouse=True)
-def patience(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Raise the waiting times, so that commands finish even on a busy machine."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 20.0)
     monkeypatch.setattr(vip_exec, "CHECK_WAIT_S", 20.0)
 
 
-def moved(folder: Path, up: str = "touch here", down: str = "rm -f here", check: str = "test -e here") -> ExecVip:
+def exec_vip(directory: Path, up: str = "touch here", down: str = "rm -f here", check: str = "test -e here") -> ExecVip:
     """Return a VIP that is present while the directory contains the file `here`. Its commands explicitly invoke a shell."""
-    commands = {name: (SH, "-c", f"cd {folder}; {script}") for name, script in (("up", up), ("down", down), ("check", check))}
+    commands = {name: (SH, "-c", f"cd {directory}; {script}") for name, script in (("up", up), ("down", down), ("check", check))}
     options = ExecVipOptions.model_validate({"mode": "exec", "address": "192.0.2.100/24", "timeout": 20.0, **commands})
     return ExecVip(Vip(ip_interface("192.0.2.100/24"), "eth0"), options, "pg-main", "pg1")
 
 
-async def test_commands_are_told_what_it_is_about(tmp_path: Path) -> None:
-    one = moved(tmp_path, up="env | grep QUORATE_ | sort > here")
-    await one.assign(GUARD, lambda: 5.0)
+async def test_commands_get_the_vip_details_in_their_environment(tmp_path: Path) -> None:
+    driver = exec_vip(tmp_path, up="env | grep QUORATE_ | sort > here")
+    await driver.assign(GUARD, lambda: 5.0)
     assert (tmp_path / "here").read_text().splitlines() == [
         "QUORATE_ADDRESS=192.0.2.100/24",
         "QUORATE_GROUP=pg-main",
@@ -51,18 +51,18 @@ async def test_commands_are_told_what_it_is_about(tmp_path: Path) -> None:
         ({"check": "exit 3"}, "^vip 192.0.2.100: check /bin/sh exited with code 3$"),
     ],
 )
-async def test_what_goes_wrong_is_one_sentence(tmp_path: Path, scripts: dict[str, str], sentence: str) -> None:
+async def test_each_command_failure_has_a_one_line_message(tmp_path: Path, scripts: dict[str, str], sentence: str) -> None:
     with pytest.raises(ActionError, match=sentence):
-        await moved(tmp_path, **scripts).assign(GUARD, lambda: 5.0)
+        await exec_vip(tmp_path, **scripts).assign(GUARD, lambda: 5.0)
 
 
-async def test_a_check_that_takes_its_time_says_what_it_said_last(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    one = moved(tmp_path, check="test ! -p hold || read x < hold; test -e here")
-    assert not await one.is_present()
+async def test_slow_check_yields_its_previous_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    driver = exec_vip(tmp_path, check="test ! -p hold || read x < hold; test -e here")
+    assert not await driver.is_present()
     monkeypatch.setattr(vip_exec, "CHECK_WAIT_S", 0.01)
     (tmp_path / "here").touch()
-    hold = moved(tmp_path, up=f"mkfifo {tmp_path}/hold")
-    await hold._run("up", hold._options.up)
-    assert not await one.is_present()
+    fifo_maker = exec_vip(tmp_path, up=f"mkfifo {tmp_path}/hold")
+    await fifo_maker._run("up", fifo_maker._options.up)
+    assert not await driver.is_present()
     await asyncio.to_thread((tmp_path / "hold").write_text, "go on\n")  # waits until the check reads it
-    await eventually_async(one.is_present)
+    await eventually_async(driver.is_present)

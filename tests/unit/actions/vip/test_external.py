@@ -13,84 +13,84 @@ from tests.guards import GUARD
 from tests.polling import eventually_async
 
 
-class Slow(ExternalVip):
+class SlowVip(ExternalVip):
     """A VIP whose operations wait until the test sets `may_finish`, and then fail with `fault` if that is set."""
 
     def __init__(self) -> None:
         super().__init__(Vip(ip_interface("192.0.2.100/24")))
-        self.here: bool | None = False
-        self.done = asyncio.Event()
+        self.assigned: bool | None = False
+        self.may_finish = asyncio.Event()
         self.fault = ""
-        self.begun: list[str] = []
+        self.started: list[str] = []
 
     async def is_assigned(self) -> bool:
-        if self.here is None:
+        if self.assigned is None:
             raise ActionError("nobody can say")
-        return self.here
+        return self.assigned
 
-    async def _move(self, what: str, *, here: bool) -> None:
-        self.begun.append(what)
-        await self.done.wait()
+    async def _move(self, operation: str, *, assigned: bool) -> None:
+        self.started.append(operation)
+        await self.may_finish.wait()
         if self.fault:
             raise ActionError(self.fault)
-        self.here = here
+        self.assigned = assigned
 
     async def assign_address(self) -> None:
-        await self._move("bring", here=True)
+        await self._move("bring", assigned=True)
 
     async def remove_address(self) -> None:
-        await self._move("send away", here=False)
+        await self._move("send away", assigned=False)
 
 
 @pytest.fixture
-def slow(monkeypatch: pytest.MonkeyPatch) -> Slow:
+def vip(monkeypatch: pytest.MonkeyPatch) -> SlowVip:
     monkeypatch.setattr(vip_moved, "WAIT_S", 0.01)
-    return Slow()
+    return SlowVip()
 
 
-async def test_what_takes_its_time_holds_up_nobody_and_is_begun_once(slow: Slow) -> None:
+async def test_slow_assignment_does_not_block_and_is_started_once(vip: SlowVip) -> None:
     for _ in range(2):
-        await slow.assign(GUARD, lambda: 5.0)
-    assert await slow.is_present(), "an assignment in progress counts as present"
-    slow.done.set()
-    await eventually_async(lambda: slow.here)
-    slow.here = False
-    assert not await slow.is_present()
-    assert slow.begun == ["bring"]
+        await vip.assign(GUARD, lambda: 5.0)
+    assert await vip.is_present(), "an assignment in progress counts as present"
+    vip.may_finish.set()
+    await eventually_async(lambda: vip.assigned)
+    vip.assigned = False
+    assert not await vip.is_present()
+    assert vip.started == ["bring"]
 
 
-async def test_one_that_failed_counts_as_here_only_when_it_is_seen(slow: Slow) -> None:
-    await slow.assign(GUARD, lambda: 5.0)
-    slow.fault = "no such router"
-    slow.done.set()
-    await eventually_async(lambda: slow.problem == "no such router")
-    assert not await slow.is_present()
-    slow.done.clear()
+async def test_after_a_failure_vip_is_present_only_once_it_is_observed(vip: SlowVip) -> None:
+    await vip.assign(GUARD, lambda: 5.0)
+    vip.fault = "no such router"
+    vip.may_finish.set()
+    await eventually_async(lambda: vip.problem == "no such router")
+    assert not await vip.is_present()
+    vip.may_finish.clear()
     with pytest.raises(ActionError, match="no such router"):
-        await slow.assign(GUARD, lambda: 5.0)
-    assert not await slow.is_present()
-    slow.fault = ""
-    slow.done.set()
-    await eventually_async(lambda: not slow.problem)
-    assert await slow.is_present()
+        await vip.assign(GUARD, lambda: 5.0)
+    assert not await vip.is_present()
+    vip.fault = ""
+    vip.may_finish.set()
+    await eventually_async(lambda: not vip.problem)
+    assert await vip.is_present()
 
 
-async def test_one_that_was_lost_counts_as_here_only_when_it_is_seen(slow: Slow) -> None:
-    slow.here = None
+async def test_after_an_unknown_state_vip_is_present_only_once_it_is_observed(vip: SlowVip) -> None:
+    vip.assigned = None
     with pytest.raises(ActionError, match="nobody can say"):
-        await slow.is_present()
+        await vip.is_present()
     with pytest.raises(ActionError, match="nobody can say"):
-        await slow.assign(GUARD, lambda: 5.0)
-    slow.done.set()
-    await slow.assign(GUARD, lambda: 5.0)
-    assert await slow.is_present()
+        await vip.assign(GUARD, lambda: 5.0)
+    vip.may_finish.set()
+    await vip.assign(GUARD, lambda: 5.0)
+    assert await vip.is_present()
 
 
-async def test_a_drop_ends_what_brings_it_and_says_when_it_is_not_over(slow: Slow) -> None:
-    await slow.assign(GUARD, lambda: 5.0)
+async def test_remove_cancels_the_assignment_and_reports_while_it_is_unfinished(vip: SlowVip) -> None:
+    await vip.assign(GUARD, lambda: 5.0)
     with pytest.raises(ActionError, match=r"^vip 192\.0\.2\.100 is still being removed$"):
-        await slow.remove()
-    slow.done.set()
-    await slow.remove()
-    assert slow.begun == ["bring", "send away"]
-    assert not slow.here
+        await vip.remove()
+    vip.may_finish.set()
+    await vip.remove()
+    assert vip.started == ["bring", "send away"]
+    assert not vip.assigned

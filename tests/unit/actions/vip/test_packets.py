@@ -15,8 +15,8 @@ from actions.vip.packets import (
 )
 
 MAC = bytes.fromhex("020000000001")
-OTHER = bytes.fromhex("020000000002")
-OWN = frozenset({MAC})
+OTHER_MAC = bytes.fromhex("020000000002")
+LOCAL_MACS = frozenset({MAC})
 VIP = IPv4Address("192.0.2.100")
 VIP6 = IPv6Address("2001:db8::64")
 
@@ -32,9 +32,9 @@ def test_an_arp_probe_byte_by_byte() -> None:
 
 def test_arp_announcements_byte_by_byte() -> None:
     request, reply = arp_announcements(MAC, VIP)
-    head = "ffff ffff ffff 0200 0000 0001 0806 0001 0800 0604 "
-    assert request.hex(" ", 2) == head + "0001 0200 0000 0001 c000 0264 0000 0000 0000 c000 0264"
-    assert reply.hex(" ", 2) == head + "0002 0200 0000 0001 c000 0264 ffff ffff ffff c000 0264"
+    header = "ffff ffff ffff 0200 0000 0001 0806 0001 0800 0604 "
+    assert request.hex(" ", 2) == header + "0001 0200 0000 0001 c000 0264 0000 0000 0000 c000 0264"
+    assert reply.hex(" ", 2) == header + "0002 0200 0000 0001 c000 0264 ffff ffff ffff c000 0264"
 
 
 def test_a_neighbour_probe_byte_by_byte() -> None:
@@ -58,10 +58,10 @@ def test_a_neighbour_announcement_byte_by_byte() -> None:
     )
 
 
-def test_whoever_claims_an_address_or_probes_for_it_is_a_rival() -> None:
-    request, reply = arp_announcements(OTHER, VIP)
-    assert [arp_conflict(frame, VIP, OWN) for frame in (request, reply, arp_probe(OTHER, VIP))] == [OTHER] * 3
-    assert mac_text(OTHER) == "02:00:00:00:00:02"
+def test_another_hosts_arp_claim_or_probe_is_a_conflict() -> None:
+    request, reply = arp_announcements(OTHER_MAC, VIP)
+    assert [arp_conflict(frame, VIP, LOCAL_MACS) for frame in (request, reply, arp_probe(OTHER_MAC, VIP))] == [OTHER_MAC] * 3
+    assert mac_text(OTHER_MAC) == "02:00:00:00:00:02"
 
 
 @pytest.mark.parametrize(
@@ -69,43 +69,43 @@ def test_whoever_claims_an_address_or_probes_for_it_is_a_rival() -> None:
     [
         *arp_announcements(MAC, VIP),
         arp_probe(MAC, VIP),
-        *arp_announcements(OTHER, IPv4Address("192.0.2.101")),
-        arp_probe(OTHER, IPv4Address("192.0.2.101")),
+        *arp_announcements(OTHER_MAC, IPv4Address("192.0.2.101")),
+        arp_probe(OTHER_MAC, IPv4Address("192.0.2.101")),
         b"",
-        arp_probe(OTHER, VIP)[:41],
-        arp_probe(OTHER, VIP)[:12] + b"\x08\x00" + arp_probe(OTHER, VIP)[14:],
-        arp_probe(OTHER, VIP)[:14] + b"\x00\x06" + arp_probe(OTHER, VIP)[16:],
-        neighbour_announcement(OTHER, VIP6),
+        arp_probe(OTHER_MAC, VIP)[:41],
+        arp_probe(OTHER_MAC, VIP)[:12] + b"\x08\x00" + arp_probe(OTHER_MAC, VIP)[14:],
+        arp_probe(OTHER_MAC, VIP)[:14] + b"\x00\x06" + arp_probe(OTHER_MAC, VIP)[16:],
+        neighbour_announcement(OTHER_MAC, VIP6),
     ],
 )
-def test_nobody_else_is(frame: bytes) -> None:
-    assert arp_conflict(frame, VIP, OWN) is None
+def test_own_unrelated_or_malformed_frame_is_not_an_arp_conflict(frame: bytes) -> None:
+    assert arp_conflict(frame, VIP, LOCAL_MACS) is None
 
 
-def test_a_question_for_the_address_by_somebody_with_another_one_is_no_claim() -> None:
-    asks = arp_probe(OTHER, VIP)
-    asks = asks[:28] + IPv4Address("192.0.2.7").packed + asks[32:]
-    assert arp_conflict(asks, VIP, OWN) is None
+def test_ordinary_arp_request_for_the_address_is_not_a_conflict() -> None:
+    request = arp_probe(OTHER_MAC, VIP)
+    request = request[:28] + IPv4Address("192.0.2.7").packed + request[32:]
+    assert arp_conflict(request, VIP, LOCAL_MACS) is None
 
 
-def test_an_advertisement_by_somebody_else_is_a_rival() -> None:
-    assert neighbour_conflict(neighbour_announcement(OTHER, VIP6)[54:], VIP6, OWN) == OTHER
-    without_option = neighbour_announcement(OTHER, VIP6)[54:78]
-    assert neighbour_conflict(without_option, VIP6, OWN) == bytes(6)
-    other_option = without_option + b"\x01\x01" + bytes(6) + b"\x02\x01" + OTHER
-    assert neighbour_conflict(other_option, VIP6, OWN) == OTHER
-    assert neighbour_conflict(without_option + b"\x01\x00" + bytes(6), VIP6, OWN) == bytes(6)
+def test_another_hosts_neighbour_advertisement_is_a_conflict() -> None:
+    assert neighbour_conflict(neighbour_announcement(OTHER_MAC, VIP6)[54:], VIP6, LOCAL_MACS) == OTHER_MAC
+    without_option = neighbour_announcement(OTHER_MAC, VIP6)[54:78]
+    assert neighbour_conflict(without_option, VIP6, LOCAL_MACS) == bytes(6)
+    other_option = without_option + b"\x01\x01" + bytes(6) + b"\x02\x01" + OTHER_MAC
+    assert neighbour_conflict(other_option, VIP6, LOCAL_MACS) == OTHER_MAC
+    assert neighbour_conflict(without_option + b"\x01\x00" + bytes(6), VIP6, LOCAL_MACS) == bytes(6)
 
 
 @pytest.mark.parametrize(
     "message",
     [
         neighbour_announcement(MAC, VIP6)[54:],
-        neighbour_announcement(OTHER, IPv6Address("2001:db8::65"))[54:],
-        neighbour_probe(OTHER, VIP6)[54:],
+        neighbour_announcement(OTHER_MAC, IPv6Address("2001:db8::65"))[54:],
+        neighbour_probe(OTHER_MAC, VIP6)[54:],
         b"\x88" * 23,
         b"",
     ],
 )
-def test_an_own_echo_another_address_and_a_question_are_none(message: bytes) -> None:
-    assert neighbour_conflict(message, VIP6, OWN) is None
+def test_own_echo_other_address_or_solicitation_is_not_a_conflict(message: bytes) -> None:
+    assert neighbour_conflict(message, VIP6, LOCAL_MACS) is None

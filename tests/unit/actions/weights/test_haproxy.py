@@ -27,13 +27,13 @@ async def test_each_side_gets_its_share_whatever_its_number_of_servers(haproxy, 
     assert await proxy.read() == ProxyState({"blue": 67, "green": 33}, open_requests={"blue": 0, "green": 0})
     await proxy.update({"blue": 95, "green": 5})
     await sides["green"].refuse()
-    found = await answers(haproxy.clients, 200)
-    assert found["blue"] in range(188, 193)
+    results = await answers(haproxy.clients, 200)
+    assert results["blue"] in range(188, 193)
     assert (await proxy.read()).weights == {"blue": 95, "green": 5}
-    assert (await proxy.counters(None)).sides == {"blue": Counters(found["blue"]), "green": Counters(found["503"], found["503"])}
+    assert (await proxy.counters(None)).sides == {"blue": Counters(results["blue"]), "green": Counters(results["503"], results["503"])}
 
 
-async def test_a_sticky_client_leaves_a_side_at_0_whose_open_request_finishes(haproxy, sides):
+async def test_sticky_client_leaves_a_side_with_weight_0_and_open_requests_finish(haproxy, sides):
     proxy = weights_of(haproxy)
     await proxy.update({"blue": 0, "green": 100})
     async with browser(is_sticky=True) as session:
@@ -47,12 +47,12 @@ async def test_a_sticky_client_leaves_a_side_at_0_whose_open_request_finishes(ha
 
 
 def states(haproxy):
-    rows = csv.DictReader(haproxy.said("show stat app 4 -1").strip().splitlines())
+    rows = csv.DictReader(haproxy.run_command("show stat app 4 -1").strip().splitlines())
     return [row["status"] for row in rows]
 
 
 async def test_a_server_that_an_operator_drains_stays_so_until_it_is_set_to_ready(haproxy):
-    haproxy.said("set server app/b2 state drain")
+    haproxy.run_command("set server app/b2 state drain")
     await weights_of(haproxy).update({"blue": 0, "green": 100})
     assert states(haproxy) == ["MAINT", "MAINT", "no check"]
     await weights_of(haproxy).update({"blue": 50, "green": 50})
@@ -60,16 +60,16 @@ async def test_a_server_that_an_operator_drains_stays_so_until_it_is_set_to_read
     assert (await answers(haproxy.clients, 100))["blue"] in range(48, 53)
 
     await weights_of(haproxy).update({"blue": 0, "green": 100})
-    haproxy.said("set server app/b2 state ready")
+    haproxy.run_command("set server app/b2 state ready")
     await weights_of(haproxy).update({"blue": 0, "green": 100})
     await weights_of(haproxy).update({"blue": 100, "green": 0})
     assert states(haproxy) == ["no check", "no check", "MAINT"]
 
 
-async def test_a_side_whose_only_server_is_drained_is_missing(haproxy):
+async def test_side_whose_only_server_is_drained_is_reported_missing(haproxy):
     proxy = weights_of(haproxy)
     await proxy.update({"blue": 50, "green": 50})
-    haproxy.said("set server app/g1 state drain")
+    haproxy.run_command("set server app/g1 state drain")
     state = await proxy.read()
     assert (state.weights, set(state.missing)) == ({"blue": 100, "green": 0}, {"green"})
 

@@ -32,7 +32,7 @@ async def test_weights_are_applied_read_back_and_counted(traefik, sides):
         await proxy.counters(0.25)
 
 
-async def test_a_sticky_client_leaves_a_side_at_0_which_may_then_be_removed(traefik, sides):
+async def test_sticky_client_leaves_a_side_with_weight_0_which_can_then_be_removed(traefik, sides):
     proxy = weights_of(traefik, sticky=True)
     await proxy.update({"blue": 50, "green": 50})
     async with browser(is_sticky=True) as session:

@@ -14,11 +14,11 @@ import pytest
 
 from agent.cli.main import run
 from agent.web.access import Access
-from tests.unit.agent.web.face import Face, serving
+from tests.unit.agent.web.face import FakeAgent, serving
 
 
 @dataclass(frozen=True, slots=True)
-class Ran:
+class CommandResult:
     """The exit code and output of one command line."""
 
     code: int
@@ -26,9 +26,9 @@ class Ran:
     err: str
 
 
-Run = Callable[..., Ran]
+Run = Callable[..., CommandResult]
 
-FILE = """\
+CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: {folder}/store.db}}}}
 state_dir: {folder}/state
 nodes:
@@ -52,39 +52,39 @@ def quorate(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.delenv("QUORATE_NODE", raising=False)
     monkeypatch.delenv("QUORATE_CONFIG", raising=False)
 
-    def call(*argv: str | Path) -> Ran:
+    def call(*argv: str | Path) -> CommandResult:
         capfd.readouterr()
-        code = run([str(word) for word in argv])
-        said = capfd.readouterr()
-        return Ran(code, said.out, said.err)
+        code = run([str(arg) for arg in argv])
+        captured = capfd.readouterr()
+        return CommandResult(code, captured.out, captured.err)
 
     return call
 
 
 @contextmanager
-def running(face: Face, access: Access | None = None) -> Iterator[int]:
+def running_agent(fake_agent: FakeAgent, access: Access | None = None) -> Iterator[int]:
     """Serve the fake agent's API in a separate thread, as a real agent runs in a separate process, and yield its port."""
     started: queue.Queue[tuple[int, asyncio.AbstractEventLoop, asyncio.Event]] = queue.Queue()
 
     async def serve() -> None:
-        async with serving(face, access) as port:
-            ended = asyncio.Event()
-            started.put((port, asyncio.get_running_loop(), ended))
-            await ended.wait()
+        async with serving(fake_agent, access) as port:
+            stop = asyncio.Event()
+            started.put((port, asyncio.get_running_loop(), stop))
+            await stop.wait()
 
     thread = threading.Thread(target=lambda: asyncio.run(serve()), daemon=True)
     thread.start()
-    port, loop, ended = started.get(timeout=240)
+    port, loop, stop = started.get(timeout=240)
     try:
         yield port
     finally:
-        loop.call_soon_threadsafe(ended.set)
+        loop.call_soon_threadsafe(stop.set)
         thread.join(10)
 
 
 @pytest.fixture
-def face() -> Face:
-    return Face()
+def fake_agent() -> FakeAgent:
+    return FakeAgent()
 
 
 @pytest.fixture
@@ -100,13 +100,13 @@ def dead_config(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def config(face: Face, closed_port: int, tmp_path: Path) -> Iterator[Path]:
+def config(fake_agent: FakeAgent, closed_port: int, tmp_path: Path) -> Iterator[Path]:
     """Yield a configuration in which pg1 is reachable and pg2 is down."""
-    with running(face) as port:
+    with running_agent(fake_agent) as port:
         yield write_config(tmp_path, port, closed_port, closed_port)
 
 
-def write_config(folder: Path, pg1: int, pg2: int, closed: int) -> Path:
-    file = folder / "quorate.yaml"
-    file.write_text(FILE.format(folder=folder, pg1=pg1, pg2=pg2, closed=closed), encoding="utf-8")
+def write_config(directory: Path, pg1: int, pg2: int, closed: int) -> Path:
+    file = directory / "quorate.yaml"
+    file.write_text(CONFIG_TEMPLATE.format(folder=directory, pg1=pg1, pg2=pg2, closed=closed), encoding="utf-8")
     return file

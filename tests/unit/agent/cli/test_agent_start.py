@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.agent_start import options_in
+from agent.cli.agent_start import parse_options
 
 ROOT = Path(__file__).parents[4]
 
 
 @pytest.mark.parametrize(
-    ("words", "found"),
+    ("args", "expected"),
     [
         ([], {}),
         (["--config", "/a.yaml", "--node=pg1"], {"config": "/a.yaml", "node": "pg1"}),
@@ -22,13 +22,13 @@ ROOT = Path(__file__).parents[4]
         (["--node", "pg1", "more"], None),
     ],
 )
-def test_the_options_of_an_agent(words: list[str], found: dict[str, str] | None) -> None:
-    assert options_in(words) == found
+def test_agent_options_are_parsed_without_the_full_parser(args: list[str], expected: dict[str, str] | None) -> None:
+    assert parse_options(args) == expected
 
 
-def test_a_mistake_is_told_as_by_any_command(tmp_path: Path) -> None:
-    for words, code, said in ((["--config", str(tmp_path / "none.yaml")], 78, "No such file"), (["--nod", "pg1"], 64, "No such option")):
-        done = subprocess.run(
-            [sys.executable, "-m", "agent", "agent", *words], check=False, capture_output=True, text=True, cwd=ROOT, timeout=240
+def test_agent_start_reports_errors_like_other_commands(tmp_path: Path) -> None:
+    for args, code, message in ((["--config", str(tmp_path / "none.yaml")], 78, "No such file"), (["--nod", "pg1"], 64, "No such option")):
+        process = subprocess.run(
+            [sys.executable, "-m", "agent", "agent", *args], check=False, capture_output=True, text=True, cwd=ROOT, timeout=240
         )
-        assert (done.returncode, said in done.stderr, done.stderr.count("\n")) == (code, True, 1), done.stderr
+        assert (process.returncode, message in process.stderr, process.stderr.count("\n")) == (code, True, 1), process.stderr

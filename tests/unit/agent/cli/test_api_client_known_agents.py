@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.api_client import agents_in
+from agent.cli.api_client import read_known_agents
 
 FILE = """\
 nodes: {pg1: {api: "192.0.2.1:8480"}, pg2: {api: "192.0.2.2:8480", site: b}}
@@ -12,19 +12,19 @@ groups: {main: {anything: at all}, cache: {}}
 """
 
 
-def written(folder: Path, text: str) -> Path:
-    (folder / "quorate.yaml").write_text(text, encoding="utf-8")
-    return folder / "quorate.yaml"
+def write_config(directory: Path, text: str) -> Path:
+    (directory / "quorate.yaml").write_text(text, encoding="utf-8")
+    return directory / "quorate.yaml"
 
 
-def test_a_plain_file_tells_at_a_glance(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    known = agents_in(written(tmp_path, FILE))
-    assert known is not None
-    assert (dict(known.api), known.groups) == ({"pg1": "192.0.2.1:8480", "pg2": "192.0.2.2:8480"}, ("cache", "main"))
+def test_agent_addresses_are_read_without_full_validation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    agents = read_known_agents(write_config(tmp_path, FILE))
+    assert agents is not None
+    assert (dict(agents.api), agents.groups) == ({"pg1": "192.0.2.1:8480", "pg2": "192.0.2.2:8480"}, ("cache", "main"))
     monkeypatch.delenv("QUORATE_NODE", raising=False)
-    assert (known.first("pg2"), known.first(None)) == ("pg2", None)
+    assert (agents.preferred_node("pg2"), agents.preferred_node(None)) == ("pg2", None)
     monkeypatch.setenv("QUORATE_NODE", "pg1")
-    assert known.first(None) == "pg1"
+    assert agents.preferred_node(None) == "pg1"
 
 
 @pytest.mark.parametrize(
@@ -39,6 +39,6 @@ def test_a_plain_file_tells_at_a_glance(tmp_path: Path, monkeypatch: pytest.Monk
         "nodes: {a: ",
     ],
 )
-def test_whatever_needs_a_second_look_is_left_to_the_model(tmp_path: Path, text: str) -> None:
-    assert agents_in(written(tmp_path, text)) is None
-    assert agents_in(tmp_path / "absent.yaml") is None
+def test_unusual_or_invalid_file_needs_full_validation(tmp_path: Path, text: str) -> None:
+    assert read_known_agents(write_config(tmp_path, text)) is None
+    assert read_known_agents(tmp_path / "absent.yaml") is None

@@ -18,13 +18,13 @@ SHIPPED = [CONFIG / "quorate.yaml", *sorted(CONFIG.glob("catalog/*.yaml")), *sor
 runner = CliRunner()
 
 
-def test_check_prints_one_line_for_a_right_file() -> None:
+def test_check_prints_one_line_for_a_valid_file() -> None:
     result = runner.invoke(app, ["check", FILE])
     assert (result.exit_code, result.stdout) == (0, f"{FILE} is valid (3 nodes, 4 checks, 1 group)\n")
 
 
 @pytest.mark.parametrize("file", SHIPPED, ids=lambda file: str(file.relative_to(CONFIG)))
-def test_every_file_that_quorate_ships_is_right_without_a_caution(file: Path) -> None:
+def test_every_shipped_config_is_valid_without_warnings(file: Path) -> None:
     result = runner.invoke(app, ["check", str(file)])
     assert (result.exit_code, result.stderr) == (0, "")
     *site_losses, verdict = result.stdout.splitlines()
@@ -33,7 +33,7 @@ def test_every_file_that_quorate_ships_is_right_without_a_caution(file: Path) ->
 
 
 @pytest.mark.parametrize("command", ["check", "show"])
-def test_a_bad_file_is_raised_with_all_its_problems_for_main_to_print(command: str) -> None:
+def test_invalid_file_raises_configuration_error_with_all_problems(command: str) -> None:
     result = runner.invoke(app, [command, BAD])
     assert isinstance(result.exception, ConfigurationError)
     assert len(result.exception.problems) > 10
@@ -47,12 +47,12 @@ def test_the_file_may_come_from_the_environment() -> None:
     assert missing.problems == ("cannot read /none/quorate.yaml: No such file or directory",)
 
 
-def test_a_node_is_told_what_this_host_lacks() -> None:
+def test_check_with_node_reports_files_missing_on_this_host() -> None:
     assert runner.invoke(app, ["check", "--node", "node1", str(CONFIG / "examples/postgres-local-demo/quorate.yaml")]).exit_code == 0
-    far = str(CONFIG / "examples/postgres-three-hosts/quorate.yaml")
-    lacks = runner.invoke(app, ["check", "--node", "edge1", far]).exception
-    assert isinstance(lacks, ConfigurationError)
-    assert "api.peer_key_file: cannot read /etc/quorate/peer.key: No such file or directory" in lacks.problems
+    three_hosts_config = str(CONFIG / "examples/postgres-three-hosts/quorate.yaml")
+    error = runner.invoke(app, ["check", "--node", "edge1", three_hosts_config]).exception
+    assert isinstance(error, ConfigurationError)
+    assert "api.peer_key_file: cannot read /etc/quorate/peer.key: No such file or directory" in error.problems
 
 
 def test_schema_prints_the_schema() -> None:
@@ -62,7 +62,7 @@ def test_schema_prints_the_schema() -> None:
 @pytest.mark.parametrize(
     ("options", "reader"), [([], yaml.safe_load), (["--output", "json"], json.loads), (["-o", "yaml"], yaml.safe_load)]
 )
-def test_show_prints_the_configuration_in_force(options: list[str], reader) -> None:
+def test_show_prints_the_effective_configuration(options: list[str], reader) -> None:
     tree = reader(runner.invoke(app, ["show", *options, FILE]).stdout)
     assert tree["groups"]["pg-main"]["members"]["pg1"]["port"] == 5433
     assert tree["defaults"]["every"] == "5s"

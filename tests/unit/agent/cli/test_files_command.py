@@ -25,7 +25,7 @@ def test_a_directory_is_written_with_all_its_files(name: str, quorate: Run, tmp_
     assert tree(tmp_path / "new") == tree(ROOT / name)
 
 
-def test_a_changed_file_is_replaced_only_with_force_and_is_kept(quorate: Run, tmp_path: Path) -> None:
+def test_changed_file_is_replaced_only_with_force_and_backed_up(quorate: Run, tmp_path: Path) -> None:
     (tmp_path / "quorate.target").write_text("mine")
     assert quorate("files", "config/systemd", "--to", tmp_path).code == 1
     assert tree(tmp_path) == {Path("quorate.target"): b"mine"}
@@ -37,8 +37,8 @@ def test_a_changed_file_is_replaced_only_with_force_and_is_kept(quorate: Run, tm
 
 
 @pytest.mark.parametrize(
-    ("words", "code"), [(["../cli/main.py"], 64), (["/etc/passwd"], 64), (["alert"], 64), (["alerts", "--to", __file__], 1)]
+    ("args", "code"), [(["../cli/main.py"], 64), (["/etc/passwd"], 64), (["alert"], 64), (["alerts", "--to", __file__], 1)]
 )
-def test_a_wrong_path_is_one_line(words: list[str], code: int, quorate: Run) -> None:
-    ran = quorate("files", *words)
-    assert (ran.code, ran.out, ran.err.count("\n")) == (code, "", 1)
+def test_invalid_path_prints_one_error_line(args: list[str], code: int, quorate: Run) -> None:
+    result = quorate("files", *args)
+    assert (result.code, result.out, result.err.count("\n")) == (code, "", 1)

@@ -11,30 +11,30 @@ from agent.cli import gate_command
 from agent.cli.gate_command import gate_lines
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.reporting.samples import WALL_S, document, gate_closed
-from tests.unit.agent.web.face import Face
+from tests.unit.agent.web.face import FakeAgent
 
 GATES = "gates: {ha: {needs: [answers, silent]}}\n"
 
 
 @pytest.fixture
-def gated(config: Path) -> Path:
+def gate_config(config: Path) -> Path:
     """Return a configuration with a gate, in which pg1 is reachable."""
     config.write_text(config.read_text() + GATES)
     return config
 
 
-def show(face: Face, state: str) -> None:
-    face.document = replace(document(), gates=(replace(gate_closed(), state=state),))
+def set_gate_state(fake_agent: FakeAgent, state: str) -> None:
+    fake_agent.document = replace(document(), gates=(replace(gate_closed(), state=state),))
 
 
 @pytest.mark.parametrize(("state", "code"), [("open", 0), ("closed", 1), ("unknown", 3), ("ajar", 3)])
-def test_its_exit_code_is_the_answer(state: str, code: int, quorate: Run, gated: Path, face: Face) -> None:
-    show(face, state)
-    ran = quorate("gate", "ha", "--config", gated, "--node", "pg1")
-    assert (ran.code, ran.err) == (code, "")
-    assert ran.out.startswith(f"gate ha has been {state} ")
-    told = quorate("gate", "ha", "--config", gated, "--output", "json")
-    assert (told.code, json.loads(told.out)["state"]) == (code, state)
+def test_exit_code_reflects_the_gate_state(state: str, code: int, quorate: Run, gate_config: Path, fake_agent: FakeAgent) -> None:
+    set_gate_state(fake_agent, state)
+    result = quorate("gate", "ha", "--config", gate_config, "--node", "pg1")
+    assert (result.code, result.err) == (code, "")
+    assert result.out.startswith(f"gate ha has been {state} ")
+    json_result = quorate("gate", "ha", "--config", gate_config, "--output", "json")
+    assert (json_result.code, json.loads(json_result.out)["state"]) == (code, state)
 
 
 def test_the_hint_to_run_a_check_again_is_given_once() -> None:
@@ -48,53 +48,53 @@ def test_the_hint_to_run_a_check_again_is_given_once() -> None:
     assert (text.count("quorate check"), text.count("Start the agent"), "east" in text) == (1, 1, False)
 
 
-def sleeping(then: dict[int, Callable[[], None]]) -> Callable[[float], None]:
+def scripted_sleep(actions: dict[int, Callable[[], None]]) -> Callable[[float], None]:
     """Return a replacement for time.sleep that runs `actions[n]` on its nth call."""
-    pauses = 0
+    calls = 0
 
     def sleep(_: float) -> None:
-        nonlocal pauses
-        pauses += 1
-        then.get(pauses, lambda: None)()
+        nonlocal calls
+        calls += 1
+        actions.get(calls, lambda: None)()
 
     return sleep
 
 
-def test_it_waits_until_the_gate_is_open(quorate: Run, gated: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:
-    steps = {2: lambda: show(face, "unknown"), 4: lambda: show(face, "open")}
-    monkeypatch.setattr(gate_command.time, "sleep", sleeping(steps))
-    ran = quorate("gate", "ha", "--wait", "75m", "--config", gated, "--node", "pg1")
-    assert (ran.code, ran.out.count("\n"), ran.out.startswith("gate ha has been open")) == (0, 4, True)
+def test_wait_returns_when_the_gate_opens(quorate: Run, gate_config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = {2: lambda: set_gate_state(fake_agent, "unknown"), 4: lambda: set_gate_state(fake_agent, "open")}
+    monkeypatch.setattr(gate_command.time, "sleep", scripted_sleep(steps))
+    result = quorate("gate", "ha", "--wait", "75m", "--config", gate_config, "--node", "pg1")
+    assert (result.code, result.out.count("\n"), result.out.startswith("gate ha has been open")) == (0, 4, True)
     need = next(need for need in gate_closed().needs if need.blocks)
-    changes = [line.split(":")[0].split()[2:] for line in ran.err.splitlines()]
+    changes = [line.split(":")[0].split()[2:] for line in result.err.splitlines()]
     assert changes == [["gate", "ha", "is", "closed"], [need.name, "is", "unhealthy"], ["gate", "ha", "is", "unknown"]]
 
 
-def test_it_waits_no_longer_than_it_was_told(quorate: Run, gated: Path) -> None:
-    ran = quorate("gate", "ha", "--wait", "10ms", "--config", gated, "--node", "pg1")
-    assert (ran.code, "closed" in ran.out) == (1, True)
+def test_wait_exits_1_when_the_timeout_expires(quorate: Run, gate_config: Path) -> None:
+    result = quorate("gate", "ha", "--wait", "10ms", "--config", gate_config, "--node", "pg1")
+    assert (result.code, "closed" in result.out) == (1, True)
 
 
-def test_it_waits_for_agents_too(quorate: Run, dead_config: Path) -> None:
+def test_wait_exits_3_when_no_agent_becomes_reachable(quorate: Run, dead_config: Path) -> None:
     dead_config.write_text(dead_config.read_text() + GATES)
-    ran = quorate("gate", "ha", "--wait", "10ms", "--config", dead_config)
-    assert (ran.code, ran.out, "from any agent" in ran.err) == (3, "", True)
+    result = quorate("gate", "ha", "--wait", "10ms", "--config", dead_config)
+    assert (result.code, result.out, "from any agent" in result.err) == (3, "", True)
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("args", "message"),
     [(["haa"], "haa (did you mean ha?)"), (["ha", "--wait", "75"], "--wait: expected a duration")],
 )
-def test_wrong_words_are_one_line(words: list[str], said: str, quorate: Run, gated: Path) -> None:
-    ran = quorate("gate", *words, "--config", gated)
-    assert (ran.code, ran.out, ran.err.count("\n")) == (64, "", 1)
-    assert said in ran.err
+def test_invalid_arguments_print_one_error_line(args: list[str], message: str, quorate: Run, gate_config: Path) -> None:
+    result = quorate("gate", *args, "--config", gate_config)
+    assert (result.code, result.out, result.err.count("\n")) == (64, "", 1)
+    assert message in result.err
 
 
-def test_who_is_not_answered_does_not_know_that_it_is_closed(quorate: Run, gated: Path, face: Face) -> None:
+def test_rejected_query_reports_the_gate_as_unknown_and_not_closed(quorate: Run, gate_config: Path, fake_agent: FakeAgent) -> None:
     """This happens if the agent has an older configuration, or does not know the token."""
-    face.document = replace(document(), gates=())
-    ran = quorate("gate", "ha", "--config", gated, "--node", "pg1")
-    assert ran.code == 3
-    assert "whether gate ha is open" in ran.err
-    assert "reload" in ran.err
+    fake_agent.document = replace(document(), gates=())
+    result = quorate("gate", "ha", "--config", gate_config, "--node", "pg1")
+    assert result.code == 3
+    assert "whether gate ha is open" in result.err
+    assert "reload" in result.err

@@ -12,7 +12,7 @@ import typer
 from agent import __version__
 from agent.cli import main
 from agent.cli.command_table import COMMANDS
-from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.errors import NoAgentReachable, Refused
 from agent.toolkit.errors import AlreadyRunning, ConfigurationError, CoordinationError, CoordinationRefused, UsageError
 from tests.unit.agent.cli.conftest import Run
 
@@ -20,20 +20,20 @@ pytestmark = pytest.mark.slow
 
 
 def commands() -> Iterator[list[str]]:
-    def below(app: typer.Typer, path: list[str]) -> Iterator[list[str]]:
+    def command_paths(app: typer.Typer, path: list[str]) -> Iterator[list[str]]:
         for command in app.registered_commands:
             assert command.callback is not None
             yield [*path, command.name or command.callback.__name__]
         for group in app.registered_groups:
             assert group.typer_instance is not None
-            yield from below(group.typer_instance, path if not isinstance(group.name, str) else [*path, group.name])
+            yield from command_paths(group.typer_instance, path if not isinstance(group.name, str) else [*path, group.name])
 
-    return below(main._app(COMMANDS), [])
+    return command_paths(main._app(COMMANDS), [])
 
 
-def test_the_commands_of_the_interface_are_there() -> None:
-    found = {" ".join(command) for command in commands()}
-    wanted = {
+def test_all_public_commands_are_registered() -> None:
+    actual = {" ".join(command) for command in commands()}
+    expected = {
         "agent",
         "watchdog",
         "check",
@@ -48,18 +48,18 @@ def test_the_commands_of_the_interface_are_there() -> None:
         "demo",
         "replay",
     }
-    assert wanted | {"config check", "config show", "config schema"} <= found
+    assert expected | {"config check", "config show", "config schema"} <= actual
 
 
 @pytest.mark.parametrize("command", [c for c in commands() if c != ["watchdog"]], ids=" ".join)
 def test_every_command_has_help_with_an_example(command: list[str], quorate: Run) -> None:
-    ran = quorate(*command, "--help")
-    assert ran.code == 0
-    assert "Example: quorate " + " ".join(command) in ran.out
-    assert ran.err == ""
+    result = quorate(*command, "--help")
+    assert result.code == 0
+    assert "Example: quorate " + " ".join(command) in result.out
+    assert result.err == ""
 
 
-def test_version(quorate: Run) -> None:
+def test_version_option_prints_the_version(quorate: Run) -> None:
     assert quorate("--version").out == f"quorate {__version__}\n"
 
 
@@ -73,26 +73,26 @@ def test_version(quorate: Run) -> None:
         (["status", "--output", "xml"], "quorate status --help"),
     ],
 )
-def test_wrong_usage_is_one_line(argv: list[str], sentence: str, quorate: Run) -> None:
-    ran = quorate(*argv)
-    assert (ran.code, ran.out, ran.err.count("\n")) == (64, "", 1)
-    assert sentence in ran.err
+def test_usage_error_prints_one_line(argv: list[str], sentence: str, quorate: Run) -> None:
+    result = quorate(*argv)
+    assert (result.code, result.out, result.err.count("\n")) == (64, "", 1)
+    assert sentence in result.err
 
 
 def test_without_a_command_the_help_is_shown(quorate: Run) -> None:
-    ran = quorate()
-    assert ran.code == 64
-    assert ran.err.startswith("Usage: quorate")
-    assert "switchover" in ran.err
+    result = quorate()
+    assert result.code == 64
+    assert result.err.startswith("Usage: quorate")
+    assert "switchover" in result.err
 
 
-def test_a_bad_file_is_all_its_problems(quorate: Run, tmp_path: Path) -> None:
+def test_invalid_config_prints_all_its_problems(quorate: Run, tmp_path: Path) -> None:
     file = tmp_path / "quorate.yaml"
     file.write_text("nodes: {pg1: {adress: x}}\ncoordination: {}\n")
-    ran = quorate("status", "--config", file)
-    assert (ran.code, ran.out) == (78, "")
-    assert all(line.startswith(f"{file}:") for line in ran.err.splitlines())
-    assert "address" in ran.err
+    result = quorate("status", "--config", file)
+    assert (result.code, result.out) == (78, "")
+    assert all(line.startswith(f"{file}:") for line in result.err.splitlines())
+    assert "address" in result.err
 
 
 @pytest.mark.parametrize(
@@ -104,14 +104,14 @@ def test_a_bad_file_is_all_its_problems(quorate: Run, tmp_path: Path) -> None:
         (AlreadyRunning("x"), 1),
         (CoordinationRefused("x"), 1),
         (CoordinationError("x"), 3),
-        (NobodyAnswered("x"), 3),
+        (NoAgentReachable("x"), 3),
         (KeyboardInterrupt(), 130),
         (typer.Abort(), 130),
         (BrokenPipeError(), 1),
         (typer.Exit(2), 2),
     ],
 )
-def test_what_becomes_of_errors(error: BaseException, code: int, monkeypatch: pytest.MonkeyPatch, quorate: Run) -> None:
+def test_exceptions_map_to_exit_codes(error: BaseException, code: int, monkeypatch: pytest.MonkeyPatch, quorate: Run) -> None:
     app = typer.Typer()
 
     @app.command()
@@ -119,21 +119,21 @@ def test_what_becomes_of_errors(error: BaseException, code: int, monkeypatch: py
         raise error
 
     monkeypatch.setattr(main, "_app", lambda _: app)
-    ran = quorate()
-    assert ran.code == code
-    assert ran.err.count("\n") == (0 if code in (130, 2) or isinstance(error, BrokenPipeError) else 1)
+    result = quorate()
+    assert result.code == code
+    assert result.err.count("\n") == (0 if code in (130, 2) or isinstance(error, BrokenPipeError) else 1)
 
 
-def test_help_is_quick_to_import() -> None:
+def test_help_imports_no_slow_libraries() -> None:
     program = (
         "import sys; from agent.cli.main import run; run(['--help']); "
         "slow = {'psycopg', 'aiohttp', 'rich', 'prometheus_client', 'structlog'} & set(sys.modules); sys.exit(', '.join(sorted(slow)) or 0)"
     )
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=240, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
+    process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=240, check=False)
+    assert (process.returncode, process.stderr) == (0, "")
 
 
-def test_the_whole_way_as_a_process(tmp_path: Path) -> None:
+def test_exit_codes_of_a_real_process(tmp_path: Path) -> None:
     def code(*argv: str) -> int:
         return subprocess.run([sys.executable, "-m", "agent", *argv], capture_output=True, timeout=240, check=False).returncode
 
@@ -148,23 +148,23 @@ UNFLUSHED = "import sys; from agent.cli import main; main._app = lambda _: lambd
 @pytest.mark.parametrize(
     "argv", [["-m", "agent", "config", "schema"], ["-m", "agent", "--help"], ["-c", UNFLUSHED]], ids=["long", "help", "unflushed"]
 )
-def test_a_reader_that_has_enough_is_no_traceback(argv: list[str]) -> None:
-    reads, writes = os.pipe()
-    os.close(reads)
-    with os.fdopen(writes, "wb") as gone:
-        done = subprocess.run([sys.executable, *argv], stdout=gone, stderr=subprocess.PIPE, timeout=240, check=False)
-    assert (done.returncode, done.stderr) == (1, b"")
+def test_closed_output_pipe_prints_no_traceback(argv: list[str]) -> None:
+    read_fd, write_fd = os.pipe()
+    os.close(read_fd)
+    with os.fdopen(write_fd, "wb") as closed_pipe:
+        process = subprocess.run([sys.executable, *argv], stdout=closed_pipe, stderr=subprocess.PIPE, timeout=240, check=False)
+    assert (process.returncode, process.stderr) == (1, b"")
 
 
-def test_every_command_is_found_by_its_first_word() -> None:
+def test_command_table_matches_the_command_modules() -> None:
     files = [path.stem for path in Path(main.__file__).parent.glob("*.py") if "\napp = typer.Typer(" in path.read_text(encoding="utf-8")]
     assert {command.module for command in COMMANDS} == set(files)
-    summaries = {name: command.get_short_help_str(limit=200) for name, command in main.whole_command().commands.items()}
+    summaries = {name: command.get_short_help_str(limit=200) for name, command in main.full_command_group().commands.items()}
     assert {command.name: command.summary for command in COMMANDS} == summaries
     for command in COMMANDS:
         assert command.name in typer.main.get_group(main._app((command,))).commands
 
 
 def test_the_help_has_every_summary_in_full(quorate: Run) -> None:
-    words = " ".join(quorate("--help").out.split())
-    assert [command.name for command in COMMANDS if f"{command.name} {command.summary}" not in words] == []
+    help_text = " ".join(quorate("--help").out.split())
+    assert [command.name for command in COMMANDS if f"{command.name} {command.summary}" not in help_text] == []

@@ -20,17 +20,17 @@ from agent.group.disk.decision_recorder import build_record
 from agent.toolkit.codec import dumps
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.reporting.samples import NOW, document, gate_closed, leading_view
-from tests.unit.agent.web.face import Face
+from tests.unit.agent.web.face import FakeAgent
 
 ROOT = Path(__file__).parents[4]
 PAGES = ("README.md", "alerts/README.md", "tests/simulation/README.md", *sorted(f"docs/{page.name}" for page in ROOT.glob("docs/*.md")))
-SHOWN = re.compile(r"^ *\$ (.+)$", re.MULTILINE)
-WITHIN_A_LINE = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)$", re.MULTILINE)
-GROUPS = {"backup", "job", "config", "notify", "remediation"}
+PROMPT_LINE = re.compile(r"^ *\$ (.+)$", re.MULTILINE)
+INLINE_COMMAND = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)$", re.MULTILINE)
+COMMAND_GROUPS = {"backup", "job", "config", "notify", "remediation"}
 """Commands that have subcommands."""
-LONG = {"job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "restore", "drill", "rollout", "traffic"}
+HELP_ONLY_COMMANDS = {"job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "restore", "drill", "rollout", "traffic"}
 """Daemons, slow commands and commands that write, as well as any with --site. Only their options are checked; other tests run them."""
-STANDS_FOR: Mapping[str, str] = {
+SUBSTITUTIONS: Mapping[str, str] = {
     **dict.fromkeys(("GROUP", "main", "cache", "redis-cache"), "pg-main"),
     **dict.fromkeys(("NAME", "runners-east", "west"), "answers"),
     "MEMBER": "pg2",
@@ -50,28 +50,30 @@ notifications: {ops: {webhook: {url: "http://127.0.0.1:1/"}}}
 """
 
 
-def shown(page: str) -> Iterator[str]:
+def documented_commands(page: str) -> Iterator[str]:
     """Yield each command on the page, without its comment or output redirection."""
     text = (ROOT / page).read_text(encoding="utf-8")
-    within = (first or second for first, second in WITHIN_A_LINE.findall(text))
-    for command in (*SHOWN.findall(text), *within):
+    inline = (first or second for first, second in INLINE_COMMAND.findall(text))
+    for command in (*PROMPT_LINE.findall(text), *inline):
         yield re.split(r"\s+#\s|\s+>\s|\s&&\s", command)[0].strip()
 
 
-COMMANDS = sorted({command for page in PAGES for command in shown(page) if command.startswith("quorate ")})
+COMMANDS = sorted({command for page in PAGES for command in documented_commands(page) if command.startswith("quorate ")})
 
 
 @cache
-def help_of(*verbs: str) -> str:
-    return subprocess.run([sys.executable, "-m", "agent", *verbs, "--help"], cwd=ROOT, check=True, capture_output=True, text=True).stdout
+def help_of(*command_names: str) -> str:
+    return subprocess.run(
+        [sys.executable, "-m", "agent", *command_names, "--help"], cwd=ROOT, check=True, capture_output=True, text=True
+    ).stdout
 
 
 @pytest.fixture
-def here(config: Path, face: Face, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mapping[str, str]:
+def path_substitutions(config: Path, fake_agent: FakeAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mapping[str, str]:
     """Set up an agent with everything that the manual refers to, and map the manual's file paths to local ones."""
     config.write_text(config.read_text(encoding="utf-8") + SECTIONS, encoding="utf-8")
-    face.document = replace(document(), gates=tuple(replace(gate_closed(), name=name, state="open") for name in ("ha", "answers")))
-    face.on_submit = lambda: face.swap_leader() if face.intents else None
+    fake_agent.document = replace(document(), gates=tuple(replace(gate_closed(), name=name, state="open") for name in ("ha", "answers")))
+    fake_agent.on_submit = lambda: fake_agent.swap_leader() if fake_agent.intents else None
     (tmp_path / "records").mkdir()
     view = leading_view()
     record = build_record(Memory(), view, NOW, decide(Memory(), view, NOW), 1_700_000_000.0)
@@ -88,22 +90,22 @@ def here(config: Path, face: Face, tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_command_that_is_shown_works(command: str, quorate: Run, here: Mapping[str, str]) -> None:
-    _, *words = shlex.split(command)
-    verbs = list(takewhile(str.islower, words[:2])) if words[0] in GROUPS else words[:1]
-    options = {word for word in words if word.startswith("--")}
-    if words[0] in LONG or "--site" in words or {*words} == {*verbs, *options}:  # or the manual only mentions it
-        assert not {option for option in options if option not in help_of(*verbs)}
-        assert "usage" in help_of(*verbs).lower()
+def test_documented_command_works(command: str, quorate: Run, path_substitutions: Mapping[str, str]) -> None:
+    _, *args = shlex.split(command)
+    command_names = list(takewhile(str.islower, args[:2])) if args[0] in COMMAND_GROUPS else args[:1]
+    options = {arg for arg in args if arg.startswith("--")}
+    if args[0] in HELP_ONLY_COMMANDS or "--site" in args or {*args} == {*command_names, *options}:  # or the manual only mentions it
+        assert not {option for option in options if option not in help_of(*command_names)}
+        assert "usage" in help_of(*command_names).lower()
         return
-    ran = quorate(*(here.get(word, STANDS_FOR.get(word, word)) for word in words))
-    assert ran.code in (0, 1, 2), ran.err
-    assert "Usage" not in ran.err
+    result = quorate(*(path_substitutions.get(arg, SUBSTITUTIONS.get(arg, arg)) for arg in args))
+    assert result.code in (0, 1, 2), result.err
+    assert "Usage" not in result.err
 
 
-def test_the_smallest_file_is_right(quorate: Run, tmp_path: Path) -> None:
+def test_minimal_documented_configuration_is_valid(quorate: Run, tmp_path: Path) -> None:
     page = (ROOT / "docs" / "configuration.md").read_text(encoding="utf-8")
     file = tmp_path / "quorate.yaml"
     file.write_text(re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0], encoding="utf-8")
-    ran = quorate("config", "check", file)
-    assert (ran.code, ran.out) == (0, f"{file} is valid (1 node, 1 check, 0 groups)\n")
+    result = quorate("config", "check", file)
+    assert (result.code, result.out) == (0, f"{file} is valid (1 node, 1 check, 0 groups)\n")

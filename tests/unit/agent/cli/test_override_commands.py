@@ -20,26 +20,29 @@ from agent.toolkit.errors import CoordinationError
 from agent.web import orders
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.cli.test_operator_commands import Terminal
-from tests.unit.agent.web.face import LOSSY_PLAN, Face
+from tests.unit.agent.web.face import LOSSY_PLAN, FakeAgent
 
 FAILOVER = ("failover", "pg-main", "--to", "pg1")
 REINIT = ("reinit", "pg-main", "pg2")
-BOTH = ("--yes", "--accept-data-loss")
+CONFIRM_FLAGS = ("--yes", "--accept-data-loss")
 
 
-def ended(quorate: Run, config: Path, *words: str) -> tuple[int, dict[str, Any]]:
-    ran = quorate(*words, "--config", config, "--output", "json")
-    return ran.code, json.loads(ran.out)
+def run_json(quorate: Run, config: Path, *args: str) -> tuple[int, dict[str, Any]]:
+    command_result = quorate(*args, "--config", config, "--output", "json")
+    return command_result.code, json.loads(command_result.out)
 
 
-def change(face: Face, **changes: Any) -> GroupStatus:
-    group = replace(face.document.groups[0], **changes)
-    face.document = replace(face.document, groups=(group,))
+def change_group(fake_agent: FakeAgent, **changes: Any) -> GroupStatus:
+    group = replace(fake_agent.document.groups[0], **changes)
+    fake_agent.document = replace(fake_agent.document, groups=(group,))
     return group
 
 
-def change_pg2(face: Face, **changes: Any) -> None:
-    change(face, members=tuple(replace(each, **changes) if each.name == "pg2" else each for each in face.document.groups[0].members))
+def change_pg2(fake_agent: FakeAgent, **changes: Any) -> None:
+    change_group(
+        fake_agent,
+        members=tuple(replace(member, **changes) if member.name == "pg2" else member for member in fake_agent.document.groups[0].members),
+    )
 
 
 @pytest.mark.parametrize(
@@ -51,17 +54,17 @@ def change_pg2(face: Face, **changes: Any) -> None:
         (False, "\n", (), "refused"),
         (True, None, ("--yes",), "refused"),
         (True, None, ("--accept-data-loss",), "refused"),
-        (True, None, BOTH, "done"),
-        (True, None, ("--dry-run", *BOTH), "planned"),
+        (True, None, CONFIRM_FLAGS, "done"),
+        (True, None, ("--dry-run", *CONFIRM_FLAGS), "planned"),
         (True, "y\n", ("--yes",), "refused"),
         (True, "pg-main\n", (), "done"),
-        (True, "", BOTH, "done"),
+        (True, "", CONFIRM_FLAGS, "done"),
     ],
 )
 def test_only_a_confirmed_plan_is_submitted(
     quorate: Run,
     config: Path,
-    face: Face,
+    fake_agent: FakeAgent,
     monkeypatch: pytest.MonkeyPatch,
     is_lossy: bool,
     typed: str | None,
@@ -69,16 +72,18 @@ def test_only_a_confirmed_plan_is_submitted(
     outcome: str,
 ) -> None:
     if is_lossy:
-        face.planned = LOSSY_PLAN
+        fake_agent.order_plan = LOSSY_PLAN
     if typed is not None:
         monkeypatch.setattr(sys, "stdin", Terminal(typed))
-    code, result = ended(quorate, config, *FAILOVER, *options)
+    code, result = run_json(quorate, config, *FAILOVER, *options)
     assert (code, result["outcome"]) == (int(outcome == "refused"), outcome)
-    assert face.submitted == [(OrderRequest(OrderKind.FAILOVER, "pg1"), face.planned.token, is_lossy)] * (outcome == "done")
+    assert fake_agent.submitted_orders == [(OrderRequest(OrderKind.FAILOVER, "pg1"), fake_agent.order_plan.token, is_lossy)] * (
+        outcome == "done"
+    )
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ("failover", "pg-main", "--to", "pg9"),
         ("reinit", "pg-mian", "pg2"),
@@ -87,27 +92,29 @@ def test_only_a_confirmed_plan_is_submitted(
         (*REINIT, "--reason", "x" * 301),
     ],
 )
-def test_bad_arguments_are_usage_errors(quorate: Run, dead_config: Path, words: tuple[str, ...]) -> None:
-    assert quorate(*words, *BOTH, "--config", dead_config).code == 64
+def test_bad_arguments_are_usage_errors(quorate: Run, dead_config: Path, args: tuple[str, ...]) -> None:
+    assert quorate(*args, *CONFIRM_FLAGS, "--config", dead_config).code == 64
 
 
-def test_a_refused_plan_is_not_submitted(quorate: Run, config: Path, face: Face) -> None:
-    face.planned = replace(face.planned, order=None, refusal=Refusal("pg2 is the primary"))
-    code, result = ended(quorate, config, *FAILOVER, *BOTH)
-    assert (code, result["sentence"], face.submitted) == (1, "pg2 is the primary", [])
+def test_a_refused_plan_is_not_submitted(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
+    fake_agent.order_plan = replace(fake_agent.order_plan, order=None, refusal=Refusal("pg2 is the primary"))
+    code, result = run_json(quorate, config, *FAILOVER, *CONFIRM_FLAGS)
+    assert (code, result["sentence"], fake_agent.submitted_orders) == (1, "pg2 is the primary", [])
 
 
-def test_an_agent_without_the_route_is_too_old(quorate: Run, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
+def test_agent_without_the_plan_endpoint_is_reported_as_too_old(
+    quorate: Run, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
     async def unknown_route(*_: object) -> None:
         raise web.HTTPNotFound
 
     monkeypatch.setattr(orders, "plan", unknown_route)
-    ran = quorate(*FAILOVER, *BOTH, "--config", request.getfixturevalue("config"))
-    assert (ran.code, "pg1 is too old" in ran.err) == (1, True)
+    command_result = quorate(*FAILOVER, *CONFIRM_FLAGS, "--config", request.getfixturevalue("config"))
+    assert (command_result.code, "pg1 is too old" in command_result.err) == (1, True)
 
 
 @pytest.mark.parametrize(
-    ("words", "withdrawn_as", "code", "outcome"),
+    ("args", "withdrawn_as", "code", "outcome"),
     [
         (FAILOVER, ("refused", "cancelled by anna"), 130, "cancelled"),
         (FAILOVER, ("done", "pg1 holds the lease"), 130, "done"),
@@ -116,32 +123,32 @@ def test_an_agent_without_the_route_is_too_old(quorate: Run, monkeypatch: pytest
     ],
 )
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_during_the_submission_withdraws_all_but_a_rebuild(
+def test_signal_during_submission_withdraws_any_order_except_a_rebuild(
     quorate: Run,
     config: Path,
-    face: Face,
+    fake_agent: FakeAgent,
     monkeypatch: pytest.MonkeyPatch,
-    words: tuple[str, ...],
+    args: tuple[str, ...],
     withdrawn_as: tuple[str, str] | None,
     code: int,
     outcome: str,
     number: signal.Signals,
 ) -> None:
     def interrupt() -> None:
-        face.error = None if withdrawn_as else CoordinationError("no response")
+        fake_agent.error = None if withdrawn_as else CoordinationError("no response")
         os.kill(os.getpid(), number)
 
-    monkeypatch.setattr(override_progress, "WITHDRAW_S", 60.0 if withdrawn_as else 0.1)
-    face.ends_as = None
-    face.on_submit = interrupt
-    face.withdrawn_as = withdrawn_as
-    found, result = ended(quorate, config, *words, *BOTH)
-    assert (found, result["outcome"]) == (code, outcome)
+    monkeypatch.setattr(override_progress, "WITHDRAW_TIMEOUT_S", 60.0 if withdrawn_as else 0.1)
+    fake_agent.request_outcome = None
+    fake_agent.on_submit = interrupt
+    fake_agent.withdrawal_outcome = withdrawn_as
+    exit_code, result = run_json(quorate, config, *args, *CONFIRM_FLAGS)
+    assert (exit_code, result["outcome"]) == (code, outcome)
 
 
-def test_the_result_names_a_diverged_member(quorate: Run, config: Path, face: Face) -> None:
-    change_pg2(face, healthy=False, diverged=Divergence("it has more"))
-    code, result = ended(quorate, config, *FAILOVER, *BOTH)
+def test_the_result_names_a_diverged_member(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
+    change_pg2(fake_agent, healthy=False, diverged=Divergence("it has more"))
+    code, result = run_json(quorate, config, *FAILOVER, *CONFIRM_FLAGS)
     assert (code, [line.rpartition(": ")[2] for line in result["notes"]]) == (0, ["quorate reinit pg-main pg2 --rewind"])
 
 
@@ -154,55 +161,57 @@ def test_the_result_names_a_diverged_member(quorate: Run, config: Path, face: Fa
     ],
 )
 def test_a_new_lease_is_not_yet_success(
-    quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any], code: int
+    quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any], code: int
 ) -> None:
-    monkeypatch.setattr(override_progress, "WAIT_S", 0.1 if code == 3 else 60.0)
-    change(face, **changes)
-    assert ended(quorate, config, *FAILOVER, *BOTH)[0] == code
+    monkeypatch.setattr(override_progress, "REQUEST_TIMEOUT_S", 0.1 if code == 3 else 60.0)
+    change_group(fake_agent, **changes)
+    assert run_json(quorate, config, *FAILOVER, *CONFIRM_FLAGS)[0] == code
 
 
-@pytest.mark.parametrize("words", [FAILOVER, ("recover", "pg-main", "--to", "pg1"), REINIT])
+@pytest.mark.parametrize("args", [FAILOVER, ("recover", "pg-main", "--to", "pg1"), REINIT])
 @pytest.mark.parametrize("problem", ["sync_timeout", "out of memory", "dns db"])
 def test_an_order_has_failed_unless_clients_can_use_the_group(
-    quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...], problem: str
+    quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch, args: tuple[str, ...], problem: str
 ) -> None:
-    unrouted = tuple(replace(member, signposts=(EndpointView("dns db", 3, here=False),)) for member in face.document.groups[0].members)
+    unrouted = tuple(
+        replace(member, signposts=(EndpointView("dns db", 3, here=False),)) for member in fake_agent.document.groups[0].members
+    )
     changes: dict[str, dict[str, Any]] = {
         "sync_timeout": {"is_strict": True, "sync_set": ()},  # the leader has not yet reported the wait
         "out of memory": {"writes": WritesStatus(taken=False, node="pg1", for_s=1.0, sentence="out of memory", cause="out_of_memory")},
         "dns db": {"members": unrouted},
     }
     monkeypatch.setattr(client_access, "VERIFY_TIMEOUT_S", 0.1)
-    monkeypatch.setattr(override_progress, "WAIT_S", 5.0)
-    change(face, **changes[problem])
-    code, result = ended(quorate, config, *words, *BOTH)
+    monkeypatch.setattr(override_progress, "REQUEST_TIMEOUT_S", 5.0)
+    change_group(fake_agent, **changes[problem])
+    code, result = run_json(quorate, config, *args, *CONFIRM_FLAGS)
     assert (code, result["outcome"], problem in result["sentence"]) == (1, "failed", True)
 
 
-def test_strict_mode_fails_at_once_if_no_standby_can_stream(quorate: Run, config: Path, face: Face) -> None:
-    change(face, sync_set=(), writes=WritesStatus(taken=False, node="pg1", for_s=1.0, cause="no_standby"))
-    change_pg2(face, healthy=False, receiving=False, diverged=Divergence("it has more"))
-    ran = quorate(*FAILOVER, *BOTH, "--config", config)
-    assert (ran.code, "waiting:" in ran.err) == (1, False)
-    assert "systemctl reload quorate-agent" in ran.out
-    assert "quorate reinit pg-main pg2" in ran.out
+def test_strict_mode_fails_at_once_if_no_standby_can_stream(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
+    change_group(fake_agent, sync_set=(), writes=WritesStatus(taken=False, node="pg1", for_s=1.0, cause="no_standby"))
+    change_pg2(fake_agent, healthy=False, receiving=False, diverged=Divergence("it has more"))
+    command_result = quorate(*FAILOVER, *CONFIRM_FLAGS, "--config", config)
+    assert (command_result.code, "waiting:" in command_result.err) == (1, False)
+    assert "systemctl reload quorate-agent" in command_result.out
+    assert "quorate reinit pg-main pg2" in command_result.out
 
 
 @pytest.mark.parametrize("changes", [{"upstream": "pg3"}, {"is_reachable": False}])
 def test_a_rebuilt_member_must_be_known_to_stream_from_the_leader(
-    quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any]
+    quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any]
 ) -> None:
-    monkeypatch.setattr(override_progress, "WAIT_S", 1.0)
+    monkeypatch.setattr(override_progress, "REQUEST_TIMEOUT_S", 1.0)
     monkeypatch.setattr(client_access, "VERIFY_TIMEOUT_S", 0.1)
-    change_pg2(face, healthy=False, **changes)
-    assert ended(quorate, config, *REINIT, *BOTH)[0] == 3
+    change_pg2(fake_agent, healthy=False, **changes)
+    assert run_json(quorate, config, *REINIT, *CONFIRM_FLAGS)[0] == 3
 
 
 def test_a_rebuild_shows_its_progress_and_ends_only_when_the_member_streams(
-    quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch
+    quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert quorate(*REINIT, "--yes", "--config", config).code == 0
-    monkeypatch.setattr(override_progress, "WAIT_S", 1.0)
-    change_pg2(face, receiving=False, rebuild=RebuildProgress("copying", 1 << 30, 4 << 30))
-    ran = quorate(*REINIT, "--yes", "--config", config)
-    assert (ran.code, ran.err.count("pg2: copying, 1.0 GiB of 4.0 GiB (25%)")) == (3, 1)
+    monkeypatch.setattr(override_progress, "REQUEST_TIMEOUT_S", 1.0)
+    change_pg2(fake_agent, receiving=False, rebuild=RebuildProgress("copying", 1 << 30, 4 << 30))
+    command_result = quorate(*REINIT, "--yes", "--config", config)
+    assert (command_result.code, command_result.err.count("pg2: copying, 1.0 GiB of 4.0 GiB (25%)")) == (3, 1)

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli.main import run
-from agent.cli.sentinel_command import told
+from agent.cli.sentinel_command import parse_event
 from agent.demo.throwaway_postgres import free_port
 from agent.toolkit.errors import UsageError
 
@@ -16,7 +16,7 @@ nodes: {{r1: {{api: "127.0.0.1:{port}"}}}}
 
 
 @pytest.mark.parametrize(
-    ("words", "master"),
+    ("args", "master"),
     [
         (["+switch-master", "mymaster 192.0.2.1 6379 192.0.2.2 6379"], "mymaster"),
         (["-odown", "master mymaster 192.0.2.1 6379"], "mymaster"),
@@ -29,25 +29,25 @@ nodes: {{r1: {{api: "127.0.0.1:{port}"}}}}
         (["mymaster", "leader", "start", "192.0.2.1", "6379", "192.0.2.2", "6379"], "mymaster"),
     ],
 )
-def test_both_conventions(words: list[str], master: str) -> None:
-    said = told(words)
-    assert said[0] == master
-    assert words[1] in said[1]
+def test_master_name_is_parsed_from_both_script_formats(args: list[str], master: str) -> None:
+    parsed = parse_event(args)
+    assert parsed[0] == master
+    assert args[1] in parsed[1]
 
 
-def test_the_second_says_where_the_master_goes() -> None:
-    said = told(["m", "observer", "start", "192.0.2.1", "6379", "192.0.2.2", "6380"])
-    assert said == ("m", "Sentinel (observer) is moving m from 192.0.2.1:6379 to 192.0.2.2:6380")
+def test_reconfig_event_names_the_old_and_new_address() -> None:
+    parsed = parse_event(["m", "observer", "start", "192.0.2.1", "6379", "192.0.2.2", "6380"])
+    assert parsed == ("m", "Sentinel (observer) is moving m from 192.0.2.1:6379 to 192.0.2.2:6380")
 
 
-@pytest.mark.parametrize("words", [[], ["+odown"], ["a", "b"], ["a"] * 6, ["a"] * 8])
-def test_anything_else_is_wrong_usage(words: list[str]) -> None:
+@pytest.mark.parametrize("args", [[], ["+odown"], ["a", "b"], ["a"] * 6, ["a"] * 8])
+def test_other_arguments_are_a_usage_error(args: list[str]) -> None:
     with pytest.raises(UsageError, match="EVENT TEXT"):
-        told(words)
+        parse_event(args)
 
 
 @pytest.mark.parametrize("event", ["-odown", "-cmd-link", "-help-me", "+tilt", "-tilt"])
-def test_without_an_agent_it_is_to_be_run_again(event: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unreachable_agent_exits_1_so_that_sentinel_retries(event: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """An event that begins with a dash must not be parsed as an option."""
     file = tmp_path / "f.yaml"
     file.write_text(FILE.format(port=free_port()))

@@ -18,42 +18,42 @@ BROKEN = Violation("single-writer", "a and b take writes at once", ("a: turn", "
 
 
 @pytest.fixture
-def found(monkeypatch: pytest.MonkeyPatch) -> list[ExplorationResult]:
-    answers: list[ExplorationResult] = []
+def explorer_results(monkeypatch: pytest.MonkeyPatch) -> list[ExplorationResult]:
+    results: list[ExplorationResult] = []
     monkeypatch.setattr(interleavings, "CONFIGURATIONS", interleavings.CONFIGURATIONS[:1])
-    monkeypatch.setattr(interleavings, "explore", lambda _configuration, _limit: answers[0])
-    return answers
+    monkeypatch.setattr(interleavings, "explore", lambda _configuration, _limit: results[0])
+    return results
 
 
-def test_what_was_covered_is_said_exactly(found: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
-    found.append(explored())
+def test_exploration_coverage_is_printed(explorer_results: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
+    explorer_results.append(explored())
     assert run(["simulate", "--interleavings", "120"]) == 0
-    said = capsys.readouterr().out
-    for words in ("a calm pair", "14 steps", "a 7, b 6", "120", "300", "nothing"):
-        assert words in said
+    output = capsys.readouterr().out
+    for text in ("a calm pair", "14 steps", "a 7, b 6", "120", "300", "nothing"):
+        assert text in output
 
 
-def test_what_broke_is_shown_with_its_schedule(found: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
-    found.append(explored(violation=BROKEN))
+def test_violation_is_shown_with_its_schedule(explorer_results: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
+    explorer_results.append(explored(violation=BROKEN))
     assert run(["simulate", "--interleavings", "120"]) == 1
-    said = capsys.readouterr().out
-    assert "a and b take writes at once" in said
-    assert "  b: turn" in said
+    output = capsys.readouterr().out
+    assert "a and b take writes at once" in output
+    assert "  b: turn" in output
 
 
-def test_as_json(found: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
-    found.append(explored(violation=BROKEN))
+def test_json_output_has_violations_and_depth(explorer_results: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
+    explorer_results.append(explored(violation=BROKEN))
     assert run(["simulate", "--interleavings", "120", "--output", "json"]) == 1
-    said = json.loads(capsys.readouterr().out)
-    assert (said["violations"], said["interleavings"][0]["depth"]) == (1, 14)
+    output = json.loads(capsys.readouterr().out)
+    assert (output["violations"], output["interleavings"][0]["depth"]) == (1, 14)
 
 
-def test_only_what_left_nothing_to_try_is_called_all() -> None:
+def test_only_a_complete_exploration_is_labelled_all() -> None:
     table = simulation_view.table([explored(), explored(is_complete=True)])
     assert list(table.columns[1].cells) == ["14 steps", "all"]
 
 
-def test_the_real_explorer_answers_in_this_form(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_real_explorer_output_is_rendered(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(interleavings, "CONFIGURATIONS", interleavings.CONFIGURATIONS[:1])
     assert run(["simulate", "--interleavings", "150"]) == 0
     assert interleavings.CONFIGURATIONS[0].name in capsys.readouterr().out

@@ -27,140 +27,142 @@ from agent.reporting.verdict import with_verdict
 from tests.unit.agent.reporting.samples import WALL_S, check_status, document, ha
 
 
-def text(shown: StatusDocument, only: str | None = None, *, columns: int = 200, details: bool = True) -> str:
+def text(status: StatusDocument, only: str | None = None, *, columns: int = 200, details: bool = True) -> str:
     screen = Console(width=columns, markup=False, color_system=None, emoji=False)
     with screen.capture() as captured:
-        screen.print(render(shown, only, columns=columns, details=details))
+        screen.print(render(status, only, columns=columns, details=details))
     return captured.get()
 
 
-def changed(**changes: object) -> StatusDocument:
+def with_group_changes(**changes: object) -> StatusDocument:
     group: GroupStatus = replace(document().groups[0], **changes)  # type: ignore[arg-type]
     return replace(document(), groups=(with_verdict(group, "pg1"),))
 
 
-def test_a_group_that_is_well_shows_no_rule_and_no_zero_and_fits_a_small_screen() -> None:
-    well = changed(writes=WritesStatus(taken=True, node="pg1", for_s=42.0))
-    shown = text(well, columns=80, details=False)
-    assert shown.startswith("pg-main: healthy")
-    assert all(len(line.rstrip()) <= 80 for line in shown.splitlines())
-    assert not {"Renew", "epoch", "0", "0 B", "fencing", "pg-alive"} & set(shown.replace("\n", " ").split(" "))
-    assert "2 checks are healthy" in shown
-    ill = replace(well, checks=(check_status(), check_status("gateway", "tcp", "unhealthy")))
-    assert [line.split()[:2] for line in text(ill, columns=80, details=False).splitlines()[-2:]] == [
+def test_healthy_group_omits_details_and_fits_80_columns() -> None:
+    healthy = with_group_changes(writes=WritesStatus(taken=True, node="pg1", for_s=42.0))
+    output = text(healthy, columns=80, details=False)
+    assert output.startswith("pg-main: healthy")
+    assert all(len(line.rstrip()) <= 80 for line in output.splitlines())
+    assert not {"Renew", "epoch", "0", "0 B", "fencing", "pg-alive"} & set(output.replace("\n", " ").split(" "))
+    assert "2 checks are healthy" in output
+    unhealthy = replace(healthy, checks=(check_status(), check_status("gateway", "tcp", "unhealthy")))
+    assert [line.split()[:2] for line in text(unhealthy, columns=80, details=False).splitlines()[-2:]] == [
         ["gateway", "unhealthy"],
         ["1", "other"],
     ]
 
 
-def test_a_cluster_that_was_not_seen_yet_has_no_node_count() -> None:
-    alone = replace(ha(), enabled=False, secondary=None, primary=CloudspacePlace(), available_nodes=(None,), differences=())
-    said = "HA disabled. primary cluster: node count unknown"
-    assert said in text(replace(document(), ha=alone)).splitlines()
+def test_unseen_cluster_has_an_unknown_node_count() -> None:
+    single_cluster = replace(ha(), enabled=False, secondary=None, primary=CloudspacePlace(), available_nodes=(None,), differences=())
+    expected = "HA disabled. primary cluster: node count unknown"
+    assert expected in text(replace(document(), ha=single_cluster)).splitlines()
 
 
-def test_only_one_group_without_the_checks() -> None:
+def test_selecting_a_group_hides_checks_and_other_groups() -> None:
     assert "pg-alive" not in text(document(), "pg-main")
     assert "west" not in text(document(), "pg-main")
     assert "leader pg1" not in text(document(), "other")
 
 
-def test_what_is_wrong_stands_out() -> None:
+def test_pause_missing_fences_and_unreachable_coordinator_are_highlighted() -> None:
     reasons = (ReasonStatus("paused", "the group is paused"), ReasonStatus("no_heir", "no member could take over"))
     blocking = tuple(reason.sentence for reason in reasons)
-    paused = text(changed(paused=True, blocking=blocking, reasons=reasons, failover_possible=False))
+    paused = text(with_group_changes(paused=True, blocking=blocking, reasons=reasons, failover_possible=False))
     assert "PAUSED" in paused
     assert "no member could take over" in paused
     assert paused.lower().count("paused") == 1, "the pause is mentioned once"
     fences = replace(document().groups[0].fences, standing=(), refused="its deadline passed")
-    unfenced = text(changed(fences=fences))
+    unfenced = text(with_group_changes(fences=fences))
     assert "not in place: seal, watchdog" in unfenced
     assert "armed: its deadline passed" in unfenced
-    blind = replace(document(), coordination=replace(document().coordination, up=False))
-    assert "UNREACHABLE" in text(blind)
+    without_coordinator = replace(document(), coordination=replace(document().coordination, up=False))
+    assert "UNREACHABLE" in text(without_coordinator)
 
 
-def test_a_host_that_cannot_lease_its_port_says_why() -> None:
-    without = replace(document().groups[0].fences, kernel_problem="no right")
-    assert "seal+watchdog (no kernel fence: no right)" in " ".join(text(changed(fences=without)).split())
-    assert "! the kernel fence" not in text(changed(fences=without)), "with `fence: auto` it is optional"
-    required = replace(without, required=(FenceLayer.KERNEL,))
-    assert "! the kernel fence is not armed: no right" in text(changed(fences=required))
+def test_missing_kernel_fence_is_shown_with_its_reason() -> None:
+    no_kernel_fence = replace(document().groups[0].fences, kernel_problem="no right")
+    assert "seal+watchdog (no kernel fence: no right)" in " ".join(text(with_group_changes(fences=no_kernel_fence)).split())
+    assert "! the kernel fence" not in text(with_group_changes(fences=no_kernel_fence)), "with `fence: auto` it is optional"
+    required = replace(no_kernel_fence, required=(FenceLayer.KERNEL,))
+    assert "! the kernel fence is not armed: no right" in text(with_group_changes(fences=required))
 
 
-def test_for_whom_commits_wait_is_said_by_name() -> None:
+def test_sync_wait_names_the_unresponsive_standbys() -> None:
     assert "no response" not in text(document())
-    waits = text(changed(sync_wait=SyncWaitStatus(("pg2",), 1.44, 1.56)))
+    waits = text(with_group_changes(sync_wait=SyncWaitStatus(("pg2",), 1.44, 1.56)))
     assert "pg2 for 1.4 s; it leaves the sync set in 1.6 s" in waits
-    late = text(changed(sync_wait=SyncWaitStatus(("pg2", "pg3"), 7.0, 0.0)))
+    late = text(with_group_changes(sync_wait=SyncWaitStatus(("pg2", "pg3"), 7.0, 0.0)))
     assert "pg2, pg3 for 7.0 s; it leaves the sync set as soon as" in late
 
 
-def test_what_is_not_known_is_a_dash() -> None:
-    unknown = text(changed(leader=None, epoch=None, lease_remaining_s=None, lease_moved_s=None, votes_needed=None, sync_set=None))
+def test_unknown_values_are_shown_as_a_dash() -> None:
+    unknown = text(
+        with_group_changes(leader=None, epoch=None, lease_remaining_s=None, lease_moved_s=None, votes_needed=None, sync_set=None)
+    )
     assert "leader none, epoch -, no lease seen, failover votes 0 of -" in unknown
-    assert "renewed 0.3 s ago" in text(changed(lease_remaining_s=None))
+    assert "renewed 0.3 s ago" in text(with_group_changes(lease_remaining_s=None))
 
 
-def test_the_position_of_redis_is_an_offset() -> None:
-    shown = text(changed(engine="redis"))
-    assert all(part in shown for part in ("Offset", str(0x3000148), "replica"))
-    assert "LSN" not in shown
+def test_redis_position_is_shown_as_an_offset() -> None:
+    output = text(with_group_changes(engine="redis"))
+    assert all(part in output for part in ("Offset", str(0x3000148), "replica"))
+    assert "LSN" not in output
 
 
-def test_data_is_no_markup() -> None:
+def test_data_is_not_interpreted_as_markup() -> None:
     intent = IntentStatus("i1", "switchover", "pg2", "anna [red]", "[/] :smile:", 2.0)
-    assert "anna [red] 2 s ago: [/] :smile:" in text(changed(intents=(intent,), sentence="[bold]x[/bold]"))
-    assert "[bold]x[/bold]" in text(changed(sentence="[bold]x[/bold]"))
+    assert "anna [red] 2 s ago: [/] :smile:" in text(with_group_changes(intents=(intent,), sentence="[bold]x[/bold]"))
+    assert "[bold]x[/bold]" in text(with_group_changes(sentence="[bold]x[/bold]"))
 
 
-def test_what_protects_the_watchdog_is_told_and_what_it_was_refused() -> None:
+def test_granted_and_denied_watchdog_protections_are_shown() -> None:
     assert "watchdog" not in text(document()).splitlines()[1]
-    watched = WatchdogStatus(alive=True, pid=7, memory_locked="yes", real_time="Operation not permitted", oom_protected="yes")
-    line = text(replace(document(), watchdog=watched)).splitlines()[1]
+    watchdog = WatchdogStatus(alive=True, pid=7, memory_locked="yes", real_time="Operation not permitted", oom_protected="yes")
+    line = text(replace(document(), watchdog=watchdog)).splitlines()[1]
     assert line == "watchdog (PID 7): memory locking; no real-time priority (Operation not permitted); OOM protection"
-    fed = replace(watched, real_time="yes", device="yes, /dev/watchdog after 4 s without food")
-    assert text(replace(document(), watchdog=fed)).splitlines()[1].endswith("; device (/dev/watchdog after 4 s without food)")
-    unfed = replace(watched, device="/dev/watchdog cannot be opened: No such file")
-    assert "no device (/dev/watchdog cannot be opened" in text(replace(document(), watchdog=unfed))
+    with_device = replace(watchdog, real_time="yes", device="yes, /dev/watchdog after 4 s without food")
+    assert text(replace(document(), watchdog=with_device)).splitlines()[1].endswith("; device (/dev/watchdog after 4 s without food)")
+    without_device = replace(watchdog, device="/dev/watchdog cannot be opened: No such file")
+    assert "no device (/dev/watchdog cannot be opened" in text(replace(document(), watchdog=without_device))
     assert "systemctl start quorate-watchdog" in text(replace(document(), watchdog=WatchdogStatus(alive=False)))
 
 
-def test_what_is_wrong_with_the_state_folder_stands_above_the_groups() -> None:
+def test_state_directory_problems_are_shown_above_the_groups() -> None:
     full = "the state folder cannot be written (No space left on device)"
     assert text(replace(document(), state_problems=(full,))).splitlines()[1] == f"! {full}"
 
 
-def test_a_group_that_sentinel_fails_over_shows_each_sentinel_in_place_of_lease_and_fences() -> None:
-    one = SentinelStatus("a:1", answers=True, agrees=True, master="r:1", epoch=3, tilted=True, problem="", age_s=0.1)
-    two = SentinelStatus("b:1", answers=False, agrees=False, master=None, epoch=None, tilted=False, problem="it is gone", age_s=0.1)
-    shown = text(changed(sentinels=(one, two)))
-    assert "  leader pg1, epoch 3, Sentinel a:1 in TILT reports master r:1, Sentinel b:1 is unreachable" in shown
-    assert "fencing" not in shown
+def test_sentinel_group_shows_sentinels_instead_of_lease_and_fences() -> None:
+    reachable = SentinelStatus("a:1", answers=True, agrees=True, master="r:1", epoch=3, tilted=True, problem="", age_s=0.1)
+    unreachable = SentinelStatus("b:1", answers=False, agrees=False, master=None, epoch=None, tilted=False, problem="it is gone", age_s=0.1)
+    output = text(with_group_changes(sentinels=(reachable, unreachable)))
+    assert "  leader pg1, epoch 3, Sentinel a:1 in TILT reports master r:1, Sentinel b:1 is unreachable" in output
+    assert "fencing" not in output
 
 
-def test_what_sends_clients_to_the_leader_is_shown_and_what_is_wrong_with_it() -> None:
+def test_client_routing_and_its_problems_are_shown() -> None:
     endpoints = (EndpointView("dns db", 3, here=True), EndpointView("dns rw", 3, here=False, sentence="rw is 192.0.2.12"))
     members = tuple(replace(m, signposts=endpoints if m.name == "pg1" else ()) for m in document().groups[0].members)
-    shown = text(changed(members=members))
-    assert "  ! pg1: dns rw: rw is 192.0.2.12" in shown
-    assert next("dns db" in line and "dns rw" not in line for line in shown.splitlines() if line.startswith("  pg1 "))
+    output = text(with_group_changes(members=members))
+    assert "  ! pg1: dns rw: rw is 192.0.2.12" in output
+    assert next("dns db" in line and "dns rw" not in line for line in output.splitlines() if line.startswith("  pg1 "))
 
 
-def test_what_is_done_about_alerts_is_told_with_the_command_to_agree() -> None:
+def test_open_remediations_are_shown_with_the_approve_command() -> None:
     runs = tuple(
         RemediationStatus(f"r{number}", "shop-hangs", "edge1", "ShopDown", state, sentence, WALL_S - 120)
         for number, (state, sentence) in enumerate((("asks", "a person has to agree"), ("acting on edge1", "")))
     )
-    shown = text(replace(document(), remediations=RemediationsStatus("anna: storage work", runs))).splitlines()
-    assert shown[-3:] == [
+    output = text(replace(document(), remediations=RemediationsStatus("anna: storage work", runs))).splitlines()
+    assert output[-3:] == [
         "! remediations were paused by anna: storage work. To resume: quorate remediation resume",
         "! shop-hangs on edge1 (alert ShopDown, 2 min ago): a person has to agree. To approve: quorate remediation approve r0",
         "! shop-hangs on edge1 (alert ShopDown, 2 min ago): acting on edge1",
     ]
 
 
-def test_a_small_screen_has_the_history_without_what_matters_least() -> None:
+def test_history_drops_less_important_columns_on_a_narrow_screen() -> None:
     entry = HistoryEntry(2, "pg2", "pg1", HistoryReason.CRASHED, WALL_S - 1, WALL_S, 0.64, 3, 0, "pg1 gave up: its service crashed")
     pause = replace(entry, reason=HistoryReason.PAUSED, duration_s=0.0, sentence="anna: storage work")
     for columns, titles in ((80, ["Downtime", "Details"]), (200, ["lost", "Epoch", "TL", "Details"])):
@@ -175,14 +177,14 @@ def test_a_small_screen_has_the_history_without_what_matters_least() -> None:
 
 def test_last_errors_replay_lag_and_warnings_are_shown_as_text() -> None:
     members = tuple(replace(m, last_error=f"[bold]{m.name} failed", replay_lag_bytes=3 << 20) for m in document().groups[0].members)
-    shown = text(changed(members=members, warnings=("slot [cdc] is lost",)), details=False)
-    assert all(words in shown for words in ("last error on pg2: [bold]pg2 failed", "3.0 MiB", "warning: slot [cdc] is lost"))
+    output = text(with_group_changes(members=members, warnings=("slot [cdc] is lost",)), details=False)
+    assert all(part in output for part in ("last error on pg2: [bold]pg2 failed", "3.0 MiB", "warning: slot [cdc] is lost"))
 
 
 def test_missing_fences_are_a_problem_only_outside_a_pause() -> None:
     fences = replace(document().groups[0].fences, required=(FenceLayer.SEAL,), standing=())
-    assert "seal" in text(changed(fences=fences), details=False)
-    assert "seal" not in text(changed(fences=fences, paused=True), details=False)
+    assert "seal" in text(with_group_changes(fences=fences), details=False)
+    assert "seal" not in text(with_group_changes(fences=fences, paused=True), details=False)
 
 
 def test_old_check_results_of_another_node_show_their_age() -> None:

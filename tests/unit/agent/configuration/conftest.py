@@ -46,11 +46,11 @@ def configuration() -> Configuration:
 def problems() -> Problems:
     """Return a function that lists all errors in a configuration text, without the file name. The list is empty if the text is valid."""
 
-    def judged(text: str, environment: Mapping[str, str] = MappingProxyType({})) -> tuple[str, ...]:
+    def list_problems(text: str, environment: Mapping[str, str] = MappingProxyType({})) -> tuple[str, ...]:
         try:
             parse(textwrap.dedent(text), "f", environment)
         except ConfigurationError as error:
             return tuple(problem.removeprefix("f:") for problem in error.problems)
         return ()
 
-    return judged
+    return list_problems

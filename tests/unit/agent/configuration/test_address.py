@@ -15,7 +15,7 @@ from agent.toolkit.errors import ConfigurationError
         ("[2001:db8::1]:8480", ("2001:db8::1", 8480)),
     ],
 )
-def test_an_address_is_host_and_port(address: str, parts: tuple[str, int]) -> None:
+def test_address_is_split_into_host_and_port(address: str, parts: tuple[str, int]) -> None:
     assert host_and_port(address) == parts
 
 
@@ -26,12 +26,12 @@ def test_an_address_is_host_and_port(address: str, parts: tuple[str, int]) -> No
         *("db;}x{:1", "{HOST}:1", "$HOST:1", "192.0.2.256:1", "[:::]:1"),
     ],
 )
-def test_anything_else_is_no_address(address: str) -> None:
+def test_malformed_address_is_rejected(address: str) -> None:
     with pytest.raises(ValueError, match=r"^expected HOST:PORT"):
         host_and_port(address)
 
 
-def test_who_is_only_here() -> None:
+def test_loopback_and_wildcard_hosts_are_local_only() -> None:
     assert all(map(is_local_only, ("127.0.0.1", "::1", "0.0.0.0", "Localhost")))  # noqa: S104 - only a string; nothing binds to it
     assert not any(map(is_local_only, ("192.0.2.1", "db.example.test")))
 

@@ -11,7 +11,7 @@ DAILY = {"schedule": "0 1 * * *"}
 
 
 @pytest.mark.parametrize(
-    ("groups", "wrong"),
+    ("groups", "expected_paths"),
     [
         ({"a": ("postgres", PG), "b": ("postgres", PG), "c": ("redis", RESTIC)}, []),
         ({"a": ("postgres", PG | {"schedules": [DAILY, DAILY | {"timezone": "Asia/Tokyo"}]})}, []),
@@ -25,10 +25,10 @@ DAILY = {"schedule": "0 1 * * *"}
         ({"taken": ("postgres", PG)}, ["checks.taken-backup"]),
     ],
 )
-def test_the_keys_that_are_reported(groups, wrong):
+def test_invalid_backup_settings_are_reported_at_their_keys(groups, expected_paths):
     sections = {
         name: Group.model_validate({"engine": engine, "members": {"n1": {}}, "backups": backups})
         for name, (engine, backups) in groups.items()
     }
     configuration = Configuration.model_construct(groups=sections, checks={"taken-backup": None})
-    assert [".".join(map(str, problem.path)) for problem in backup_problems(configuration)] == wrong
+    assert [".".join(map(str, problem.path)) for problem in backup_problems(configuration)] == expected_paths

@@ -16,14 +16,14 @@ KEY = {"peer_key_file": "/etc/quorate/peer.key"}
 def configuration(
     lease: dict[str, Any] | None = None, *, api: dict[str, Any] | None = None, members: str = "abc", local: bool = False
 ) -> Configuration:
-    where = {"local": {"path": "/var/lib/quorate/c.sqlite"}} if local else {"consul": {}}
+    coordination = {"local": {"path": "/var/lib/quorate/c.sqlite"}} if local else {"consul": {}}
     group = {"engine": "postgres", "members": {name: {} for name in members}, "lease": lease or {}}
     nodes = {name: {"api": f"192.0.2.{number}:8480"} for number, name in enumerate(members, start=1)}
-    return Configuration.model_validate({"coordination": where, "api": api or {}, "nodes": nodes, "groups": {"pg": group}})
+    return Configuration.model_validate({"coordination": coordination, "api": api or {}, "nodes": nodes, "groups": {"pg": group}})
 
 
 @pytest.mark.parametrize(
-    ("given", "absence"),
+    ("config", "expected_reason"),
     [
         (configuration(api=KEY), ""),
         (configuration(), NO_PEER_KEY),
@@ -31,11 +31,11 @@ def configuration(
         (configuration(members="a"), ""),
     ],
 )
-def test_whether_the_holder_asks(given: Configuration, absence: str) -> None:
-    assert failsafe_off_reason(given, "pg") == absence
+def test_reason_why_failsafe_mode_is_unavailable(config: Configuration, expected_reason: str) -> None:
+    assert failsafe_off_reason(config, "pg") == expected_reason
 
 
-def test_what_was_asked_for_in_so_many_words_and_cannot_be_is_a_mistake() -> None:
+def test_explicit_failsafe_without_a_peer_key_is_an_error() -> None:
     (problem,) = validate_failsafe(configuration({"failsafe": True}))
     assert (problem.path, problem.sentence) == (("groups", "pg", "lease", "failsafe"), NO_PEER_KEY)
     assert list(validate_failsafe(configuration({"failsafe": True}, api=KEY))) == []
@@ -43,12 +43,12 @@ def test_what_was_asked_for_in_so_many_words_and_cannot_be_is_a_mistake() -> Non
     assert list(validate_failsafe(configuration({"failsafe": True}, local=True))) == []
 
 
-def test_the_default_without_a_key_is_a_caution_where_a_coordinator_can_be_away() -> None:
-    (caution,) = failsafe_warnings(configuration())
-    assert caution.startswith("group pg: failsafe mode is off")
+def test_default_failsafe_without_a_peer_key_is_a_warning_with_consul() -> None:
+    (warning,) = failsafe_warnings(configuration())
+    assert warning.startswith("group pg: failsafe mode is off")
     for other in (configuration(api=KEY), configuration(local=True), configuration({"failsafe": False})):
         assert list(failsafe_warnings(other)) == []
 
 
-def test_a_key_file_is_a_path() -> None:
+def test_peer_key_file_is_parsed_as_a_path() -> None:
     assert configuration(api=KEY).api.peer_key_file == Path("/etc/quorate/peer.key")

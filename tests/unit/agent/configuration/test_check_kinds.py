@@ -9,17 +9,17 @@ from agent.toolkit.errors import ConfigurationError
 from checks.loading import KindUnavailable, load_kind
 
 
-def test_the_options_are_those_of_the_kind() -> None:
+def test_check_options_use_the_model_of_the_check_type() -> None:
     options = options_of(CheckEntry.model_validate({"type": "tcp", "address": "127.0.0.1:80"}))
     assert type(options) is load_kind("tcp").options_model
 
 
-def test_wrong_options_are_sentences() -> None:
+def test_unknown_check_option_raises_configuration_error() -> None:
     with pytest.raises(ConfigurationError, match="tcp: unknown key"):
         options_of(CheckEntry.model_validate({"type": "tcp", "address": "127.0.0.1:80", "adres": "x"}))
 
 
-def test_a_kind_whose_library_is_missing_is_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_check_type_with_a_missing_library_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     def unavailable(kind: str) -> None:
         raise KindUnavailable(f"checks of type '{kind}' cannot be used: the Python package redis is not installed")
 

@@ -23,13 +23,13 @@ groups:
 TLS = {"ca": "/ca", "cert": "/c", "key": "/k", "tls_server_name": "server.dc1.consul"}
 
 
-def entries(own: str, **environment: str) -> list[dict[str, Any]]:
-    tree: Any = effective_configuration(parse(FILE.replace("OWN", own), "f", environment))
+def entries(overrides: str, **environment: str) -> list[dict[str, Any]]:
+    tree: Any = effective_configuration(parse(FILE.replace("OWN", overrides), "f", environment))
     return [tree["checks"]["c"], *(options for entry in tree["groups"]["g"]["follows_leader"] for options in entry.values())]
 
 
 @pytest.mark.parametrize(
-    ("own", "expected"),
+    ("overrides", "expected"),
     [
         ("", {**TLS, "token_file": "/t"}),
         ("token_file: /own, cert: /both", {"token_file": "/own", "ca": "/ca", "cert": "/both", "tls_server_name": "server.dc1.consul"}),
@@ -38,19 +38,19 @@ def entries(own: str, **environment: str) -> list[dict[str, Any]]:
         ("url: https://other:8501", {}),
     ],
 )
-def test_what_an_entry_inherits(own: str, expected: dict[str, str]) -> None:
-    assert [{key: entry[key] for key in (*TLS, "token_file") if key in entry} for entry in entries(own)] == [expected] * 4
+def test_consul_entries_inherit_the_coordinators_connection_settings(overrides: str, expected: dict[str, str]) -> None:
+    assert [{key: entry[key] for key in (*TLS, "token_file") if key in entry} for entry in entries(overrides)] == [expected] * 4
 
 
-def test_routing_inherits_all_urls_and_dns_keeps_its_variable() -> None:
+def test_routing_inherits_all_urls_and_dns_prefers_the_token_variable() -> None:
     check, *routing = entries("", CONSUL_HTTP_TOKEN="x")
     assert check["url"] == "https://a:8501"
     assert [entry["url"] for entry in routing] == [["https://a:8501", "https://b:8501"]] * 3
     assert [entry.get("token_file") for entry in routing] == ["/t", "/t", None]
 
 
-@pytest.mark.parametrize("wrong", ["ca_file: relative", "ca_file: /ca, ca: /ca", "token: x"])
-def test_an_error_in_the_coordinator_is_reported_once(wrong: str) -> None:
+@pytest.mark.parametrize("invalid_keys", ["ca_file: relative", "ca_file: /ca, ca: /ca", "token: x"])
+def test_an_error_in_the_coordinator_is_reported_once(invalid_keys: str) -> None:
     with pytest.raises(ConfigurationError) as caught:
-        parse(FILE.replace("OWN", "").replace("ca_file: /ca", wrong), "f", {})
+        parse(FILE.replace("OWN", "").replace("ca_file: /ca", invalid_keys), "f", {})
     assert [problem.split(": ")[1].rpartition(".")[0] for problem in caught.value.problems] == ["coordination.consul"]

@@ -16,14 +16,14 @@ SECTIONS = {
 WEEKLY = "schedule: '0 10 * * 2'"
 
 
-def text(engine: str, keys: str, coordination: str = "consul: {}") -> str:
+def config_text(engine: str, keys: str, coordination: str = "consul: {}") -> str:
     nodes = "nodes: {a: {address: 192.0.2.1, api: '192.0.2.1:8480'}, b: {address: 192.0.2.2, api: '192.0.2.2:8480'}}"
     group = f"engine: {engine}, members: {{a: {{}}, b: {{}}}}, {SECTIONS[engine]}, {keys}"
     return f"coordination: {{{coordination}}}\n{nodes}\ngroups: {{main: {{{group}}}}}\n"
 
 
 @pytest.mark.parametrize(
-    ("engine", "keys", "at"),
+    ("engine", "keys", "error_path"),
     [
         ("postgres", "drills: {only_while: ha}", "drills.only_while"),
         ("postgres", f"drills: {{restore: {{{WEEKLY}}}}}", "drills.restore"),
@@ -49,15 +49,17 @@ def text(engine: str, keys: str, coordination: str = "consul: {}") -> str:
     ],
 )
 def test_a_drill_that_could_never_run_is_one_error(
-    problems: Callable[[str], tuple[str, ...]], engine: str, keys: str, at: str | None
+    problems: Callable[[str], tuple[str, ...]], engine: str, keys: str, error_path: str | None
 ) -> None:
-    found = problems(text(engine, keys))
-    assert [problem.split(": ")[1] for problem in found] == ([] if at is None else [f"groups.main.{at}"])
-    assert "hunter2" not in "".join(found)
+    errors = problems(config_text(engine, keys))
+    assert [problem.split(": ")[1] for problem in errors] == ([] if error_path is None else [f"groups.main.{error_path}"])
+    assert "hunter2" not in "".join(errors)
 
 
 def test_hosts_that_share_no_coordinator_cannot_share_a_schedule(problems: Callable[[str], tuple[str, ...]]) -> None:
-    (problem,) = problems(text("sentinel", f"drills: {{switchover: {{{WEEKLY}}}, client: {{host: cache}}}}", "local: {path: /srv/c}"))
+    (problem,) = problems(
+        config_text("sentinel", f"drills: {{switchover: {{{WEEKLY}}}, client: {{host: cache}}}}", "local: {path: /srv/c}")
+    )
     assert problem.split(": ")[1] == "groups.main.drills.switchover.schedule"
 
 
@@ -65,10 +67,10 @@ def test_hosts_that_share_no_coordinator_cannot_share_a_schedule(problems: Calla
     ("keys", "rpo_s"), [("durability: sync", 0), ("durability: async", 5), ("objectives: {failover: {rpo: 0s}}", 0)], ids=str
 )
 def test_the_default_rpo_depends_on_the_durability(keys: str, rpo_s: float) -> None:
-    group = parse(text("postgres", keys), "f", {}).groups["main"]
+    group = parse(config_text("postgres", keys), "f", {}).groups["main"]
     assert group.objectives.failover.rpo_s(group.durability) == rpo_s
 
 
 def test_a_password_in_the_connection_string_is_never_shown() -> None:
-    configuration = parse(text("postgres", "drills: {client: {dsn: 'host=a password=hunter2'}}"), "f", {})
+    configuration = parse(config_text("postgres", "drills: {client: {dsn: 'host=a password=hunter2'}}"), "f", {})
     assert "hunter2" not in f"{configuration!r} {effective_configuration(configuration)}"

@@ -3,7 +3,7 @@ from agent.configuration.loader import parse
 from agent.routing.endpoints_of_groups import local_leader
 
 
-def test_a_published_port_is_the_port_of_the_others(base: str) -> None:
+def test_other_nodes_use_the_published_port(base: str) -> None:
     text = base.replace("{port: 5433, data_dir: /srv/pg1}", "{port: 5432, published_port: 15432, data_dir: /srv/pg1}")
     configuration = parse(text, "f", {})
     ports = {
@@ -14,11 +14,11 @@ def test_a_published_port_is_the_port_of_the_others(base: str) -> None:
     assert local_leader(seen_from(configuration, "pg1"), "pg-main", "pg1").port == 15432, "clients also connect from outside"
 
 
-def test_containers_of_one_host_may_listen_on_one_port(base: str) -> None:
+def test_containers_on_one_host_may_use_the_same_internal_port(base: str) -> None:
     both = base.replace("port: 5433", "port: 5432, published_port: 5433").replace("port: 5434", "port: 5432, published_port: 5434")
     assert parse(both, "f", {})
 
 
-def test_without_one_nothing_is_changed(base: str) -> None:
+def test_configuration_is_unchanged_without_a_published_port(base: str) -> None:
     configuration = parse(base, "f", {})
     assert seen_from(configuration, "pg1") == configuration

@@ -21,8 +21,8 @@ checks:
 EAST = Component("east", ("n1", "n2"))
 WEST = Component("west", ("n2",))
 DNS = Component("dns", ("n1",))
-POOL = Component("east/main", ("n1", "n2"))
-OTHER = Component("west/main", ("n2",))
+EAST_POOL = Component("east/main", ("n1", "n2"))
+WEST_POOL = Component("west/main", ("n2",))
 
 
 def needs_of(needs: str, ha: str = "") -> Requirement:
@@ -31,42 +31,42 @@ def needs_of(needs: str, ha: str = "") -> Requirement:
 
 
 @pytest.mark.parametrize(
-    ("written", "needs"),
+    ("yaml_text", "needs"),
     [
         ("[east, west, dns]", Requirement(3, (EAST, WEST, DNS))),
         ("[dns, {any: [east, west]}]", Requirement(2, (DNS, Requirement(1, (EAST, WEST))))),
         ("[{at_least: 2, of: [east, west, dns]}]", Requirement(1, (Requirement(2, (EAST, WEST, DNS)),))),
         (
             "[{any: [[east, east/main], [west, west/main]]}]",
-            Requirement(1, (Requirement(1, (Requirement(2, (EAST, POOL)), Requirement(2, (WEST, OTHER)))),)),
+            Requirement(1, (Requirement(1, (Requirement(2, (EAST, EAST_POOL)), Requirement(2, (WEST, WEST_POOL)))),)),
         ),
     ],
 )
-def test_a_list_is_all_of_it(written: str, needs: Requirement) -> None:
-    assert needs_of(written) == needs
+def test_needs_are_parsed_as_all_any_or_at_least(yaml_text: str, needs: Requirement) -> None:
+    assert needs_of(yaml_text) == needs
 
 
 @pytest.mark.parametrize(
-    ("written", "needs"),
+    ("yaml_text", "needs"),
     [
-        ("[east, west, east/main, west/main, dns]", Requirement(3, (EAST, POOL, DNS))),
+        ("[east, west, east/main, west/main, dns]", Requirement(3, (EAST, EAST_POOL, DNS))),
         ("[{at_least: 3, of: [east, west, dns]}]", Requirement(1, (Requirement(2, (EAST, DNS)),))),
         ("[east, {any: [west, [west, west/main]]}]", Requirement(1, (EAST,))),
     ],
 )
-def test_without_ha_its_gate_leaves_the_secondary_out(written: str, needs: Requirement) -> None:
-    off = "ha: {enabled: false, primary: east, secondary: west, gate: ha}"
-    assert needs_of(written, off) == needs
-    assert needs_of(written, off.replace("false", "true")) == needs_of(written)
+def test_ha_gate_ignores_the_secondary_when_ha_is_disabled(yaml_text: str, needs: Requirement) -> None:
+    ha_disabled = "ha: {enabled: false, primary: east, secondary: west, gate: ha}"
+    assert needs_of(yaml_text, ha_disabled) == needs
+    assert needs_of(yaml_text, ha_disabled.replace("false", "true")) == needs_of(yaml_text)
 
 
-def test_other_gates_need_the_secondary_all_the_same() -> None:
+def test_other_gates_still_need_the_secondary_when_ha_is_disabled() -> None:
     text = f"{FILE}gates: {{ha: {{needs: [east]}}, b: {{needs: [west], hold: 5s, allow_degraded: true}}}}\n"
     specs = gate_specs(parse(f"{text}ha: {{enabled: false, primary: east, secondary: west, gate: ha}}", "f", {}))
     assert specs[0] == GateSpec("b", Requirement(1, (WEST,)), 5.0, allows_degraded=True)
 
 
-def test_there_is_an_end_to_what_agents_tell_each_other(problems: Problems) -> None:
+def test_number_of_gate_components_is_limited(problems: Problems) -> None:
     def text(parts: int) -> str:
         return f"{FILE}gates: {{ha: {{needs: [{', '.join(f'east/p{number}' for number in range(parts))}]}}}}"
 
@@ -76,5 +76,5 @@ def test_there_is_an_end_to_what_agents_tell_each_other(problems: Problems) -> N
     assert "more than 200" in problem
 
 
-def test_the_check_of_a_part() -> None:
+def test_check_name_is_extracted_from_a_component_name() -> None:
     assert (check_of("east"), check_of("east/main")) == ("east", "east")

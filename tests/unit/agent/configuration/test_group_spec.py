@@ -9,7 +9,7 @@ from agent.decision.lease import Terms
 from agent.toolkit.errors import ConfigurationError, UsageError
 
 
-def test_a_group_becomes_what_the_core_reads(configuration: Configuration) -> None:
+def test_group_is_converted_to_a_spec_for_the_decision_core(configuration: Configuration) -> None:
     spec = group_spec_of(configuration, "pg-main")
     assert (spec.name, spec.engine, spec.voters) == ("pg-main", "postgres", ("pg1", "pg2"))
     assert spec.members == {"pg1": Candidacy(100), "pg2": Candidacy(90)}
@@ -19,15 +19,15 @@ def test_a_group_becomes_what_the_core_reads(configuration: Configuration) -> No
     assert spec.required_fences == {FenceLayer.SEAL, FenceLayer.WATCHDOG}
 
 
-@pytest.mark.parametrize(("written", "layers"), [("[]", set()), ("[seal, watchdog]", {FenceLayer.SEAL, FenceLayer.WATCHDOG})])
-def test_a_list_of_fences_is_exactly_these(base: str, written: str, layers: set[FenceLayer]) -> None:
-    text = base.replace("engine: postgres", f"engine: postgres\n    fence: {written}")
+@pytest.mark.parametrize(("yaml_text", "layers"), [("[]", set()), ("[seal, watchdog]", {FenceLayer.SEAL, FenceLayer.WATCHDOG})])
+def test_explicit_fence_list_sets_exactly_these_required_fences(base: str, yaml_text: str, layers: set[FenceLayer]) -> None:
+    text = base.replace("engine: postgres", f"engine: postgres\n    fence: {yaml_text}")
     assert group_spec_of(parse(text, "f", {}), "pg-main").required_fences == layers
 
 
-@pytest.mark.parametrize(("written", "holds"), [("", False), ("on_diverged: rejoin", False), ("on_diverged: hold", True)])
-def test_on_diverged(base: str, written: str, holds: bool) -> None:
-    text = base.replace("engine: postgres", f"engine: postgres\n    {written}")
+@pytest.mark.parametrize(("yaml_text", "holds"), [("", False), ("on_diverged: rejoin", False), ("on_diverged: hold", True)])
+def test_diverged_member_is_held_only_with_on_diverged_hold(base: str, yaml_text: str, holds: bool) -> None:
+    text = base.replace("engine: postgres", f"engine: postgres\n    {yaml_text}")
     assert group_spec_of(parse(text, "f", {}), "pg-main").holds_diverged is holds
 
 
@@ -54,24 +54,24 @@ def test_strict_mode_keeps_a_finite_timeout_for_replacing_a_standby(base: str) -
     ],
 )
 def test_a_sync_timeout_that_cannot_work_is_refused(base: str, group: str, pg2: str, reason: str) -> None:
-    with pytest.raises(ConfigurationError, match=f"groups.pg-main.sync_timeout: .*{reason}") as refused:
+    with pytest.raises(ConfigurationError, match=f"groups.pg-main.sync_timeout: .*{reason}") as caught:
         parse(with_keys(base, group, pg2), "f", {})
-    assert len(refused.value.problems) == 1
+    assert len(caught.value.problems) == 1
 
 
 @pytest.mark.parametrize(("durability", "count"), [("sync", 1), ("async", 0)])
 def test_nosync_that_leaves_no_candidate_is_a_warning(base: str, durability: str, count: int) -> None:
-    found = configuration_warnings(parse(with_keys(base, f"durability: {durability}", "nosync: true"), "f", {}))
-    assert sum("nosync" in each for each in found) == count
+    warnings = configuration_warnings(parse(with_keys(base, f"durability: {durability}", "nosync: true"), "f", {}))
+    assert sum("nosync" in warning for warning in warnings) == count
 
 
-def test_an_unknown_group_names_the_nearest(configuration: Configuration) -> None:
+def test_unknown_group_error_suggests_the_closest_name(configuration: Configuration) -> None:
     with pytest.raises(UsageError, match=r"unknown group pgmain \(did you mean pg-main\?\)"):
         group_spec_of(configuration, "pgmain")
 
 
 @pytest.mark.parametrize(
-    ("given", "environment", "hostname", "node"),
+    ("option", "environment", "hostname", "node"),
     [
         ("pg1", {"QUORATE_NODE": "pg2"}, "pg2", "pg1"),
         (None, {"QUORATE_NODE": "pg2"}, "pg1", "pg2"),
@@ -81,17 +81,17 @@ def test_an_unknown_group_names_the_nearest(configuration: Configuration) -> Non
     ],
 )
 def test_a_node_is_named_by_option_environment_or_host(
-    configuration: Configuration, given: str | None, environment: dict[str, str], hostname: str, node: str
+    configuration: Configuration, option: str | None, environment: dict[str, str], hostname: str, node: str
 ) -> None:
-    assert local_node_name(configuration, given, environment, hostname) == node
+    assert local_node_name(configuration, option, environment, hostname) == node
 
 
-def test_a_wrong_option_is_wrong_usage(configuration: Configuration) -> None:
+def test_unknown_node_option_is_a_usage_error(configuration: Configuration) -> None:
     with pytest.raises(UsageError, match=r"gp1 in --node \(did you mean pg1\?\)"):
         local_node_name(configuration, "gp1", {}, "pg1")
 
 
-def test_a_wrong_variable_or_host_is_a_wrong_configuration(configuration: Configuration) -> None:
+def test_unknown_node_in_variable_or_host_name_is_a_configuration_error(configuration: Configuration) -> None:
     with pytest.raises(ConfigurationError, match=r"zzz in QUORATE_NODE; .* pg1, pg2"):
         local_node_name(configuration, None, {"QUORATE_NODE": "zzz"}, "pg1")
     with pytest.raises(ConfigurationError, match=r"host name zzz .*pg1, pg2.* --node or QUORATE_NODE"):

@@ -8,17 +8,17 @@ from agent.configuration.instances import INSTANCES, Instance, Login, Postgres, 
 from agent.configuration.model import EngineName, Group
 
 
-def test_each_engine_has_its_instance_and_its_section_of_a_group() -> None:
+def test_each_engine_has_an_instance_model_and_a_group_section() -> None:
     assert set(INSTANCES) == set(get_args(EngineName))
     assert set(INSTANCES) <= set(Group.model_fields)
 
 
-def test_an_instance_says_which_folder_is_its_own() -> None:
+def test_instance_exposes_its_data_directory() -> None:
     assert Postgres(data_dir=Path("/data"), socket_dir=Path("/run")).exclusive_directory == Path("/data")
     assert Instance().exclusive_directory is None
 
 
-def test_one_password_is_enough() -> None:
+def test_password_and_password_file_are_mutually_exclusive() -> None:
     with pytest.raises(ValidationError, match="mutually exclusive"):
         Login.model_validate({"user": "u", "password": "p", "password_file": "/f"})
 
@@ -34,17 +34,17 @@ def test_one_password_is_enough() -> None:
         ({"program": ["/a"]}, "directory is required"),
     ],
 )
-def test_there_is_one_way_to_run_a_service(keys: dict[str, object], sentence: str) -> None:
+def test_service_needs_exactly_one_way_to_be_started(keys: dict[str, object], sentence: str) -> None:
     with pytest.raises(ValidationError, match=sentence):
         Service.model_validate({"runs": "leader", **keys})
 
 
-def test_only_what_runs_on_the_leader_alone_has_a_port_to_shut() -> None:
+def test_only_a_leader_only_service_outside_docker_has_a_port_to_fence() -> None:
     everywhere = Service.model_validate({"runs": "everywhere", "port": 80, "preempt": True, "preempt_after": "5s", "health": ["edge"]})
-    alone = Service.model_validate({"runs": "leader", "port": 80, "unit": "a.service"})
-    assert (everywhere.fenced_port, alone.fenced_port) == (None, 80)
-    contained = Service.model_validate({"runs": "leader", "port": 80, "container": "one"})
-    assert (contained.fenced_port, contained.probe_port) == (None, 80), "Docker's own firewall rules forward its clients"
-    assert (everywhere.preempt_after_s, alone.preempt_after_s) == (5.0, None)
+    leader_only = Service.model_validate({"runs": "leader", "port": 80, "unit": "a.service"})
+    assert (everywhere.fenced_port, leader_only.fenced_port) == (None, 80)
+    in_container = Service.model_validate({"runs": "leader", "port": 80, "container": "one"})
+    assert (in_container.fenced_port, in_container.probe_port) == (None, 80), "Docker's own firewall rules forward its clients"
+    assert (everywhere.preempt_after_s, leader_only.preempt_after_s) == (5.0, None)
     assert (everywhere.health_checks, everywhere.has_data) == (("edge",), False)
     assert (Instance().health_checks, Instance().has_data, Instance().preempt_after_s, Instance(port=1).fenced_port) == ((), True, None, 1)

@@ -20,20 +20,20 @@ Problems = Callable[[str], tuple[str, ...]]
 REPOSITORY = Path(__file__).parents[4]
 
 
-def test_the_bad_examples_are_there() -> None:
+def test_every_bad_example_has_an_expected_file() -> None:
     assert len(BAD) >= 80
     assert {file.stem for file in BAD} == {file.stem for file in (Path(__file__).parent / "bad").glob("*.expected")}
 
 
 @pytest.mark.parametrize("file", BAD, ids=lambda file: str(file.stem))
-def test_a_bad_example_gives_exactly_its_lines(file: Path) -> None:
-    with pytest.raises(ConfigurationError) as refused:
+def test_bad_example_gives_exactly_the_expected_errors(file: Path) -> None:
+    with pytest.raises(ConfigurationError) as caught:
         parse(file.read_text(encoding="utf-8"), file.name, {"WORD": SECRET})
-    *followers, last = FollowsLeaderEntry.model_fields
+    *routing_keys, last = FollowsLeaderEntry.model_fields
     expected = file.with_suffix(".expected").read_text(encoding="utf-8").replace("{KINDS}", ", ".join(known_kinds()))
-    expected = expected.replace("{FOLLOWERS}", f"{', '.join(followers)} and {last}")
-    assert "\n".join(refused.value.problems) + "\n" == expected
-    for problem in refused.value.problems:
+    expected = expected.replace("{FOLLOWERS}", f"{', '.join(routing_keys)} and {last}")
+    assert "\n".join(caught.value.problems) + "\n" == expected
+    for problem in caught.value.problems:
         assert re.match(rf"{file.name}:[1-9][0-9]*: \S", problem)
         assert "\n" not in problem
         assert SECRET not in problem
@@ -42,7 +42,7 @@ def test_a_bad_example_gives_exactly_its_lines(file: Path) -> None:
         )
 
 
-def test_a_right_file_loads(tmp_path: Path, base: str) -> None:
+def test_valid_file_with_a_byte_order_mark_loads(tmp_path: Path, base: str) -> None:
     file = tmp_path / "quorate.yaml"
     file.write_text("\ufeff" + base, encoding="utf-8")
     configuration = load(file, {})
@@ -50,55 +50,55 @@ def test_a_right_file_loads(tmp_path: Path, base: str) -> None:
     assert configuration.groups["pg-main"].members["pg2"].priority == 90
 
 
-PLACES = ("quorate.yaml", "catalog/*.yaml", "examples/*/quorate.yaml")
-FILES = sorted(file for place in PLACES for file in (REPOSITORY / "config").glob(place))
+EXAMPLE_PATTERNS = ("quorate.yaml", "catalog/*.yaml", "examples/*/quorate.yaml")
+FILES = sorted(file for pattern in EXAMPLE_PATTERNS for file in (REPOSITORY / "config").glob(pattern))
 
 
-def test_the_examples_are_there() -> None:
-    found = {str(file.parent.relative_to(REPOSITORY / "config")) for file in FILES}
-    assert {".", "catalog", "examples/postgres-local-demo", "examples/postgres-single-host", "examples/postgres-three-hosts"} <= found
+def test_shipped_examples_are_found() -> None:
+    directories = {str(file.parent.relative_to(REPOSITORY / "config")) for file in FILES}
+    assert {".", "catalog", "examples/postgres-local-demo", "examples/postgres-single-host", "examples/postgres-three-hosts"} <= directories
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: str(file.relative_to(REPOSITORY)))
 def test_the_examples_load_and_name_the_schema(file: Path) -> None:
     first = file.read_text(encoding="utf-8").splitlines()[0]
-    named = re.fullmatch(r"# yaml-language-server: \$schema=(\S+)", first)
-    assert named is not None
-    assert (file.parent / named[1]).resolve() == REPOSITORY / "config/schema.json"
+    match = re.fullmatch(r"# yaml-language-server: \$schema=(\S+)", first)
+    assert match is not None
+    assert (file.parent / match[1]).resolve() == REPOSITORY / "config/schema.json"
     assert isinstance(load(file, {}), Configuration)
 
 
-def one_line(path: Path) -> str:
-    with pytest.raises(ConfigurationError) as refused:
+def single_error(path: Path) -> str:
+    with pytest.raises(ConfigurationError) as caught:
         load(path, {})
-    assert len(refused.value.problems) == 1
-    assert "\n" not in refused.value.problems[0]
-    return refused.value.problems[0]
+    assert len(caught.value.problems) == 1
+    assert "\n" not in caught.value.problems[0]
+    return caught.value.problems[0]
 
 
-def test_a_missing_file_is_one_line(tmp_path: Path) -> None:
-    assert one_line(tmp_path / "none.yaml") == f"cannot read {tmp_path}/none.yaml: No such file or directory"
+def test_missing_file_gives_one_error(tmp_path: Path) -> None:
+    assert single_error(tmp_path / "none.yaml") == f"cannot read {tmp_path}/none.yaml: No such file or directory"
 
 
-def test_a_folder_and_a_pipe_are_no_files(tmp_path: Path) -> None:
+def test_directory_and_pipe_are_rejected_as_not_regular_files(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
-    assert one_line(tmp_path) == f"{tmp_path} is not a regular file"
-    assert one_line(tmp_path / "pipe") == f"{tmp_path}/pipe is not a regular file"
+    assert single_error(tmp_path) == f"{tmp_path} is not a regular file"
+    assert single_error(tmp_path / "pipe") == f"{tmp_path}/pipe is not a regular file"
 
 
-def test_an_unreadable_file_is_one_line(tmp_path: Path) -> None:
+def test_unreadable_file_gives_one_error(tmp_path: Path) -> None:
     file = tmp_path / "loop.yaml"
     file.symlink_to(file)
-    assert one_line(file).startswith(f"cannot read {file}: ")
+    assert single_error(file).startswith(f"cannot read {file}: ")
 
 
-def test_too_big_a_file_is_one_line(tmp_path: Path) -> None:
+def test_oversized_file_gives_one_error(tmp_path: Path) -> None:
     file = tmp_path / "big.yaml"
     file.write_bytes(b"#" * (MAX_FILE_BYTES + 1))
-    assert one_line(file).startswith(f"{file} is larger than 1 MiB")
+    assert single_error(file).startswith(f"{file} is larger than 1 MiB")
 
 
-def test_some_3300_checks_are_the_most(tmp_path: Path, base: str) -> None:
+def test_size_limit_allows_about_3300_checks(tmp_path: Path, base: str) -> None:
     def with_checks(count: int) -> Path:
         file = tmp_path / "many.yaml"
         check = "type: http, url: 'http://127.0.0.1:8080/some/path/of/{}'"
@@ -106,24 +106,24 @@ def test_some_3300_checks_are_the_most(tmp_path: Path, base: str) -> None:
         return file
 
     assert len(load(with_checks(3300), {}).checks) == 3300
-    assert one_line(with_checks(4000)).endswith("(more than 20000 keys and values after expanding anchors, or about 3300 checks)")
+    assert single_error(with_checks(4000)).endswith("(more than 20000 keys and values after expanding anchors, or about 3300 checks)")
 
 
-def test_bytes_that_are_no_text_are_told_with_their_line(tmp_path: Path) -> None:
+def test_invalid_utf8_is_reported_with_its_line(tmp_path: Path) -> None:
     file = tmp_path / "latin.yaml"
     file.write_bytes(b"nodes:\n  pg1: {site: M\xfcnchen}\n")
-    assert one_line(file).startswith(f"{file}:2: invalid UTF-8")
+    assert single_error(file).startswith(f"{file}:2: invalid UTF-8")
 
 
-def test_text_is_given_back_as_it_was_written(base: str) -> None:
-    written = base.replace("8481}", "8481, site: 12:30}").replace("8482}", "8482, site: 007}")
-    sites = [node.site for node in parse(written, "f", {}).nodes.values()]
+def test_text_values_are_kept_as_written(base: str) -> None:
+    yaml_text = base.replace("8481}", "8481, site: 12:30}").replace("8482}", "8482, site: 007}")
+    sites = [node.site for node in parse(yaml_text, "f", {}).nodes.values()]
     assert sites == ["12:30", "007"]
 
 
-@pytest.mark.parametrize("written", ["12", "true", "0.50"])
-def test_a_plain_word_where_text_is_wanted_is_that_text(base: str, written: str) -> None:
-    assert parse(base.replace("8481}", f"8481, site: {written}}}"), "f", {}).nodes["pg1"].site == written
+@pytest.mark.parametrize("yaml_text", ["12", "true", "0.50"])
+def test_unquoted_number_or_boolean_is_accepted_for_a_text_key(base: str, yaml_text: str) -> None:
+    assert parse(base.replace("8481}", f"8481, site: {yaml_text}}}"), "f", {}).nodes["pg1"].site == yaml_text
 
 
 def test_a_password_of_digits_from_the_environment_is_text(base: str) -> None:
@@ -132,7 +132,7 @@ def test_a_password_of_digits_from_the_environment_is_text(base: str) -> None:
     assert "12345678" not in repr(configuration)
 
 
-def test_problems_inside_a_thing_do_not_make_references_to_it_wrong(base: str, problems: Problems) -> None:
+def test_invalid_node_does_not_cause_errors_in_references_to_it(base: str, problems: Problems) -> None:
     text = base.replace("pg2: {api: 127.0.0.1:8482}", "pg2: {api: 127.0.0.1:8482, sit: x}\n  pg3: 5")
     assert [line.partition(": ")[2] for line in problems(text + "    witnesses: [pg3]\n")] == [
         "nodes.pg2.sit: unknown key (did you mean site?)",
@@ -141,7 +141,7 @@ def test_problems_inside_a_thing_do_not_make_references_to_it_wrong(base: str, p
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "only"),
+    ("old", "new", "error_path"),
     [
         ("local: {path: /var/lib/quorate/coordination.sqlite}", "local: {path: relative}", "coordination.local.path"),
         ("local: {path: /var/lib/quorate/coordination.sqlite}", "local: {path: }", "coordination.local.path"),
@@ -153,9 +153,9 @@ def test_problems_inside_a_thing_do_not_make_references_to_it_wrong(base: str, p
         ("priority: 90}", "priority: x}", "groups.pg-main.members.pg2.priority"),
     ],
 )
-def test_one_mistake_is_told_once(base: str, problems: Problems, old: str, new: str, only: str) -> None:
+def test_one_mistake_is_reported_once(base: str, problems: Problems, old: str, new: str, error_path: str) -> None:
     assert old in base
-    assert [line.split(": ")[1] for line in problems(base.replace(old, new))] == [only]
+    assert [line.split(": ")[1] for line in problems(base.replace(old, new))] == [error_path]
 
 
 # ------------------------------------------------------------------ fuzzing: any text either loads or gives well-formed errors
@@ -227,13 +227,13 @@ def mutated(draw: st.DrawFn) -> str:
 def one_value_changed(draw: st.DrawFn) -> str:
     """Replace a value with one of another type. The result is valid YAML, so it reaches the validation."""
     lines = draw(st.sampled_from(SEEDS)).splitlines()
-    place = draw(st.integers(0, len(lines) - 1))
-    other = st.sampled_from(["5", "true", "[]", "{}", "[1, {a: b}]", "{a: [b]}", "x", "''", "&z {<<: *z}", "12:30", "${X}", "-0.5"])
-    lines[place] = re.sub(r": [^,{}\[\]]+", lambda _: ": " + draw(other), lines[place], count=draw(st.integers(1, 3)))
+    index = draw(st.integers(0, len(lines) - 1))
+    replacements = st.sampled_from(["5", "true", "[]", "{}", "[1, {a: b}]", "{a: [b]}", "x", "''", "&z {<<: *z}", "12:30", "${X}", "-0.5"])
+    lines[index] = re.sub(r": [^,{}\[\]]+", lambda _: ": " + draw(replacements), lines[index], count=draw(st.integers(1, 3)))
     return "\n".join(lines) + "\n"
 
 
-def judge(text: str) -> None:
+def assert_loads_or_reports_errors(text: str) -> None:
     try:
         configuration = parse(text, "quorate.yaml", ENVIRONMENT)
     except ConfigurationError as error:
@@ -253,17 +253,17 @@ def judge(text: str) -> None:
 
 @settings(max_examples=300)
 @given(mutated())
-def test_mutated_text_is_a_configuration_or_lines(text: str) -> None:
-    judge(text)
+def test_mutated_text_loads_or_gives_well_formed_errors(text: str) -> None:
+    assert_loads_or_reports_errors(text)
 
 
 @settings(max_examples=300)
 @given(one_value_changed())
-def test_a_changed_value_is_a_configuration_or_lines(text: str) -> None:
-    judge(text)
+def test_changed_value_loads_or_gives_well_formed_errors(text: str) -> None:
+    assert_loads_or_reports_errors(text)
 
 
 @settings(max_examples=100)
 @given(st.text(max_size=200))
-def test_any_text_is_a_configuration_or_lines(text: str) -> None:
-    judge(text)
+def test_arbitrary_text_loads_or_gives_well_formed_errors(text: str) -> None:
+    assert_loads_or_reports_errors(text)

@@ -37,19 +37,19 @@ SECTIONS = [value for value in vars(model).values() if inspect.isclass(value) an
 
 
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: str(section.__name__))
-def test_every_section_and_key_has_its_sentence(section: type[Section]) -> None:
+def test_every_section_and_key_has_a_docstring(section: type[Section]) -> None:
     assert section.__doc__
-    folder = {FollowsLeaderEntry: Package.PROXIES, Split: Package.WEIGHTS}.get(section)
-    elsewhere = set(known_followers(folder)) if folder else set()  # documented with their own classes
-    assert section.model_fields.keys() - elsewhere <= field_docstrings(section).keys()
+    package = {FollowsLeaderEntry: Package.PROXIES, Split: Package.WEIGHTS}.get(section)
+    documented_elsewhere = set(known_followers(package)) if package else set()  # documented with their own classes
+    assert section.model_fields.keys() - documented_elsewhere <= field_docstrings(section).keys()
 
 
-def test_secrets_are_in_no_repr() -> None:
+def test_secrets_do_not_appear_in_repr() -> None:
     assert "hunter2" not in repr(Login(user="a", password=SecretStr("hunter2")))
     assert "hunter2" not in repr(CheckEntry.model_validate({"type": "postgres", "dsn": "password=hunter2"}))
 
 
-def test_a_configuration_does_not_change(configuration: Configuration) -> None:
+def test_configuration_is_immutable(configuration: Configuration) -> None:
     with pytest.raises(ValidationError, match="frozen"):
         configuration.nodes["pg1"].api = "127.0.0.1:1"  # type: ignore[misc]
     assert Node().api == "127.0.0.1:8480"
@@ -72,45 +72,45 @@ def keys_to_show(model: type[BaseModel]) -> list[str]:
 
 def paths(model: type[BaseModel], base: tuple[str, ...] = ()) -> list[tuple[str, ...]]:
     """Return the path of every key of the model, with `*` for any name."""
-    found: list[tuple[str, ...]] = []
+    result: list[tuple[str, ...]] = []
     for name in keys_to_show(model):
         field = model.model_fields[name]
         path = (*base, name)
-        found.append(path)
+        result.append(path)
         if get_origin(field.annotation) is dict:
             value = get_args(field.annotation)[1]
-            found += paths(value, (*path, "*")) if isinstance(value, type) and issubclass(value, BaseModel) else []
+            result += paths(value, (*path, "*")) if isinstance(value, type) and issubclass(value, BaseModel) else []
             continue
         item = get_args(field.annotation)[0] if get_origin(field.annotation) is tuple else None
         if isinstance(item, type) and issubclass(item, BaseModel):
-            found += paths(item, (*path, "*"))
+            result += paths(item, (*path, "*"))
             continue
         for inner in (field.annotation, *get_args(field.annotation)):
             if isinstance(inner, type) and issubclass(inner, BaseModel):
-                found += paths(INSTANCES[name] if inner is EngineSection else inner, path)
-    return found
+                result += paths(INSTANCES[name] if inner is EngineSection else inner, path)
+    return result
 
 
-def test_the_walk_sees_the_whole_model() -> None:
-    found = paths(Configuration)
-    assert ("groups", "*", "postgres", "rewind", "password_file") in found
-    assert ("checks", "*", "requires") in found
+def test_key_paths_cover_the_whole_model() -> None:
+    key_paths = paths(Configuration)
+    assert ("groups", "*", "postgres", "rewind", "password_file") in key_paths
+    assert ("checks", "*", "requires") in key_paths
     assert known_keys(Configuration, ("api", "tls")) == ("cert", "client_ca", "key")
 
 
 @pytest.mark.parametrize("path", paths(Configuration), ids=".".join)
 def test_every_key_is_in_the_annotated_file(path: tuple[str, ...]) -> None:
     pattern = [re.compile("[^ ]+" if step == "*" else re.escape(step)) for step in path]
-    given = [place for place in uncommented().locations if len(place) == len(path)]
-    assert any(all(step.fullmatch(str(part)) for step, part in zip(pattern, place, strict=True)) for place in given)
+    candidates = [key_path for key_path in uncommented().locations if len(key_path) == len(path)]
+    assert any(all(step.fullmatch(str(part)) for step, part in zip(pattern, key_path, strict=True)) for key_path in candidates)
 
 
 @pytest.mark.parametrize("kind", known_kinds())
 def test_every_option_of_every_kind_of_check_is_in_the_annotated_file(kind: str) -> None:
     checks = uncommented().values["checks"]
     assert isinstance(checks, dict)
-    given = {key for entry in checks.values() if isinstance(entry, dict) and entry["type"] == kind for key in entry}
-    assert set(keys_to_show(load_kind(kind).options_model)) <= given
+    shown_keys = {key for entry in checks.values() if isinstance(entry, dict) and entry["type"] == kind for key in entry}
+    assert set(keys_to_show(load_kind(kind).options_model)) <= shown_keys
 
 
 VIPS = (NetlinkVipOptions, KeepalivedVipOptions, ExecVipOptions)
@@ -119,21 +119,21 @@ VIPS = (NetlinkVipOptions, KeepalivedVipOptions, ExecVipOptions)
 @pytest.mark.parametrize("options", VIPS, ids=lambda options: str(options.__name__))
 def test_every_option_of_every_kind_of_vip_is_in_the_annotated_file(options: type[BaseModel]) -> None:
     file: Any = uncommented().values
-    entries = [each["vip"] for each in file["groups"]["pg-main"]["follows_leader"] if "vip" in each]
-    (chosen,) = get_args(options.model_fields["mode"].annotation)
-    (given,) = [entry for entry in entries if entry["mode"] == chosen]
-    assert set(given) == set(options.model_fields)
-    assert options.model_validate_json(json.dumps(given), strict=False)
+    entries = [item["vip"] for item in file["groups"]["pg-main"]["follows_leader"] if "vip" in item]
+    (mode,) = get_args(options.model_fields["mode"].annotation)
+    (shown_entry,) = [entry for entry in entries if entry["mode"] == mode]
+    assert set(shown_entry) == set(options.model_fields)
+    assert options.model_validate_json(json.dumps(shown_entry), strict=False)
 
 
-def test_what_is_in_force_there_is_the_default() -> None:
+def test_uncommented_values_in_the_annotated_file_are_the_defaults() -> None:
     configuration = load(FILE, {})
     group = configuration.groups["pg-main"]
     default = Group.model_validate({"engine": "postgres", "members": {"pg1": {}}})
-    others = {"members", "witnesses", "postgres"}
-    assert group.model_dump(exclude=others) == default.model_dump(exclude=others)
+    excluded_keys = {"members", "witnesses", "postgres"}
+    assert group.model_dump(exclude=excluded_keys) == default.model_dump(exclude=excluded_keys)
     assert (configuration.defaults, configuration.api, configuration.state_dir) == (Defaults(), Api(), Path("/var/lib/quorate"))
     assert configuration.nodes["pg1"] == Node()
     plain = Postgres(data_dir=Path("/x"), socket_dir=Path("/x"))
-    chosen = {"data_dir", "socket_dir", "bin_dir", "os_user", "port"}
-    assert postgres_of(group, "pg1").model_dump(exclude=chosen) == plain.model_dump(exclude=chosen)
+    host_specific_keys = {"data_dir", "socket_dir", "bin_dir", "os_user", "port"}
+    assert postgres_of(group, "pg1").model_dump(exclude=host_specific_keys) == plain.model_dump(exclude=host_specific_keys)

@@ -18,7 +18,7 @@ notifications:
 """
 
 
-def test_each_file_that_this_host_cannot_use_is_named(tmp_path: Path) -> None:
+def test_each_unusable_notification_file_is_reported(tmp_path: Path) -> None:
     configuration = parse(FILE.format(folder=tmp_path), "f", {})
     (tmp_path / "urls").write_text("hunter2\n", encoding="utf-8")
     (tmp_path / "url").write_text("https://chat.example.test/hunter2\n", encoding="utf-8")
@@ -35,7 +35,7 @@ def test_each_file_that_this_host_cannot_use_is_named(tmp_path: Path) -> None:
     assert list(notification_file_problems(configuration)) == []
 
 
-def test_a_package_that_is_missing_is_named_with_what_to_type(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_apprise_package_is_reported_with_the_install_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     configuration = parse(FILE.format(folder=tmp_path), "f", {})
     assert missing_apprise_errors(configuration) == ()
     monkeypatch.setattr(notification_files, "find_spec", lambda _: None)

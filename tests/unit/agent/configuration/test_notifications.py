@@ -8,7 +8,7 @@ from agent.notifications.troubles import is_wanted
 
 
 @pytest.mark.parametrize(
-    ("url", "is_right"),
+    ("url", "is_valid"),
     [
         ("https://hooks.example.test/services/T0/B0/x?a=b", True),
         ("http://[2001:db8::1]:8080", True),
@@ -20,9 +20,9 @@ from agent.notifications.troubles import is_wanted
         ("https://", False),
     ],
 )
-def test_a_request_can_go_to_an_address_without_a_login(url: str, *, is_right: bool) -> None:
-    assert is_webhook_url(url) is is_right
+def test_webhook_url_must_be_http_without_credentials(url: str, *, is_valid: bool) -> None:
+    assert is_webhook_url(url) is is_valid
 
 
-def test_each_event_that_is_told_by_default_is_one() -> None:
+def test_each_default_event_pattern_matches_a_known_event() -> None:
     assert all(any(is_wanted(event, (pattern,)) for event in EVENTS) for pattern in DEFAULT_EVENTS)

@@ -10,7 +10,7 @@ from agent.toolkit.errors import ConfigurationError
 Problems = Callable[[str], tuple[str, ...]]
 
 
-def test_a_members_keys_stand_over_the_groups_key_by_key(base: str) -> None:
+def test_member_keys_override_group_keys_individually(base: str) -> None:
     text = base.replace("{socket_dir: /run/postgresql}", "{socket_dir: /run/postgresql, port: 5, stop_timeout: 9s, monitor: {user: eye}}")
     group = parse(text.replace("{port: 5433, data_dir: /srv/pg1}", "{data_dir: /srv/pg1}"), "f", {}).groups["pg-main"]
     first = postgres_of(group, "pg1")
@@ -21,17 +21,17 @@ def test_a_members_keys_stand_over_the_groups_key_by_key(base: str) -> None:
     assert first.monitor.user == "eye"
 
 
-def test_members_may_bring_all_keys_themselves(base: str) -> None:
+def test_members_may_define_all_engine_keys_themselves(base: str) -> None:
     text = base.replace("    postgres: {socket_dir: /run/postgresql}\n", "").replace("data_dir:", "socket_dir: /run/x, data_dir:")
     assert str(postgres_of(parse(text, "f", {}).groups["pg-main"], "pg2").socket_dir) == "/run/x"
 
 
-def test_a_node_that_is_no_member_has_no_section(configuration: Configuration) -> None:
+def test_engine_section_of_a_non_member_is_an_error(configuration: Configuration) -> None:
     with pytest.raises(ConfigurationError, match=r"pg9 is not a member .* pg1, pg2"):
         postgres_of(configuration.groups["pg-main"], "pg9")
 
 
-def test_what_two_instances_may_share_depends_on_their_addresses(base: str, problems: Problems) -> None:
+def test_two_instances_may_share_a_port_only_on_different_addresses(base: str, problems: Problems) -> None:
     assert problems(base.replace("8482}", "8482, address: 192.0.2.2}").replace("5434", "5433")) == ()
     assert len(problems(base.replace("5434", "5433"))) == 1
 
@@ -48,29 +48,29 @@ def test_a_group_may_use_a_node_of_another_group(base: str, problems: Problems) 
     assert len(problems(base + second.replace("6433", "5433"))) == 1
 
 
-def test_a_diamond_of_checks_is_no_ring(base: str, problems: Problems) -> None:
+def test_diamond_of_check_requirements_is_not_a_cycle(base: str, problems: Problems) -> None:
     def check(requires: str) -> str:
         return f"{{type: tcp, address: 127.0.0.1:1, requires: [{requires}]}}"
 
     diamond = f"checks:\n  a: {check('b, c')}\n  b: {check('d')}\n  c: {check('d')}\n  d: {check('')}\n"
     assert problems(base + diamond) == ()
-    ring = diamond.replace(f"d: {check('')}", f"d: {check('a')}")
-    assert [line for line in problems(base + ring) if "circular" in line] != []
+    cycle = diamond.replace(f"d: {check('')}", f"d: {check('a')}")
+    assert [line for line in problems(base + cycle) if "circular" in line] != []
 
 
-def test_the_shortest_lease_that_is_promised_to_work(base: str, problems: Problems) -> None:
+def test_shortest_supported_lease_is_accepted_and_shorter_ones_rejected(base: str, problems: Problems) -> None:
     group = "engine: postgres\n    lease: {{ttl: {}, renew: {}, fence_budget: {}}}"
     assert problems(base.replace("engine: postgres", group.format("500ms", "200ms", "100ms"))) == ()
-    for wrong in (("499ms", "200ms", "100ms"), ("500ms", "250ms", "100ms"), ("500ms", "200ms", "99ms")):
-        assert len(problems(base.replace("engine: postgres", group.format(*wrong)))) == 1, wrong
+    for too_short in (("499ms", "200ms", "100ms"), ("500ms", "250ms", "100ms"), ("500ms", "200ms", "99ms")):
+        assert len(problems(base.replace("engine: postgres", group.format(*too_short)))) == 1, too_short
 
 
-def test_the_kernel_may_be_demanded_where_addresses_are_numbers(base: str, problems: Problems) -> None:
+def test_kernel_fence_is_accepted_with_ip_addresses(base: str, problems: Problems) -> None:
     """The example bad/kernel_fence_by_name covers host names."""
     assert problems(base.replace("engine: postgres", "engine: postgres\n    fence: [seal, kernel, watchdog]")) == ()
 
 
-def test_no_fence_at_all_may_be_wanted(base: str, problems: Problems) -> None:
+def test_empty_fence_list_is_accepted(base: str, problems: Problems) -> None:
     assert problems(base.replace("engine: postgres", "engine: postgres\n    fence: []")) == ()
 
 
@@ -86,7 +86,7 @@ groups:
 """
 
 
-def test_a_services_checks_run_where_it_runs(problems: Problems) -> None:
+def test_service_health_checks_must_run_on_every_member(problems: Problems) -> None:
     assert problems(SERVICE) == ("8: groups.g.service.health: check edge does not run on b; add the node to the check's `on`",)
     assert problems(SERVICE.replace(", on: [a]", "")) == ()
     (unknown,) = problems(SERVICE.replace("health: [edge]", "health: [edges]"))
@@ -95,16 +95,18 @@ def test_a_services_checks_run_where_it_runs(problems: Problems) -> None:
 
 @pytest.mark.parametrize(("key", "value"), [("durability", "sync"), ("on_diverged", "hold")])
 def test_replication_keys_need_an_engine_with_data(problems: Problems, key: str, value: str) -> None:
-    (said,) = problems(SERVICE.replace(", on: [a]", "").replace("    members:", f"    {key}: {value}\n    members:"))
-    assert said.startswith(f"7: groups.g.{key}: engine service does not replicate data")
+    (error,) = problems(SERVICE.replace(", on: [a]", "").replace("    members:", f"    {key}: {value}\n    members:"))
+    assert error.startswith(f"7: groups.g.{key}: engine service does not replicate data")
 
 
-def test_a_port_that_is_shut_for_nobody_is_no_fence(problems: Problems) -> None:
-    demanded = SERVICE.replace(", on: [a]", "").replace("    members:", "    fence: [watchdog, kernel]\n    members:")
-    assert {said.partition(" needs a port")[0] for said in problems(demanded)} == {"7: groups.g.fence: the kernel fence"}
+def test_kernel_fence_needs_a_leader_only_service_with_a_port(problems: Problems) -> None:
+    with_kernel_fence = SERVICE.replace(", on: [a]", "").replace("    members:", "    fence: [watchdog, kernel]\n    members:")
+    assert {error.partition(" needs a port")[0] for error in problems(with_kernel_fence)} == {"7: groups.g.fence: the kernel fence"}
     assert (
         problems(
-            demanded.replace("runs: everywhere", "runs: leader, port: 80, unit: x.service").replace("a: {}, b: {}}\n    s", "a: {}}\n    s")
+            with_kernel_fence.replace("runs: everywhere", "runs: leader, port: 80, unit: x.service").replace(
+                "a: {}, b: {}}\n    s", "a: {}}\n    s"
+            )
         )
         == ()
     )

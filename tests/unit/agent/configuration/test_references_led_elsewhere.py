@@ -22,14 +22,14 @@ groups:
 """
 
 
-def test_nothing_is_to_be_fenced_and_no_lease_to_be_careful_of() -> None:
+def test_sentinel_group_has_no_fences_and_no_lease_warnings() -> None:
     configuration = parse(TEXT, "f", {})
     assert group_spec_of(configuration, "cache").required_fences == frozenset()
     assert configuration_warnings(configuration) == ()
 
 
 @pytest.mark.parametrize("key", FAILOVER_KEYS)
-def test_each_key_of_an_owner_is_one_of_a_group_and_refused(key: str) -> None:
+def test_failover_keys_are_rejected_in_a_sentinel_group(key: str) -> None:
     assert key in Group.model_fields
     value = {"fence": "[]", "durability": "async", "max_lag": "1MiB", "on_crash": "restart", "remote_fence": "{exec: [/bin/x]}"}.get(
         key, "10s"

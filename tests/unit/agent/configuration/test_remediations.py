@@ -34,7 +34,7 @@ remediations:
 """
 
 
-def test_as_the_core_gets_them() -> None:
+def test_remediations_are_converted_to_specs() -> None:
     configuration = parse(FILE, "f", {})
     exporter, shop = remediation_specs(configuration)
     assert (shop.name, shop.steps, shop.confirm, shop.only_while, shop.mode) == ("shop-hangs", 2, {"shop": 2}, ("spare",), Mode.ACT)
@@ -44,7 +44,7 @@ def test_as_the_core_gets_them() -> None:
     assert limits_of(configuration) == Limits(600.0, 1, 1, Budget(6, 86400.0))
 
 
-def test_an_alert_may_name_a_node_by_any_address_that_is_its_own() -> None:
+def test_alert_may_identify_a_node_by_any_of_its_addresses() -> None:
     nodes = 'pg1: {address: 192.0.2.11, api: "198.51.100.11:8480"}, edge1: {}'
     configuration = parse(FILE.replace('pg1: {}, edge1: {api: "127.0.0.1:8481"}', nodes), "f", {})
     assert node_aliases(configuration) == {"pg1": {"pg1", "192.0.2.11", "198.51.100.11"}, "edge1": {"edge1"}}
@@ -69,6 +69,6 @@ def test_an_alert_may_name_a_node_by_any_address_that_is_its_own() -> None:
         ("http://192.0.2.11:9093", "192.0.2.11:9093", "expected a URL"),
     ],
 )
-def test_what_is_refused(old: str, new: str, sentence: str) -> None:
+def test_invalid_remediation_is_rejected(old: str, new: str, sentence: str) -> None:
     with pytest.raises(ConfigurationError, match=sentence):
         parse(FILE.replace(old, new, 1), "f", {})

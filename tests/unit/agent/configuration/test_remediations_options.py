@@ -12,7 +12,7 @@ matcher = validated_by(parse_matcher).func
 
 
 @pytest.mark.parametrize(
-    ("read", "text"),
+    ("validate", "text"),
     [
         (validate_alertmanager_url, "http://192.0.2.11:9093"),
         (validate_alertmanager_url, "https://alerts.example.test/alertmanager"),
@@ -21,12 +21,12 @@ matcher = validated_by(parse_matcher).func
         (matcher, "severity=~critical|page"),
     ],
 )
-def test_what_is_taken_as_it_is(read: Callable[[str], str], text: str) -> None:
-    assert read(text) == text
+def test_valid_remediation_values_are_returned_unchanged(validate: Callable[[str], str], text: str) -> None:
+    assert validate(text) == text
 
 
 @pytest.mark.parametrize(
-    ("read", "given"),
+    ("validate", "value"),
     [
         (validate_alertmanager_url, "http://me:secret@192.0.2.11:9093"),
         (validate_alertmanager_url, "ftp://192.0.2.11"),
@@ -39,11 +39,11 @@ def test_what_is_taken_as_it_is(read: Callable[[str], str], text: str) -> None:
         (validate_confirmation, "2"),
     ],
 )
-def test_what_is_refused(read: Callable[[object], object], given: object) -> None:
+def test_invalid_remediation_values_are_rejected(validate: Callable[[object], object], value: object) -> None:
     with pytest.raises(ValueError, match="expected"):
-        read(given)
+        validate(value)
 
 
-def test_an_address_ends_without_a_slash_and_a_check_counts_for_nodes_or_there() -> None:
+def test_url_loses_its_trailing_slash_and_confirm_accepts_a_count_or_there() -> None:
     assert validate_alertmanager_url("http://192.0.2.11:9093/") == "http://192.0.2.11:9093"
     assert (validate_confirmation("there"), validate_confirmation(2)) == ("there", 2)

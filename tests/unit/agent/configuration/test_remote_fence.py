@@ -10,11 +10,11 @@ from agent.configuration.remote_fence import fill_placeholders, validate_remote_
 DOCKER = {"containers": {"pg1": "db-1", "pg2": "db-2"}}
 
 
-def judged(**fence: Any) -> list[str]:
+def fence_errors(**fence: Any) -> list[str]:
     group = Group.model_validate({"engine": "postgres", "members": {"pg1": {}, "pg2": {}}, "remote_fence": fence})
-    whole = Configuration.model_validate({"coordination": {"local": {"path": "/x"}}, "nodes": {"pg1": {}, "pg2": {}}})
-    found = validate_remote_fences(whole.model_copy(update={"groups": {"pg-main": group}}))
-    return [f"{'.'.join(map(str, problem.path[2:]))}: {problem.sentence}" for problem in found]
+    configuration = Configuration.model_validate({"coordination": {"local": {"path": "/x"}}, "nodes": {"pg1": {}, "pg2": {}}})
+    errors = validate_remote_fences(configuration.model_copy(update={"groups": {"pg-main": group}}))
+    return [f"{'.'.join(map(str, problem.path[2:]))}: {problem.sentence}" for problem in errors]
 
 
 @pytest.mark.parametrize(
@@ -27,8 +27,8 @@ def judged(**fence: Any) -> list[str]:
         {"http": {"url": "https://power.example.test/off/{node}?epoch={epoch}", "body": '{"address": "{address}"}'}},
     ],
 )
-def test_ways_that_are_right(fence: dict[str, Any]) -> None:
-    assert judged(**fence) == []
+def test_valid_remote_fence_is_accepted(fence: dict[str, Any]) -> None:
+    assert fence_errors(**fence) == []
 
 
 @pytest.mark.parametrize(
@@ -58,9 +58,9 @@ def test_ways_that_are_right(fence: dict[str, Any]) -> None:
         ),
     ],
 )
-def test_ways_that_are_wrong(fence: dict[str, Any], sentence: str) -> None:
-    assert sentence in judged(**fence)
+def test_invalid_remote_fence_is_rejected(fence: dict[str, Any], sentence: str) -> None:
+    assert sentence in fence_errors(**fence)
 
 
-def test_what_the_placeholders_stand_for() -> None:
+def test_known_placeholders_are_substituted() -> None:
     assert fill_placeholders("{node} {address} {epoch} {x}", "pg1", "192.0.2.11", 7) == "pg1 192.0.2.11 7 {x}"

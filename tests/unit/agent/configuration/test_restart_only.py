@@ -10,11 +10,11 @@ EXAMPLE = Path(__file__).parents[4] / "config/examples/postgres-three-hosts/quor
 TEXT = EXAMPLE.read_text(encoding="utf-8")
 
 
-def test_what_a_running_agent_can_take_is_no_trouble() -> None:
+def test_reloadable_change_is_accepted() -> None:
     refuse_restart_only(parse(TEXT, "f", {}), parse(TEXT + "\ndefaults: {every: 7s}\n", "f", {}))
 
 
-def test_what_it_was_built_from_takes_a_restart_and_is_named() -> None:
+def test_change_that_needs_a_restart_is_rejected_and_named() -> None:
     changed = TEXT.replace("192.0.2.12:8480", "192.0.2.12:8490")
     assert changed != TEXT
     with pytest.raises(ConfigurationError, match=r"^changing nodes\.pg2\.api requires a restart"):

@@ -14,7 +14,7 @@ TWO_SITES = "{sites: {east: {url: 'http://192.0.2.1:8500'}, west: {url: 'http://
 ZONE = "provider: rfc2136, zone: example.test, server: 192.0.2.53"
 
 
-def parsed(*entries: str, sites: str = "sites: {first: east}", consul: str = TWO_SITES, far: str = "w1") -> Configuration:
+def parse_routing(*entries: str, sites: str = "sites: {first: east}", consul: str = TWO_SITES, west_node: str = "w1") -> Configuration:
     text = f"""\
 coordination: {{consul: {consul}}}
 api: {{peer_key_file: /etc/quorate/peer.key}}
@@ -22,11 +22,11 @@ nodes:
   e1: {{address: 192.0.2.11, api: "192.0.2.11:8480", site: east}}
   e2: {{address: 192.0.2.12, api: "192.0.2.12:8480", site: east}}
   e3: {{address: 192.0.2.13, api: "192.0.2.13:8480", site: east}}
-  {far}: {{address: 198.51.100.11, api: "198.51.100.11:8480", site: west}}
+  {west_node}: {{address: 198.51.100.11, api: "198.51.100.11:8480", site: west}}
 groups:
   pg:
     engine: postgres
-    members: {{e1: {{}}, e2: {{}}, e3: {{}}, {far}: {{}}}}
+    members: {{e1: {{}}, e2: {{}}, e3: {{}}, {west_node}: {{}}}}
     postgres: {{data_dir: /srv/pg, socket_dir: /run/postgresql}}
     {sites}
     follows_leader: [{", ".join(f"{{{entry}}}" for entry in entries)}]
@@ -39,7 +39,7 @@ def dns(addresses: str, name: str = "app") -> str:
 
 
 @pytest.mark.parametrize(
-    ("entry", "more", "where", "problem"),
+    ("entry", "overrides", "key", "problem"),
     [
         (dns("wset: [192.0.2.1]"), {}, "dns.addresses.wset", "did you mean west?"),
         (dns("west: [192.0.2.1]"), {"sites": "", "consul": "{}"}, "dns.addresses.west", "requires a `sites` section"),
@@ -55,23 +55,23 @@ def dns(addresses: str, name: str = "app") -> str:
         ("traefik_consul: {service: pg, site: north}", {}, "traefik_consul.site", "no member of this group is in site north"),
     ],
 )
-def test_what_is_refused(entry: str, more: dict[str, str], where: str, problem: str) -> None:
-    with pytest.raises(ConfigurationError) as refused:
-        parsed(entry, **more)
-    (line,) = refused.value.problems
-    assert f"groups.pg.follows_leader[0].{where}: " in line
+def test_invalid_site_routing_is_rejected_at_its_key(entry: str, overrides: dict[str, str], key: str, problem: str) -> None:
+    with pytest.raises(ConfigurationError) as caught:
+        parse_routing(entry, **overrides)
+    (line,) = caught.value.problems
+    assert f"groups.pg.follows_leader[0].{key}: " in line
     assert problem in line
 
 
 def test_a_member_may_be_named_after_its_site_only_without_sites() -> None:
     with pytest.raises(ConfigurationError, match="west is also the name of a node"):
-        parsed(dns("west: [192.0.2.1]"), far="west")
-    configuration = parsed(dns("west: [192.0.2.1]"), sites="", consul="{}", far="west")
+        parse_routing(dns("west: [192.0.2.1]"), west_node="west")
+    configuration = parse_routing(dns("west: [192.0.2.1]"), sites="", consul="{}", west_node="west")
     assert local_leader(configuration, "pg", "west").site is None
 
 
 def test_each_site_maintains_its_own_entries_and_those_without_a_site() -> None:
-    configuration = parsed(
+    configuration = parse_routing(
         "vip: {address: 192.0.2.100/24, site: east, routes: [{to: default, via: 192.0.2.1}]}",
         "vip: {address: 198.51.100.100/24, site: west, routes: [{to: default, via: 198.51.100.1}]}",
         "vip: {address: 203.0.113.7/32}",
@@ -82,7 +82,7 @@ def test_each_site_maintains_its_own_entries_and_those_without_a_site() -> None:
     )
     group = configuration.groups["pg"]
     site = local_leader(configuration, "pg", "w1").site
-    assert [each.name for each in (*build_vips("pg", group, "w1", site), *build_endpoints("pg", group, site))] == [
+    assert [entry.name for entry in (*build_vips("pg", group, "w1", site), *build_endpoints("pg", group, site))] == [
         "vip 198.51.100.100",
         "route default via 198.51.100.1",
         "vip 203.0.113.7",

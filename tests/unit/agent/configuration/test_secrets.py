@@ -12,21 +12,21 @@ def test_a_login_without_password_has_none() -> None:
     assert read_login(Login(user="a")) == ("a", None)
 
 
-def test_an_inline_password_is_given() -> None:
+def test_inline_password_is_returned() -> None:
     assert read_login(Login(user="a", password=SecretStr("b"))) == ("a", "b")
 
 
 @pytest.mark.parametrize(
     ("content", "password"), [("b", "b"), ("b\n", "b"), ("b\r\n", "b"), (" b ", " b "), ("ü\n", "ü"), ("\ufeffb\r\n", "b")]
 )
-def test_a_password_file_gives_its_line(tmp_path: Path, content: str, password: str) -> None:
+def test_password_file_is_read_without_line_ending_or_bom(tmp_path: Path, content: str, password: str) -> None:
     file = tmp_path / "password"
     file.write_bytes(content.encode())
     assert read_login(Login(user="a", password_file=file)) == ("a", password)
 
 
 @pytest.mark.parametrize(
-    ("tree", "shown"),
+    ("tree", "expected"),
     [
         ({"password": "x", "password_file": "/x"}, {"password": "********", "password_file": "/x"}),
         ({"token": ["x", "y"]}, {"token": ["********", "********"]}),
@@ -39,5 +39,5 @@ def test_a_password_file_gives_its_line(tmp_path: Path, content: str, password: 
         ({"a": [{"secret": "x"}], "n": 5, "t": True}, {"a": [{"secret": "********"}], "n": 5, "t": True}),
     ],
 )
-def test_a_tree_is_shown_without_secrets(tree: Tree, shown: Tree) -> None:
-    assert masked(tree) == shown
+def test_secrets_in_a_tree_are_masked(tree: Tree, expected: Tree) -> None:
+    assert masked(tree) == expected

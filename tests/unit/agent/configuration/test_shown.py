@@ -12,12 +12,12 @@ BACKUPS = {"postgres": {"pgbackrest": {}}, "redis": {"restic": {"repositories": 
 
 
 @pytest.mark.parametrize("file", EXAMPLES, ids=str)
-def test_what_is_shown_is_a_file_that_means_the_same(file: Path) -> None:
+def test_shown_configuration_parses_to_the_same_configuration(file: Path) -> None:
     tree = effective_configuration(load(file, {}))
     assert effective_configuration(parse(yaml.safe_dump(tree, sort_keys=False), "shown", {})) == tree
 
 
-def test_defaults_are_filled_in_and_secrets_are_not(base: str) -> None:
+def test_shown_configuration_has_defaults_filled_in_and_secrets_masked(base: str) -> None:
     text = base.replace("{socket_dir: /run/postgresql}", "{socket_dir: /run/postgresql, monitor: {user: eye, password: hunter2}}")
     checks = "defaults: {every: 7s}\nchecks:\n  pg: {type: postgres, dsn: host=/run, password: hunter2, fall: 1}\n"
     checks += "  web: {type: http, url: 'http://127.0.0.1/', headers: {X-Any: hunter2}}\n"

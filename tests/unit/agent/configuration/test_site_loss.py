@@ -13,9 +13,9 @@ NO_WITNESS = {"    witnesses: [n1]\n": ""}
 SERVERS_IN_TWO = {"203.0.113.11:8500": "192.0.2.12:8500"}
 
 
-def checked(folder: Path, text: str, changes: dict[str, str]) -> tuple[list[str], list[str]]:
-    (folder / "q.yaml").write_text(edited(text, changes))
-    result = CliRunner().invoke(app, ["check", str(folder / "q.yaml")])
+def run_config_check(directory: Path, text: str, changes: dict[str, str]) -> tuple[list[str], list[str]]:
+    (directory / "q.yaml").write_text(edited(text, changes))
+    result = CliRunner().invoke(app, ["check", str(directory / "q.yaml")])
     assert result.exit_code == 0, result.exception
     return result.stdout.splitlines(), [line.partition("warning: ")[2] for line in result.stderr.splitlines()]
 
@@ -35,8 +35,8 @@ def checked(folder: Path, text: str, changes: dict[str, str]) -> tuple[list[str]
         (THREE_SITES, {", w1: {}, w2: {}": ""}, "east", "down until the site returns"),
     ],
 )
-def test_what_the_loss_of_a_site_means(tmp_path: Path, text: str, changes: dict[str, str], site: str, expected: str) -> None:
-    lines, _ = checked(tmp_path, text, changes)
+def test_config_check_explains_the_loss_of_each_site(tmp_path: Path, text: str, changes: dict[str, str], site: str, expected: str) -> None:
+    lines, _ = run_config_check(tmp_path, text, changes)
     assert expected in lines[lines.index(f"If site {site} is lost:") + 1]
 
 
@@ -55,7 +55,7 @@ def test_what_the_loss_of_a_site_means(tmp_path: Path, text: str, changes: dict[
         (THREE_SITES, {", w2: {}": "", "[n1]": "[n1, w2]", '12:8480", site: west': '12:8480", site: wes'}, ["group pg: sites north, wes"]),
     ],
 )
-def test_the_warnings(tmp_path: Path, text: str, changes: dict[str, str], expected: list[str]) -> None:
-    _, found = checked(tmp_path, text, changes)
-    assert len(found) == len(expected), found
-    assert [line[: len(start)] for line, start in zip(found, expected, strict=True)] == expected
+def test_config_check_warns_about_risky_site_layouts(tmp_path: Path, text: str, changes: dict[str, str], expected: list[str]) -> None:
+    _, warnings = run_config_check(tmp_path, text, changes)
+    assert len(warnings) == len(expected), warnings
+    assert [line[: len(prefix)] for line, prefix in zip(warnings, expected, strict=True)] == expected

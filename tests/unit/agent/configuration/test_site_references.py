@@ -56,13 +56,13 @@ SENTINEL = {
         (TWO_SITES, {"      west: {url": "      #"}, ["4: coordination.consul.sites: expected at least 2"]),
     ],
 )
-def test_the_line_and_key_of_each_error(problems, text: str, changes: dict[str, str], expected: list[str]) -> None:
-    found = problems(edited(text, changes))
-    assert len(found) == len(expected), found
-    assert [line[: len(start)] for line, start in zip(found, expected, strict=True)] == expected
+def test_site_errors_are_reported_with_line_and_key(problems, text: str, changes: dict[str, str], expected: list[str]) -> None:
+    errors = problems(edited(text, changes))
+    assert len(errors) == len(expected), errors
+    assert [line[: len(prefix)] for line, prefix in zip(errors, expected, strict=True)] == expected
 
 
-def test_a_key_without_a_value_selects_the_defaults() -> None:
+def test_empty_sites_key_selects_the_defaults() -> None:
     group = group_spec_of(parse(edited(THREE_SITES, {" {sync_standby: other_site}": ""}), "f", {}), "pg")
     assert group.sites is not None
     assert (group.sites.failover_delay_s, group.site_of("n1")) == (60, "north")
@@ -78,7 +78,7 @@ def test_checks_and_routing_inherit_the_consul_of_the_nodes_site(node: str, url:
 
 
 @pytest.mark.parametrize("text", [TWO_SITES, THREE_SITES])
-def test_what_is_shown_is_valid_and_has_no_token(text: str) -> None:
+def test_shown_site_configuration_is_valid_and_hides_the_token(text: str) -> None:
     printed = json.dumps(effective_configuration(parse(text, "f", {})))
     assert "hidden" not in printed
     assert group_spec_of(parse(printed, "f", {}), "pg") == group_spec_of(parse(text, "f", {}), "pg")
@@ -88,4 +88,4 @@ def test_what_is_shown_is_valid_and_has_no_token(text: str) -> None:
 def test_a_gate_counts_the_nodes_that_share_the_coordinator(text: str, expected: tuple[str, ...]) -> None:
     configuration = parse(edited(text, {"groups:": GATE.replace("ON", "e1, w1")}), "f", {})
     (gate,) = gate_specs(configuration, nodes_sharing_coordinator(configuration, "w2"))
-    assert [each.nodes for each in components_of(gate.requirement)] == [expected]
+    assert [component.nodes for component in components_of(gate.requirement)] == [expected]

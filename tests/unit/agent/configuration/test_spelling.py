@@ -39,10 +39,10 @@ groups:
       - dns: {provider: rfc2136, name: db, zone: example.test, server: 192.0.2.53, ttl: 5, addresses: {pg1: ["2001:db8::1"]}}
     postgres: {data_dir: /srv/pg, socket_dir: /run/postgresql, port: 5433}
 """
-MEANT = effective_configuration(parse(FILE, "f", {}))
+EXPECTED = effective_configuration(parse(FILE, "f", {}))
 
 
-def read(old: str, new: str) -> Configuration:
+def parse_with_replacement(old: str, new: str) -> Configuration:
     assert old in FILE
     return parse(FILE.replace(old, new), "f", {})
 
@@ -80,8 +80,8 @@ def read(old: str, new: str) -> Configuration:
         ("pg3: {api: 192.0.2.3:8480}\n", "pg3: {api: 192.0.2.3:8480}\ndefaults:\n"),
     ],
 )
-def test_another_spelling_is_the_same_configuration(old: str, new: str) -> None:
-    assert effective_configuration(read(old, new)) == MEANT
+def test_alternative_spelling_gives_the_same_configuration(old: str, new: str) -> None:
+    assert effective_configuration(parse_with_replacement(old, new)) == EXPECTED
 
 
 @pytest.mark.parametrize(
@@ -96,13 +96,13 @@ def test_another_spelling_is_the_same_configuration(old: str, new: str) -> None:
     ],
     ids=["bom", "crlf", "utf16", "utf16be", "no newline", "document markers"],
 )
-def test_another_editor_saves_the_same_configuration(tmp_path: Path, content: bytes) -> None:
+def test_encoding_and_line_endings_do_not_change_the_configuration(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "quorate.yaml").write_bytes(content)
-    assert effective_configuration(load(tmp_path / "quorate.yaml", {})) == MEANT
+    assert effective_configuration(load(tmp_path / "quorate.yaml", {})) == EXPECTED
 
 
 @pytest.mark.parametrize(
-    "written",
+    "serialize",
     [
         lambda tree: json.dumps(tree, indent="\t"),
         lambda tree: yaml.safe_dump(tree, default_flow_style=True),
@@ -111,10 +111,12 @@ def test_another_editor_saves_the_same_configuration(tmp_path: Path, content: by
     ],
     ids=["json", "flow", "all in quotes", "all as blocks"],
 )
-def test_a_program_may_write_the_file_anew(written: Callable[[Tree], str]) -> None:
+def test_machine_generated_file_gives_the_same_configuration(serialize: Callable[[Tree], str]) -> None:
     """Templates, spreadsheets and inventories quote every value, or write the whole file as JSON."""
     text = (Path(__file__).parents[4] / "config/quorate.yaml").read_text(encoding="utf-8")
-    assert effective_configuration(parse(written(read_document(text, {}).values), "f", {})) == effective_configuration(parse(text, "f", {}))
+    assert effective_configuration(parse(serialize(read_document(text, {}).values), "f", {})) == effective_configuration(
+        parse(text, "f", {})
+    )
 
 
 def as_text(tree: Tree) -> Tree:
@@ -123,21 +125,21 @@ def as_text(tree: Tree) -> Tree:
     return [as_text(value) for value in tree] if isinstance(tree, list) else json.dumps(tree).strip('"')
 
 
-def test_one_name_may_stand_for_a_list() -> None:
-    assert read("level: deep", "level: deep, on: pg1").checks["gate"].on == ("pg1",)
+def test_single_name_is_accepted_in_place_of_a_list() -> None:
+    assert parse_with_replacement("level: deep", "level: deep, on: pg1").checks["gate"].on == ("pg1",)
 
 
-def test_what_looks_strange_in_quotes_is_meant() -> None:
-    assert read("site: dfw", 'site: "\u201cdfw\u201d\u00a0"').nodes["pg2"].site == "\u201cdfw\u201d\u00a0"
-    assert read("site: dfw", "site: rock \u2018n\u2019 roll").nodes["pg2"].site == "rock \u2018n\u2019 roll"
+def test_typographic_characters_are_kept_in_quotes_or_within_a_value() -> None:
+    assert parse_with_replacement("site: dfw", 'site: "\u201cdfw\u201d\u00a0"').nodes["pg2"].site == "\u201cdfw\u201d\u00a0"
+    assert parse_with_replacement("site: dfw", "site: rock \u2018n\u2019 roll").nodes["pg2"].site == "rock \u2018n\u2019 roll"
 
 
-def test_a_section_of_which_only_some_keys_have_defaults_is_not_made_up(problems: Problems) -> None:
+def test_empty_section_with_required_keys_is_an_error(problems: Problems) -> None:
     assert problems(FILE.replace("api: {private: true}", "api: {tls: }")) == (
         "3: api.tls: the key has no value; set one or remove the key",
     )
 
 
-def test_members_by_list_take_the_groups_keys() -> None:
-    group = read("members:\n      pg1: {}\n      pg2: {}", "members: [pg2, pg1]").groups["pg-main"]
+def test_members_given_as_a_list_inherit_the_group_keys() -> None:
+    group = parse_with_replacement("members:\n      pg1: {}\n      pg2: {}", "members: [pg2, pg1]").groups["pg-main"]
     assert [(name, instance_of(group, name).port) for name in group.members] == [("pg2", 5433), ("pg1", 5433)]

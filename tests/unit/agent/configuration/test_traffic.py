@@ -27,14 +27,14 @@ def test_percentages_are_read_in_their_usual_spellings():
     assert (rollout.steps, rollout.more_errors, rollout.more_slow) == ((5, 25, 100), 0.005, 0.1)
 
 
-def test_latency_is_compared_where_it_can_be_counted():
+def test_latency_is_compared_only_if_slow_requests_can_be_counted():
     counts = "counts: {prometheus: 'http://p', requests: 'r{side}{window}', errors: 'e{side}{window}', slow: 's{side}{window}'}"
     cases = ((TRAEFIK,), (HAPROXY,), (NGINX, "counts: none"), (NGINX, counts))
     assert [split(*lines).compares_latency for lines in cases] == [True, False, False, True]
 
 
 @pytest.mark.parametrize(
-    ("lines", "place"),
+    ("lines", "key"),
     [
         ((), ""),
         ((HAPROXY, TRAEFIK), ""),
@@ -57,10 +57,10 @@ def test_latency_is_compared_where_it_can_be_counted():
         ((HAPROXY, "balance: {by: health}", "start: blue"), ".start"),
     ],
 )
-def test_a_mistake_gets_one_error_at_its_place(lines, place):
+def test_invalid_traffic_split_gives_one_error_at_its_key(lines, key):
     with pytest.raises(ConfigurationError) as raised:
         split(*lines)
-    assert [problem.split(": ")[1] for problem in raised.value.problems] == [f"traffic.shop{place}"], raised.value.problems
+    assert [problem.split(": ")[1] for problem in raised.value.problems] == [f"traffic.shop{key}"], raised.value.problems
 
 
 def test_sides_need_known_checks_and_by_nodes_needs_cloudspaces():

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from tests.servers.streams import serving
 
 HANG = "hang"
-CUT = "cut"
-NONSENSE = "nonsense"
+DISCONNECT = "cut"
+GARBAGE = "nonsense"
 
 
 @dataclass(frozen=True)
-class Said:
+class Reply:
     """One HTTP response."""
 
     status: int = 200
@@ -29,39 +29,41 @@ class Said:
 
 
 @dataclass
-class RudeServer:
+class ScriptedServer:
     """Handles each request with the next item of `replies`. The last item repeats indefinitely."""
 
-    answers: list[Said | str]
-    asked: list[str] = field(default_factory=list)
+    replies: list[Reply | str]
+    requests: list[str] = field(default_factory=list)
     """The request line of each request."""
-    to_knocks: Said | str = HANG
+    probe_reply: Reply | str = HANG
     """The reply to the client's liveness probes."""
-    heads: list[str] = field(default_factory=list)
+    request_headers: list[str] = field(default_factory=list)
     """The request line and headers of each request."""
     url: str = ""
     connections: int = 0
 
-    def _answer_to(self, head: str) -> Said | str:
-        if "/v1/status/leader" in head:
-            return self.to_knocks
-        self.asked.append(head.splitlines()[0])
-        self.heads.append(head)
-        return self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
+    def _next_reply(self, header_block: str) -> Reply | str:
+        if "/v1/status/leader" in header_block:
+            return self.probe_reply
+        self.requests.append(header_block.splitlines()[0])
+        self.request_headers.append(header_block)
+        return self.replies.pop(0) if len(self.replies) > 1 else self.replies[0]
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
         try:
-            while head := (await reader.readuntil(b"\r\n\r\n")).decode():
-                length = next((int(line.split(":")[1]) for line in head.lower().splitlines() if line.startswith("content-length")), 0)
+            while header_block := (await reader.readuntil(b"\r\n\r\n")).decode():
+                length = next(
+                    (int(line.split(":")[1]) for line in header_block.lower().splitlines() if line.startswith("content-length")), 0
+                )
                 await reader.readexactly(length)
-                answer = self._answer_to(head)
-                if answer == HANG:
+                reply = self._next_reply(header_block)
+                if reply == HANG:
                     await reader.read()  # until the client disconnects
                     break
-                if answer == CUT:
+                if reply == DISCONNECT:
                     break
-                writer.write(b"\x16\x03 what?\r\n\r\n" if isinstance(answer, str) else answer.encoded())
+                writer.write(b"\x16\x03 what?\r\n\r\n" if isinstance(reply, str) else reply.encoded())
                 await writer.drain()
         except (asyncio.IncompleteReadError, ConnectionError):
             pass
@@ -70,8 +72,8 @@ class RudeServer:
 
 
 @asynccontextmanager
-async def rude(*answers: Said | str) -> AsyncIterator[RudeServer]:
-    one = RudeServer(list(answers))
-    async with serving(one.serve) as port:
-        one.url = f"http://127.0.0.1:{port}"
-        yield one
+async def scripted_server(*replies: Reply | str) -> AsyncIterator[ScriptedServer]:
+    server = ScriptedServer(list(replies))
+    async with serving(server.serve) as port:
+        server.url = f"http://127.0.0.1:{port}"
+        yield server

@@ -20,9 +20,9 @@ def at(second: int) -> Instant:
     return Instant(second * NANOSECONDS, second * NANOSECONDS)
 
 
-def bulletin(beat: int, life: str = "life-1") -> NodeHealthReport:
+def health_report(beat: int, incarnation: str = "life-1") -> NodeHealthReport:
     cloudspace = ReportedCloudspace("runners", "dfw-1", 4, (ReportedPool("main", {"bid": "0.04"}),))
-    return NodeHealthReport(beat, life, {"east/main": ReportedCheck(Status.HEALTHY, 7.5, "it is ready")}, {"east": cloudspace})
+    return NodeHealthReport(beat, incarnation, {"east/main": ReportedCheck(Status.HEALTHY, 7.5, "it is ready")}, {"east": cloudspace})
 
 
 def snapshot(**by_node: NodeHealthReport | bytes) -> Snapshot:
@@ -30,21 +30,21 @@ def snapshot(**by_node: NodeHealthReport | bytes) -> Snapshot:
     return Snapshot(9, {health_report_key(node): Entry(value, 9) for node, value in values.items()})
 
 
-def test_a_bulletin_is_read_as_it_was_written() -> None:
-    assert decode(NodeHealthReport, encode(bulletin(3))) == bulletin(3)
+def test_health_report_round_trips() -> None:
+    assert decode(NodeHealthReport, encode(health_report(3))) == health_report(3)
 
 
-def test_only_who_speaks_while_it_is_listened_to_is_heard() -> None:
-    first = merge_reports(None, snapshot(n1=bulletin(3)), at(1))
-    assert first == {"n1": ReceivedHealthReport(bulletin(3), None)}, "a report found by the first read may be arbitrarily old"
-    assert merge_reports(first, snapshot(n1=bulletin(3)), at(2)) == first
-    later = merge_reports(first, snapshot(n1=bulletin(4), n2=bulletin(1)), at(3))
-    assert later == {"n1": ReceivedHealthReport(bulletin(4), at(3)), "n2": ReceivedHealthReport(bulletin(1), at(3))}
+def test_report_has_a_receive_time_only_if_it_changed_while_being_watched() -> None:
+    first = merge_reports(None, snapshot(n1=health_report(3)), at(1))
+    assert first == {"n1": ReceivedHealthReport(health_report(3), None)}, "a report found by the first read may be arbitrarily old"
+    assert merge_reports(first, snapshot(n1=health_report(3)), at(2)) == first
+    later = merge_reports(first, snapshot(n1=health_report(4), n2=health_report(1)), at(3))
+    assert later == {"n1": ReceivedHealthReport(health_report(4), at(3)), "n2": ReceivedHealthReport(health_report(1), at(3))}
     assert later["n1"].age_s(at(8)) == 5
 
 
-def test_what_comes_late_says_nothing() -> None:
-    before = merge_reports({}, snapshot(n1=bulletin(4)), at(3))
-    assert merge_reports(before, snapshot(n1=bulletin(2)), at(9)) == before, "the store was restored to an earlier state"
-    assert merge_reports(before, snapshot(n1=bulletin(1, "life-2")), at(9))["n1"].received_at == at(9), "the agent restarted"
+def test_outdated_and_unreadable_reports_are_ignored_but_a_restart_is_not() -> None:
+    before = merge_reports({}, snapshot(n1=health_report(4)), at(3))
+    assert merge_reports(before, snapshot(n1=health_report(2)), at(9)) == before, "the store was restored to an earlier state"
+    assert merge_reports(before, snapshot(n1=health_report(1, "life-2")), at(9))["n1"].received_at == at(9), "the agent restarted"
     assert merge_reports(before, snapshot(n1=b"{}"), at(9)) == {}, "the format is unreadable"

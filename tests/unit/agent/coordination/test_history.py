@@ -34,16 +34,16 @@ async def coordinator(tmp_path: Path) -> AsyncIterator[LocalCoordinator]:
 @pytest.mark.parametrize(
     "entry", [ENTRY, replace(ENTRY, previous_leader=None, timeline=None, lost_bytes=None, reason=HistoryReason.FORMED)]
 )
-def test_an_entry_comes_back_as_it_was(entry: HistoryEntry) -> None:
+def test_entry_round_trips(entry: HistoryEntry) -> None:
     assert decode(HistoryEntry, encode(entry)) == entry
 
 
 @pytest.mark.parametrize("value", [b"", b"{}", encode(ENTRY).replace(b"crashed", b"vanished", 1)])
-def test_what_cannot_be_read_is_no_entry(value: bytes) -> None:
+def test_unreadable_entry_decodes_to_none(value: bytes) -> None:
     assert decode(HistoryEntry, value) is None
 
 
-async def test_entries_are_read_oldest_first_and_the_unreadable_left_out(coordinator: LocalCoordinator) -> None:
+async def test_entries_are_read_oldest_first_and_unreadable_ones_are_skipped(coordinator: LocalCoordinator) -> None:
     for epoch in (10, 2, 9):
         await append(coordinator, "pg", replace(ENTRY, epoch=epoch))
     await append(coordinator, "redis", ENTRY)
@@ -51,7 +51,7 @@ async def test_entries_are_read_oldest_first_and_the_unreadable_left_out(coordin
     assert [entry.epoch for entry in await read_history(coordinator, "pg")] == [2, 9, 10]
 
 
-async def test_an_epoch_has_one_entry_the_latest_written(coordinator: LocalCoordinator) -> None:
+async def test_later_entry_for_an_epoch_replaces_the_earlier_one(coordinator: LocalCoordinator) -> None:
     await append(coordinator, "pg", ENTRY)
     await append(coordinator, "pg", replace(ENTRY, lost_bytes=4096))
     assert await read_history(coordinator, "pg") == (replace(ENTRY, lost_bytes=4096),)
@@ -65,9 +65,9 @@ async def test_only_the_latest_entries_are_kept(coordinator: LocalCoordinator, m
     assert len((await coordinator.read("_history/pg/", 5)).entries) == 3
 
 
-async def test_both_leaders_tell_their_half_and_no_clocks_are_compared(coordinator: LocalCoordinator) -> None:
-    new = (HistoryStep("detected", 0.2), HistoryStep("vacated", 0.25), HistoryStep("promoted", 0.4))
-    await append(coordinator, "pg", replace(ENTRY, steps=new))
+async def test_steps_of_the_old_and_new_leader_are_merged_without_comparing_clocks(coordinator: LocalCoordinator) -> None:
+    new_leader_steps = (HistoryStep("detected", 0.2), HistoryStep("vacated", 0.25), HistoryStep("promoted", 0.4))
+    await append(coordinator, "pg", replace(ENTRY, steps=new_leader_steps))
     await append_predecessor_steps(
         coordinator, "pg", ENTRY.epoch, (HistoryStep("detected", -0.3), HistoryStep("fenced", -0.05), HistoryStep("vacated", 0.0))
     )
@@ -75,7 +75,7 @@ async def test_both_leaders_tell_their_half_and_no_clocks_are_compared(coordinat
     assert [(step.name, step.at_s) for step in entry.steps] == [("detected", 0.0), ("fenced", 0.2), ("vacated", 0.25), ("promoted", 0.4)]
 
 
-async def test_a_half_without_its_other_one_tells_nothing(coordinator: LocalCoordinator) -> None:
+async def test_old_leaders_steps_are_ignored_without_matching_steps_of_the_new_leader(coordinator: LocalCoordinator) -> None:
     await append_predecessor_steps(coordinator, "pg", 2, (HistoryStep("fenced", -0.05),))
     assert await read_history(coordinator, "pg") == ()
     await append(coordinator, "pg", ENTRY)

@@ -12,26 +12,26 @@ from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError
 
-Told = list[tuple[Request, RequestOutcome]]
+Measurements = list[tuple[Request, RequestOutcome]]
 
 
 @pytest.fixture
-def told() -> Told:
+def measurements() -> Measurements:
     return []
 
 
 @pytest.fixture
-async def measured(tmp_path: Path, told: Told) -> AsyncIterator[MeasuredCoordinator]:
-    def note(request: Request, outcome: RequestOutcome, duration_s: float) -> None:
+async def measured(tmp_path: Path, measurements: Measurements) -> AsyncIterator[MeasuredCoordinator]:
+    def record(request: Request, outcome: RequestOutcome, duration_s: float) -> None:
         assert duration_s > 0
-        told.append((request, outcome))
+        measurements.append((request, outcome))
 
     inner = await LocalCoordinator.open(tmp_path / "c.sqlite", SystemClock())
-    yield MeasuredCoordinator(inner, SystemClock(), note)
+    yield MeasuredCoordinator(inner, SystemClock(), record)
     await inner.close()
 
 
-async def test_answers_are_passed_on_and_told(measured: MeasuredCoordinator, told: Told) -> None:
+async def test_results_are_passed_through_and_each_request_is_measured(measured: MeasuredCoordinator, measurements: Measurements) -> None:
     write = Operation(Verb.CAS, "g/key", index=0, value=b"1")
     assert isinstance(await measured.transact((write,), 5), Committed)
     assert isinstance(await measured.transact((write,), 5), Refused)
@@ -40,7 +40,7 @@ async def test_answers_are_passed_on_and_told(measured: MeasuredCoordinator, tol
     session = await measured.open_session("test")
     assert await measured.session_is_alive(session)
     await measured.close_session(session)
-    assert told == [
+    assert measurements == [
         (Request.TRANSACT, RequestOutcome.ANSWERED),
         (Request.TRANSACT, RequestOutcome.REFUSED),
         (Request.READ, RequestOutcome.ANSWERED),
@@ -50,14 +50,14 @@ async def test_answers_are_passed_on_and_told(measured: MeasuredCoordinator, tol
     assert await measured.identity()
 
 
-async def test_waiting_is_not_told(measured: MeasuredCoordinator, told: Told) -> None:
+async def test_waits_are_not_measured(measured: MeasuredCoordinator, measurements: Measurements) -> None:
     await measured.wait("g/", 0, 0.05)
-    assert told == []
+    assert measurements == []
 
 
-async def test_a_lost_answer_is_unknown(measured: MeasuredCoordinator, told: Told) -> None:
+async def test_failed_request_is_not_measured_as_answered(measured: MeasuredCoordinator, measurements: Measurements) -> None:
     await measured.close()
     with pytest.raises(CoordinationError):
         await measured.read("g/", 0.2)
-    assert told[0][0] is Request.READ
-    assert told[0][1] is not RequestOutcome.ANSWERED
+    assert measurements[0][0] is Request.READ
+    assert measurements[0][1] is not RequestOutcome.ANSWERED

@@ -5,7 +5,7 @@ from agent.decision.transaction import Operation, Transaction, Verb
 from agent.toolkit.errors import CoordinationRefused
 
 SET = Operation(Verb.SET, "pg/key", value=b"1")
-LET_GO = Operation(Verb.UNLOCK, "pg/key", session="s")
+UNLOCK = Operation(Verb.UNLOCK, "pg/key", session="s")
 
 
 @pytest.mark.parametrize(
@@ -15,17 +15,17 @@ LET_GO = Operation(Verb.UNLOCK, "pg/key", session="s")
         (Operation(Verb.SET, "k" * 512, value=b""),),
         (Operation(Verb.SET, "pg/key", value=bytes(MAX_VALUES_BYTES)),),
         (Operation(Verb.UNLOCK, "pg/key", session="s", value=b""),),
-        (LET_GO, Operation(Verb.LOCK, "pg/key", session="t", value=b"2")),
-        (LET_GO, Operation(Verb.CHECK_NOT_EXISTS, "pg/else"), SET),
+        (UNLOCK, Operation(Verb.LOCK, "pg/key", session="t", value=b"2")),
+        (UNLOCK, Operation(Verb.CHECK_NOT_EXISTS, "pg/else"), SET),
         (Operation(Verb.CAS, "pg/key", index=0, value=b""), Operation(Verb.DELETE_CAS, "pg/else", index=0)),
     ],
 )
-def test_taken(transaction: Transaction) -> None:
+def test_valid_transaction_is_accepted(transaction: Transaction) -> None:
     validate_transaction(transaction)
 
 
 @pytest.mark.parametrize(
-    ("transaction", "why"),
+    ("transaction", "message"),
     [
         ((), "1 to 64 operations, not 0"),
         ((SET,) * 65, "1 to 64 operations, not 65"),
@@ -35,19 +35,19 @@ def test_taken(transaction: Transaction) -> None:
         ((SET, Operation(Verb.CAS, "pg/key", value=b"1")), r"operation 1 \(cas\) is missing its index"),
         ((Operation(Verb.LOCK, "pg/key", value=b"1"),), "missing its session"),
         ((Operation(Verb.SET, "pg/key"),), "missing its value"),
-        ((LET_GO,), "no later operation"),
-        ((SET, LET_GO), "no later operation"),
-        ((LET_GO, Operation(Verb.SET, "pg/else", value=b"1")), "no later operation"),
-        ((LET_GO, Operation(Verb.CHECK_INDEX, "pg/key", index=1)), "no later operation"),
+        ((UNLOCK,), "no later operation"),
+        ((SET, UNLOCK), "no later operation"),
+        ((UNLOCK, Operation(Verb.SET, "pg/else", value=b"1")), "no later operation"),
+        ((UNLOCK, Operation(Verb.CHECK_INDEX, "pg/key", index=1)), "no later operation"),
         ((SET, Operation(Verb.SET, "pg/b", value=bytes(MAX_VALUES_BYTES))), "larger than 256.0 KiB"),
     ],
 )
-def test_refused_with_a_sentence(transaction: Transaction, why: str) -> None:
-    with pytest.raises(CoordinationRefused, match=why):
+def test_invalid_transaction_is_refused_with_the_reason(transaction: Transaction, message: str) -> None:
+    with pytest.raises(CoordinationRefused, match=message):
         validate_transaction(transaction)
 
 
-def test_checks_alone_write_nothing() -> None:
+def test_transaction_with_only_checks_has_no_writes() -> None:
     checks = (
         Operation(Verb.CHECK_INDEX, "k", index=1),
         Operation(Verb.CHECK_NOT_EXISTS, "l"),

@@ -11,17 +11,17 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError
 
 
-async def test_requests_follow_a_move_and_an_answer_from_before_it_is_dropped(tmp_path: Path) -> None:
+async def test_requests_follow_a_site_change_and_a_reply_from_the_old_site_is_dropped(tmp_path: Path) -> None:
     by_site = {site: await LocalCoordinator.open(tmp_path / f"{site}.sqlite", SystemClock()) for site in ("east", "west")}
     coordinator = ActiveSiteCoordinator(by_site, "east")
     try:
         assert await coordinator.identity() == await by_site["east"].identity()
-        under_way = asyncio.create_task(coordinator.wait("main/", (await coordinator.read("main/", 30)).index, 1.0))
+        pending_wait = asyncio.create_task(coordinator.wait("main/", (await coordinator.read("main/", 30)).index, 1.0))
         await asyncio.sleep(0)
         coordinator.move_to("west")
         with pytest.raises(CoordinationError, match="moved"):
-            await under_way
+            await pending_wait
         assert await coordinator.identity() == await by_site["west"].identity() != await by_site["east"].identity()
     finally:
-        for each in by_site.values():
-            await each.close()
+        for site_coordinator in by_site.values():
+            await site_coordinator.close()

@@ -31,7 +31,7 @@ VALUES = (
 
 
 @pytest.mark.parametrize("value", VALUES)
-def test_what_is_stored_is_read_back_as_it_was(value: object) -> None:
+def test_value_round_trips(value: object) -> None:
     assert decode(type(value), encode(value)) == value
 
 
@@ -49,20 +49,20 @@ def test_what_is_stored_is_read_back_as_it_was(value: object) -> None:
         b"[" * 100_000,
     ],
 )
-def test_what_cannot_be_read_is_as_if_it_were_not_there(stored: bytes) -> None:
+def test_unreadable_value_decodes_to_none(stored: bytes) -> None:
     assert decode(VoteValue, stored) is None
 
 
-def test_what_a_newer_agent_says_besides_is_left_out() -> None:
+def test_unknown_fields_from_a_newer_agent_are_ignored() -> None:
     """During a rolling upgrade, older agents must be able to read what newer ones write."""
     assert decode(VoteValue, b'{"epoch":3,"down":true,"more":1}') == VoteValue(3, down=True)
 
 
-def test_a_value_of_another_kind_is_not_read() -> None:
+def test_value_of_another_type_decodes_to_none() -> None:
     assert decode(MemberValue, encode(VALUES[2])) is None
 
 
-def test_what_was_read_before_is_not_read_again() -> None:
+def test_decoded_values_are_cached() -> None:
     """All keys of a group are read again whenever one of them changes."""
     stored = encode(MEMBER)
     assert decode(MemberValue, stored) is decode(MemberValue, bytes(bytearray(stored)))

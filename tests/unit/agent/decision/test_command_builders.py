@@ -15,7 +15,7 @@ VACANT = {"lease": {"state": "vacated", "cause": "it crashed"}}
 
 
 @pytest.mark.parametrize(
-    ("order", "given", "name", "fields"),
+    ("builder", "given", "name", "fields"),
     [
         (command_builders.recreate_lease_key, {"node": "pg1", "lease": {"key": "absent"}}, "FormGroup", {"epoch": 7, "confirmations": ()}),
         (command_builders.bootstrap, {"lease": "none", "confirmations": {"pg2": {}, "edge1": {}}}, "FormGroup", {"epoch": 0}),
@@ -43,24 +43,24 @@ VACANT = {"lease": {"state": "vacated", "cause": "it crashed"}}
         ),
     ],
 )
-def test_an_order_carries_all_it_needs(
-    order: Callable[[Context], tuple[Command, ...]], given: Mapping[str, Any], name: str, fields: Mapping[str, Any]
+def test_builder_returns_a_command_with_the_expected_fields(
+    builder: Callable[[Context], tuple[Command, ...]], given: Mapping[str, Any], name: str, fields: Mapping[str, Any]
 ) -> None:
-    (command,) = order(context(given))
+    (command,) = builder(context(given))
     assert command.stored_as == name
     assert {field: getattr(command, field) for field in fields} == fields
 
 
-def test_a_fence_under_way_is_not_ordered_twice() -> None:
+def test_fence_in_flight_is_not_repeated() -> None:
     assert command_builders.fence("x")(context({"in_flight": ["FenceService"]})) == ()
 
 
-def test_only_members_words_are_checked() -> None:
+def test_bootstrap_checks_only_the_confirmations_of_members() -> None:
     (command,) = command_builders.bootstrap(context({"lease": "none", "confirmations": {"pg2": {}, "edge1": {}, "pg1": {}}}))
     assert [w.voter for w in command.confirmations] == ["pg1", "pg2"]  # type: ignore[attr-defined]  # a FormGroup
 
 
-def test_a_lost_lock_is_taken_again_over_what_was_read() -> None:
+def test_renewal_relocks_an_unlocked_key_at_the_index_that_was_read() -> None:
     (command,) = command_builders.renew_lease(context({"node": "pg1", "lease": {"locked_by": "none"}}))
     assert command.relock_entry.index == 900  # type: ignore[attr-defined]  # a RenewLease
 
@@ -72,7 +72,7 @@ def test_a_lost_lock_is_taken_again_over_what_was_read() -> None:
         ({"votes": {"pg2": "down", "pg3": "down"}}, "the lease of pg1 expired, and 2 voters reported it as down"),
     ],
 )
-def test_a_takeover_says_why(given: Mapping[str, Any], cause: str) -> None:
+def test_takeover_records_its_cause(given: Mapping[str, Any], cause: str) -> None:
     (command,) = command_builders.take_free_lease(context(given))
     assert command.record.cause == cause  # type: ignore[attr-defined]  # a TakeLease
 
@@ -88,6 +88,6 @@ def test_a_takeover_says_why(given: Mapping[str, Any], cause: str) -> None:
         ({"service": {"is_stranded": True}}, "copy"),
     ],
 )
-def test_how_to_rejoin(given: Mapping[str, Any], mode: str) -> None:
+def test_rejoin_mode_depends_on_the_data_and_the_last_attempt(given: Mapping[str, Any], mode: str) -> None:
     (command,) = command_builders.rejoin(context(given))
     assert command.mode.value == mode  # type: ignore[attr-defined]  # a RejoinService

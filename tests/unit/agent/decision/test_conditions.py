@@ -19,7 +19,7 @@ HOLDER: Mapping[str, Any] = {"node": "pg1"}
 STANDBY: Mapping[str, Any] = {**HOLDER, "service": {"state": "standby"}}
 DOWN: Mapping[str, Any] = {**HOLDER, "service": {"state": "down", "since": "1s ago"}, "outcomes": {"FenceService": {}}}
 ALONE: Mapping[str, Any] = {**DOWN, "members": {"pg2": "none", "pg3": "none"}}
-WORDS: Mapping[str, Any] = {
+ALL_CONFIRMED: Mapping[str, Any] = {
     "lease": "none",
     "service": {"state": "standby"},
     "confirmations": {"pg1": {}, "pg2": {"position": [3, 9000]}, "pg3": {}},
@@ -28,42 +28,42 @@ STOPPED = {"stopped_for_epoch": 7, "upstream": "none"}
 VACANT: Mapping[str, Any] = {"lease": {"state": "vacated"}, "service": STOPPED, "members": {"pg3": STOPPED}}
 EXPIRED: Mapping[str, Any] = {"lease": {"moved": "6s ago"}, "votes": {"pg2": "down", "pg3": "down"}}
 PAUSED = {"lease": {"paused": True}}
-LOST: Mapping[str, Any] = {**HOLDER, "lease": {"key": "absent"}}
-OWN: Mapping[str, Any] = {**STANDBY, "held_lease": "none"}
+KEY_LOST: Mapping[str, Any] = {**HOLDER, "lease": {"key": "absent"}}
+RECORDED_AS_HOLDER: Mapping[str, Any] = {**STANDBY, "held_lease": "none"}
 STRAY: Mapping[str, Any] = {"service": {"state": "primary"}}
-HEARD = {"members": {"pg1": {}, "pg3": {}}}
-BLIND: Mapping[str, Any] = {**STRAY, "last_read_at": "never", "lease": {"key": "absent"}}
-NEWCOMER: Mapping[str, Any] = {**STRAY, "last_read_at": "never", "lease": "none"}
+OTHERS_REACHABLE = {"members": {"pg1": {}, "pg3": {}}}
+COORDINATOR_UNREACHABLE: Mapping[str, Any] = {**STRAY, "last_read_at": "never", "lease": {"key": "absent"}}
+FIRST_START: Mapping[str, Any] = {**STRAY, "last_read_at": "never", "lease": "none"}
 ARMED = {"fences": {"armed": {"epoch": 7, "deadline": "in 1s"}}}
 HUNG: Mapping[str, Any] = {"service": {"state": "hung", "since": "10s ago"}}
-STUCK: Mapping[str, Any] = {**HOLDER, "service": {"state": "hung", "since": "15.2s ago"}, **failed("FenceService")}
+UNKILLABLE: Mapping[str, Any] = {**HOLDER, "service": {"state": "hung", "since": "15.2s ago"}, **failed("FenceService")}
 REDIS: Mapping[str, Any] = {"group": {"engine": "redis"}}
 """Redis loses its unsaved data when it is killed."""
 DIVERGED: Mapping[str, Any] = {"service": {"position": [2, 9000], "upstream": "none"}}
 SYNC: Mapping[str, Any] = {**HOLDER, "group": {"durability": "sync"}, "service": {"sync_names": []}}
-SWITCH = {**HOLDER, "intents": [{"kind": "switchover"}]}
+SWITCHOVER = {**HOLDER, "intents": [{"kind": "switchover"}]}
 
 
 @pytest.mark.parametrize(
-    ("condition", "base", "change", "holds"),
+    ("condition", "base", "change", "expected"),
     [
-        (c.must_recreate_key, LOST, {}, True),
-        (c.must_recreate_key, LOST, {"held_lease": {"sent": "9s ago"}}, False),
-        (c.must_recreate_key, LOST, {"last_read_at": "4s ago"}, False),
-        (c.must_recreate_key, LOST, {"lags": True}, False),
-        (c.must_recreate_key, LOST, failed("FormGroup"), False),
+        (c.must_recreate_key, KEY_LOST, {}, True),
+        (c.must_recreate_key, KEY_LOST, {"held_lease": {"sent": "9s ago"}}, False),
+        (c.must_recreate_key, KEY_LOST, {"last_read_at": "4s ago"}, False),
+        (c.must_recreate_key, KEY_LOST, {"lags": True}, False),
+        (c.must_recreate_key, KEY_LOST, failed("FormGroup"), False),
         (c.must_recreate_key, HOLDER, {}, False),
-        (c.can_bootstrap, WORDS, {}, True),
-        (c.can_bootstrap, WORDS, {"session": "none"}, False),
-        (c.can_bootstrap, WORDS, {"service": {"state": "primary"}}, False),
-        (c.can_bootstrap, WORDS, {"highest_epoch": 3}, False),
-        (c.can_bootstrap, WORDS, {"confirmations": {"pg1": {"position": [3, 9999]}}}, False),
-        (c.can_bootstrap, WORDS, {"fences": {"standing": []}}, False),
-        (c.can_bootstrap, WORDS, failed("FormGroup"), False),
+        (c.can_bootstrap, ALL_CONFIRMED, {}, True),
+        (c.can_bootstrap, ALL_CONFIRMED, {"session": "none"}, False),
+        (c.can_bootstrap, ALL_CONFIRMED, {"service": {"state": "primary"}}, False),
+        (c.can_bootstrap, ALL_CONFIRMED, {"highest_epoch": 3}, False),
+        (c.can_bootstrap, ALL_CONFIRMED, {"confirmations": {"pg1": {"position": [3, 9999]}}}, False),
+        (c.can_bootstrap, ALL_CONFIRMED, {"fences": {"standing": []}}, False),
+        (c.can_bootstrap, ALL_CONFIRMED, failed("FormGroup"), False),
         (c.must_relock, HOLDER, {}, False),
         (c.must_relock, HOLDER, {"lease": {"locked_by": "none"}}, True),
         (c.must_relock, HOLDER, {"lease": {"locked_by": "none"}, "held_lease": {"index": 950}}, False),
-        (c.must_relock, LOST, {}, False),
+        (c.must_relock, KEY_LOST, {}, False),
         (c.must_relock, {}, {}, False),
         (c.is_renewal_due, HOLDER, {"held_lease": {"sent": "1s ago"}}, True),
         (c.is_renewal_due, HOLDER, {"held_lease": {"sent": "0.9s ago"}}, False),
@@ -77,15 +77,15 @@ SWITCH = {**HOLDER, "intents": [{"kind": "switchover"}]}
         (c.is_renewal_due, HOLDER, {"intents": [{"kind": "pause"}], "held_lease": {"attempts": [{}]}}, False),
         (c.is_renewal_due, HOLDER, {"intents": [{"kind": "pause"}], **failed("RenewLease")}, False),
         (c.is_renewal_due, {}, {}, False),
-        (c.can_reacquire_lease, OWN, {}, True),
-        (c.can_reacquire_lease, OWN, {"lease": {"state": "vacated"}}, False),
-        (c.can_reacquire_lease, OWN, failed("TakeLease"), False),
-        (c.can_reacquire_lease, OWN, {"last_read_at": "4s ago"}, False),
-        (c.can_reacquire_lease, OWN, {"group": {"members": {"pg2": {}, "pg3": {}}}}, False),
+        (c.can_reacquire_lease, RECORDED_AS_HOLDER, {}, True),
+        (c.can_reacquire_lease, RECORDED_AS_HOLDER, {"lease": {"state": "vacated"}}, False),
+        (c.can_reacquire_lease, RECORDED_AS_HOLDER, failed("TakeLease"), False),
+        (c.can_reacquire_lease, RECORDED_AS_HOLDER, {"last_read_at": "4s ago"}, False),
+        (c.can_reacquire_lease, RECORDED_AS_HOLDER, {"group": {"members": {"pg2": {}, "pg3": {}}}}, False),
         (c.can_reacquire_lease, STANDBY, {}, False),
-        (c.can_reacquire_lease, OWN, {"lease": {"incarnation": "elsewhere-1"}}, False),
-        (c.can_reacquire_lease, OWN, {"lease": {"incarnation": "elsewhere-1", "moved": "9s ago"}}, True),
-        (c.can_reacquire_lease, OWN, {"lease": {"incarnation": "boot-before", "moved": "0.1s ago"}}, True),
+        (c.can_reacquire_lease, RECORDED_AS_HOLDER, {"lease": {"incarnation": "elsewhere-1"}}, False),
+        (c.can_reacquire_lease, RECORDED_AS_HOLDER, {"lease": {"incarnation": "elsewhere-1", "moved": "9s ago"}}, True),
+        (c.can_reacquire_lease, RECORDED_AS_HOLDER, {"lease": {"incarnation": "boot-before", "moved": "0.1s ago"}}, True),
         (c.can_reacquire_lease, ALONE, {"held_lease": {"sent": "6s ago"}, "lease": {"sync_set": []}}, True),
         (
             c.can_reacquire_lease,
@@ -109,24 +109,24 @@ SWITCH = {**HOLDER, "intents": [{"kind": "switchover"}]}
         (c.is_writable_without_lease, {**HOLDER, **STRAY}, {"held_lease": "none", **PAUSED}, False),
         (c.is_writable_without_lease, STRAY, PAUSED, True),
         (c.is_writable_without_lease, HOLDER, {"held_lease": {"sent": "unknown"}, **PAUSED}, False),
-        (c.is_writable_without_lease, BLIND, {}, True),
-        (c.is_writable_without_lease, BLIND, ARMED, False),
-        (c.is_writable_without_lease, BLIND, {"fences": {"armed": {"epoch": 7, "deadline": "0s ago"}}}, True),
-        (c.is_writable_without_lease, BLIND, merge(ARMED, {"fences": {"watchdog_alive": False}}), True),
+        (c.is_writable_without_lease, COORDINATOR_UNREACHABLE, {}, True),
+        (c.is_writable_without_lease, COORDINATOR_UNREACHABLE, ARMED, False),
+        (c.is_writable_without_lease, COORDINATOR_UNREACHABLE, {"fences": {"armed": {"epoch": 7, "deadline": "0s ago"}}}, True),
+        (c.is_writable_without_lease, COORDINATOR_UNREACHABLE, merge(ARMED, {"fences": {"watchdog_alive": False}}), True),
         (c.is_writable_without_lease, STRAY, ARMED, True),
-        (c.must_stop_for_bootstrap, STRAY, {"lease": "none", **HEARD}, True),
+        (c.must_stop_for_bootstrap, STRAY, {"lease": "none", **OTHERS_REACHABLE}, True),
         (c.must_stop_for_bootstrap, STRAY, {"lease": "none"}, False),
         (c.must_stop_for_bootstrap, STRAY, {"lease": "none", "members": {"pg1": {}, "pg3": {"heard": "9s ago"}}}, False),
         (c.must_stop_for_bootstrap, STRAY, {}, False),
-        (c.must_stop_for_bootstrap, STRAY, {"lease": "none", "in_flight": ["StartService"], **HEARD}, False),
-        (c.must_stop_for_bootstrap, STRAY, {"lease": "none", **failed("StopService"), **HEARD}, False),
+        (c.must_stop_for_bootstrap, STRAY, {"lease": "none", "in_flight": ["StartService"], **OTHERS_REACHABLE}, False),
+        (c.must_stop_for_bootstrap, STRAY, {"lease": "none", **failed("StopService"), **OTHERS_REACHABLE}, False),
         (c.must_fence_stray_primary, STRAY, {}, True),
         (c.must_fence_stray_primary, STRAY, {"lease": "none"}, False),
-        (c.must_fence_stray_primary, NEWCOMER, {"service": {"sealed": True}}, True),
-        (c.must_fence_stray_primary, NEWCOMER, {"service": {"sealed": False}}, False),
-        (c.must_fence_stray_primary, NEWCOMER, {"service": {"sealed": False}, "highest_epoch": 7}, True),
-        (c.must_fence_stray_primary, NEWCOMER, REDIS, False),
-        (c.must_fence_stray_primary, NEWCOMER, {**REDIS, "highest_epoch": 7}, True),
+        (c.must_fence_stray_primary, FIRST_START, {"service": {"sealed": True}}, True),
+        (c.must_fence_stray_primary, FIRST_START, {"service": {"sealed": False}}, False),
+        (c.must_fence_stray_primary, FIRST_START, {"service": {"sealed": False}, "highest_epoch": 7}, True),
+        (c.must_fence_stray_primary, FIRST_START, REDIS, False),
+        (c.must_fence_stray_primary, FIRST_START, {**REDIS, "highest_epoch": 7}, True),
         (c.must_fence_remaining_processes, {}, {"service": {"state": "crashed"}}, True),
         (c.must_fence_remaining_processes, {}, {"service": {"state": "crashed"}, "in_flight": ["StartService"]}, False),
         (c.must_fence_remaining_processes, {}, {"service": {"state": "crashed"}, **PAUSED}, True),
@@ -153,13 +153,13 @@ SWITCH = {**HOLDER, "intents": [{"kind": "switchover"}]}
         (c.must_fence_hung_service, {**HUNG, **HOLDER}, {**REDIS, "members": {"pg2": "none", "pg3": {"state": "down"}}}, False),
         (c.must_fence_hung_service, {**HUNG, **HOLDER}, {"members": {"pg2": "none", "pg3": {"state": "down"}}}, True),
         (c.must_fence_remaining_processes, HOLDER, {"service": {"state": "crashed"}, **failed("FenceService")}, False),
-        (c.is_service_unkillable, STUCK, {}, True),
-        (c.is_service_unkillable, STUCK, {"outcomes": {"FenceService": {"ok": True}}}, False),
-        (c.is_service_unkillable, STUCK, {"service": {"since": "15s ago"}}, False),
-        (c.is_service_unkillable, STUCK, {"service": {"state": "primary"}}, False),
-        (c.is_service_unkillable, STUCK, PAUSED, False),
-        (c.is_renewal_due, STUCK, {"held_lease": {"sent": "1s ago"}}, False),
-        (c.must_request_promises, STUCK, {"held_lease": {"sent": "2s ago"}}, False),
+        (c.is_service_unkillable, UNKILLABLE, {}, True),
+        (c.is_service_unkillable, UNKILLABLE, {"outcomes": {"FenceService": {"ok": True}}}, False),
+        (c.is_service_unkillable, UNKILLABLE, {"service": {"since": "15s ago"}}, False),
+        (c.is_service_unkillable, UNKILLABLE, {"service": {"state": "primary"}}, False),
+        (c.is_service_unkillable, UNKILLABLE, PAUSED, False),
+        (c.is_renewal_due, UNKILLABLE, {"held_lease": {"sent": "1s ago"}}, False),
+        (c.must_request_promises, UNKILLABLE, {"held_lease": {"sent": "2s ago"}}, False),
         (c.must_fence_failed_promotion, STANDBY, {"fences": {"standing": []}}, True),
         (c.must_fence_failed_promotion, STANDBY, {"service": {"unwell": "its disk is full"}}, True),
         (c.must_fence_failed_promotion, STANDBY, {}, False),
@@ -172,11 +172,11 @@ SWITCH = {**HOLDER, "intents": [{"kind": "switchover"}]}
         (c.is_primary_without_fencing, {}, {"fences": {"standing": []}}, False),
         (c.must_step_down_without_fencing, HOLDER, {"fences": {"standing": []}}, True),
         (c.must_step_down_without_fencing, HOLDER, {"fences": {"standing": []}, **failed("StopService")}, False),
-        (c.must_switch_over, SWITCH, {}, True),
-        (c.must_switch_over, SWITCH, {"went_back": True}, False),
-        (c.must_switch_over, SWITCH, {"lease": {"locked_by": "none"}}, False),
-        (c.must_switch_over, SWITCH, failed("StopService"), False),
-        (c.must_switch_over, SWITCH, {"held_lease": {"sent": "9s ago"}}, False),
+        (c.must_switch_over, SWITCHOVER, {}, True),
+        (c.must_switch_over, SWITCHOVER, {"went_back": True}, False),
+        (c.must_switch_over, SWITCHOVER, {"lease": {"locked_by": "none"}}, False),
+        (c.must_switch_over, SWITCHOVER, failed("StopService"), False),
+        (c.must_switch_over, SWITCHOVER, {"held_lease": {"sent": "9s ago"}}, False),
         (c.must_switch_over, HOLDER, {}, False),
         (c.must_restart_in_place, ALONE, {}, True),
         (c.must_restart_in_place, ALONE, PAUSED, False),
@@ -235,33 +235,45 @@ SWITCH = {**HOLDER, "intents": [{"kind": "switchover"}]}
         (c.must_set_sync_names, SYNC, {"service": {"state": "standby"}}, False),
         (c.must_set_sync_names, SYNC, {"lease": {"key": "unreadable"}}, False),
         (c.must_set_sync_names, SYNC, failed("SetSyncNames"), False),
-        (c.must_confirm_bootstrap, WORDS, {}, True),
-        (c.must_confirm_bootstrap, WORDS, {"confirmations": {"pg2": {"position": [3, 5000]}}}, False),
-        (c.must_confirm_bootstrap, WORDS, {"confirmations": {"pg2": {"position": [3, 5000], "incarnation": "an earlier life"}}}, True),
-        (c.must_confirm_bootstrap, WORDS, {"confirmations": {"pg2": {"position": [3, 5000]}}, "service": {"took_writes": True}}, True),
+        (c.must_confirm_bootstrap, ALL_CONFIRMED, {}, True),
+        (c.must_confirm_bootstrap, ALL_CONFIRMED, {"confirmations": {"pg2": {"position": [3, 5000]}}}, False),
+        (
+            c.must_confirm_bootstrap,
+            ALL_CONFIRMED,
+            {"confirmations": {"pg2": {"position": [3, 5000], "incarnation": "an earlier life"}}},
+            True,
+        ),
+        (
+            c.must_confirm_bootstrap,
+            ALL_CONFIRMED,
+            {"confirmations": {"pg2": {"position": [3, 5000]}}, "service": {"took_writes": True}},
+            True,
+        ),
         (c.must_confirm_bootstrap, {"lease": "none"}, {"service": {"state": "standby"}}, True),
-        (c.must_confirm_bootstrap, WORDS, {"service": {"state": "primary"}}, False),
-        (c.must_confirm_bootstrap, WORDS, {"service": {"state": "down"}}, False),
-        (c.must_confirm_bootstrap, WORDS, {"service": {"state": "down", "initialised": False, "position": "none"}}, True),
-        (c.must_confirm_bootstrap, WORDS, {"node": "edge1"}, False),
-        (c.must_confirm_bootstrap, WORDS, {"went_back": True}, False),
-        (c.must_confirm_bootstrap, WORDS, failed("GiveWord"), False),
+        (c.must_confirm_bootstrap, ALL_CONFIRMED, {"service": {"state": "primary"}}, False),
+        (c.must_confirm_bootstrap, ALL_CONFIRMED, {"service": {"state": "down"}}, False),
+        (c.must_confirm_bootstrap, ALL_CONFIRMED, {"service": {"state": "down", "initialised": False, "position": "none"}}, True),
+        (c.must_confirm_bootstrap, ALL_CONFIRMED, {"node": "edge1"}, False),
+        (c.must_confirm_bootstrap, ALL_CONFIRMED, {"went_back": True}, False),
+        (c.must_confirm_bootstrap, ALL_CONFIRMED, failed("GiveWord"), False),
     ],
 )
-def test_when_it_holds(condition: Callable[[Context], bool], base: Mapping[str, Any], change: Mapping[str, Any], holds: bool) -> None:
+def test_condition_has_the_expected_value(
+    condition: Callable[[Context], bool], base: Mapping[str, Any], change: Mapping[str, Any], expected: bool
+) -> None:
     replaces_sections = (base is EXPIRED and change is DIVERGED) or change.get("lease") == "none"
     given = {**base, **change} if replaces_sections else merge(base, change)
-    assert condition(context(given, not_streaming_since=-0.5)) is holds
+    assert condition(context(given, not_streaming_since=-0.5)) is expected
 
 
-def test_a_standby_that_has_just_lost_its_leader_stays_free_to_take_over() -> None:
+def test_standby_waits_before_following_again_after_its_stream_ends() -> None:
     """Regression test: the standby was busy following the dead leader again, so the node that had released the lease took it back."""
-    deaf = {"service": {"receiving": False}}
-    assert not c.must_follow(context(deaf, not_streaming_since=-0.4))
-    assert c.must_follow(context(deaf, not_streaming_since=-0.5))
-    assert not c.must_follow(context(deaf))
+    not_streaming = {"service": {"receiving": False}}
+    assert not c.must_follow(context(not_streaming, not_streaming_since=-0.4))
+    assert c.must_follow(context(not_streaming, not_streaming_since=-0.5))
+    assert not c.must_follow(context(not_streaming))
 
 
 @pytest.mark.parametrize(("given", "epoch"), [(HOLDER, 7), ({}, 7), ({"lease": "none"}, 0)])
-def test_the_epoch_a_command_is_decided_in(given: Mapping[str, Any], epoch: int) -> None:
+def test_command_epoch_is_that_of_the_lease_or_zero(given: Mapping[str, Any], epoch: int) -> None:
     assert c.current_epoch(context(given)) == epoch

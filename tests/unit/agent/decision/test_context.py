@@ -19,12 +19,12 @@ def seconds(moment: Instant | None) -> float | None:
     return None if moment is None else round((moment.boot_ns - START.boot_ns) / NANOSECONDS, 3)
 
 
-@pytest.mark.parametrize(("answered", "blind"), [("never", True), ("3s ago", False), ("3.01s ago", True)])
-def test_blind_after_three_renewals_without_a_reading(answered: str, blind: bool) -> None:
-    assert context({"last_read_at": answered}).is_coordinator_unreachable is blind
+@pytest.mark.parametrize(("last_read", "is_unreachable"), [("never", True), ("3s ago", False), ("3.01s ago", True)])
+def test_coordinator_is_unreachable_after_three_renewal_periods_without_a_read(last_read: str, is_unreachable: bool) -> None:
+    assert context({"last_read_at": last_read}).is_coordinator_unreachable is is_unreachable
 
 
-def test_never_formed_is_no_key_a_coordinator_that_answers_and_no_member_that_knows_an_epoch() -> None:
+def test_bootstrap_is_needed_only_if_no_key_exists_and_no_member_knows_an_epoch() -> None:
     assert context({"lease": "none"}).needs_bootstrap
     assert not context({"lease": "none", "members": {"pg3": {"highest_epoch": 1}}}).needs_bootstrap
     assert not context({"lease": "none", "highest_epoch": 1}).needs_bootstrap
@@ -45,7 +45,7 @@ def test_never_formed_is_no_key_a_coordinator_that_answers_and_no_member_that_kn
         ({"held_lease": {"sent": "unknown"}, "fences": {"armed": "none"}}, None),
     ],
 )
-def test_the_deadline_is_the_earlier_of_the_own_and_the_one_of_the_watchdog(given: Mapping[str, Any], deadline_s: float | None) -> None:
+def test_deadline_is_the_earlier_of_the_agents_and_the_watchdogs(given: Mapping[str, Any], deadline_s: float | None) -> None:
     assert seconds(context({**HOLDER, **given}).deadline) == deadline_s
 
 
@@ -61,24 +61,24 @@ def test_the_deadline_is_the_earlier_of_the_own_and_the_one_of_the_watchdog(give
         ({"held_lease": {"sent": "9s ago", "attempts": [{"paused": False}]}, "lease": {"paused": True}}, False, True),
     ],
 )
-def test_live_late_or_unknown_and_never_late_while_paused(given: Mapping[str, Any], live: bool, late: bool) -> None:
+def test_lease_is_valid_until_its_deadline_or_while_paused(given: Mapping[str, Any], live: bool, late: bool) -> None:
     ctx = context({**HOLDER, **given})
     assert (ctx.has_valid_lease, ctx.is_past_deadline) == (live, late)
 
 
-def test_a_paused_holder_goes_by_its_own_date_for_the_watchdogs_stands_still() -> None:
+def test_paused_leader_ignores_the_watchdogs_stale_deadline() -> None:
     ctx = context({**HOLDER, "lease": {"paused": True}, "fences": {"armed": {"epoch": 7, "deadline": "9s ago"}}})
     assert seconds(ctx.deadline) == 4.7
 
 
-def test_either_clock_ends_the_own_time_and_both_must_agree_on_anothers() -> None:
+def test_one_clock_ends_the_leaders_lease_but_expiry_for_others_needs_both() -> None:
     ctx = context({**HOLDER, "held_lease": {"sent": "4.9s ago"}, "lease": {"moved": "5.6s ago"}})
     ahead = Instant(ctx.now.boot_ns + NANOSECONDS // 5, ctx.now.raw_ns)
     late = type(ctx)(ctx.view, ctx.memory, ctx.engine, ahead)
     assert (late.is_past_deadline, late.is_expired) == (True, False)
 
 
-def test_who_holds_by_the_record() -> None:
+def test_lease_record_identifies_the_holder() -> None:
     assert context(HOLDER).is_holder_by_record
     assert not context(HOLDER).is_led_by_other
     assert context().is_led_by_other
@@ -88,7 +88,7 @@ def test_who_holds_by_the_record() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "may"),
+    ("given", "expected"),
     [
         ({"service": {"state": "down"}}, False),
         ({"service": {"state": "standby"}}, False),
@@ -97,15 +97,15 @@ def test_who_holds_by_the_record() -> None:
         ({"in_flight": ["PromoteService"]}, True),
     ],
 )
-def test_all_but_a_proven_no_may_be_writable(given: Mapping[str, Any], may: bool) -> None:
-    assert context(given).may_be_writable is may
+def test_service_may_be_writable_unless_proven_otherwise(given: Mapping[str, Any], expected: bool) -> None:
+    assert context(given).may_be_writable is expected
 
 
 @pytest.mark.parametrize(
     ("fence", "fenced"),
     [({}, False), ({"ok": False, "ended": "0.1s ago"}, False), ({"ended": "2s ago"}, False), ({"ended": "0.1s ago"}, True)],
 )
-def test_fenced_since_the_crash_and_not_before_it(fence: Mapping[str, Any], fenced: bool) -> None:
+def test_only_a_successful_fence_after_the_crash_counts(fence: Mapping[str, Any], fenced: bool) -> None:
     ctx = context({**HOLDER, "service": {"state": "down", "since": "1s ago"}, "outcomes": {"FenceService": fence} if fence else {}})
     assert ctx.is_fenced_since_crash is fenced
 
@@ -121,16 +121,16 @@ def test_fenced_since_the_crash_and_not_before_it(fence: Mapping[str, Any], fenc
         ({"held_lease": "none"}, False),
     ],
 )
-def test_armed_for_this_very_epoch_or_nobody_asked(given: Mapping[str, Any], armed: bool) -> None:
+def test_watchdog_counts_as_armed_for_the_current_epoch_or_if_not_required(given: Mapping[str, Any], armed: bool) -> None:
     assert context({**HOLDER, **given}).is_watchdog_armed is armed
 
 
-def test_missing_fences_are_those_required_that_do_not_stand() -> None:
+def test_missing_fences_are_those_required_but_unavailable() -> None:
     assert context({"fences": {"standing": ["kernel"]}}).missing_fences == ("seal", "watchdog")
 
 
 @pytest.mark.parametrize(
-    ("given", "expired", "vacancy"),
+    ("given", "expired", "is_free"),
     [
         ({"lease": {"moved": "5.6s ago"}}, False, False),
         ({"lease": {"moved": "5.7s ago"}}, True, False),
@@ -144,28 +144,28 @@ def test_missing_fences_are_those_required_that_do_not_stand() -> None:
         ({"lease": {"moved": "5.7s ago", "state": "vacated", "debts": [[6, "pg3", 1.0]]}}, True, True),
     ],
 )
-def test_when_somebody_may_take_the_lease(given: Mapping[str, Any], expired: bool, vacancy: bool) -> None:
+def test_lease_is_free_when_released_or_expired_with_a_quorum(given: Mapping[str, Any], expired: bool, is_free: bool) -> None:
     ctx = context(given)
-    assert (ctx.is_expired, ctx.is_lease_free) == (expired, vacancy)
+    assert (ctx.is_expired, ctx.is_lease_free) == (expired, is_free)
 
 
-def test_a_vacancy_began_when_a_give_up_was_read_or_when_it_was_noticed() -> None:
+def test_lease_is_free_since_the_release_was_read_or_the_expiry_was_noticed() -> None:
     assert seconds(context({"lease": {"state": "vacated", "moved": "2s ago"}}, lease_free_since=-1.0).lease_free_since) == -2.0
     assert seconds(context({"lease": {"moved": "9s ago"}}, lease_free_since=-1.0).lease_free_since) == -1.0
     assert context({"lease": "none"}).lease_free_since is None
 
 
-def test_without_a_record_there_is_no_quorum_no_silence_and_no_leader() -> None:
+def test_without_a_record_there_is_no_quorum_and_no_leader() -> None:
     ctx = context({"lease": "none"})
     assert (ctx.down_votes, ctx.has_quorum, ctx.lease_unchanged_s, ctx.leader, ctx.rejoin_step) == ((), False, 0.0, None, RejoinStep.WAIT)
 
 
-def test_nothing_is_concluded_from_a_leader_nobody_hears() -> None:
+def test_rejoin_waits_while_the_leader_is_unreachable() -> None:
     assert context().rejoin_step is RejoinStep.FOLLOW
     assert context({"members": {"pg1": {"heard": "4s ago"}}}).rejoin_step is RejoinStep.WAIT
 
 
-def test_the_oldest_intent_is_the_one_written_first() -> None:
+def test_intents_are_ordered_by_their_write_index() -> None:
     intents = [{"kind": "pause", "index": 9}, {"kind": "pause", "index": 5, "identity": "z"}, {"kind": "resume", "index": 7}]
     ctx = context({"intents": intents})
     assert ctx.intent(IntentKind.SWITCHOVER) is None
@@ -177,7 +177,7 @@ def test_the_oldest_intent_is_the_one_written_first() -> None:
     assert context().pause_intent is None
 
 
-def test_a_busy_resource_and_a_kind_in_flight() -> None:
+def test_command_in_flight_makes_only_its_resource_busy() -> None:
     ctx = context({"in_flight": ["StartService"]})
     assert ctx.is_busy(Resource.SERVICE)
     assert not ctx.is_busy(Resource.LEASE)
@@ -185,26 +185,26 @@ def test_a_busy_resource_and_a_kind_in_flight() -> None:
     assert not ctx.in_flight(FenceService)
 
 
-@pytest.mark.parametrize(("failures", "pause_s"), [(0, 0.1), (1, 0.2), (2, 0.4), (6, 6.4), (7, 10.0), (99, 10.0)])
-def test_each_failure_doubles_the_pause_up_to_ten_seconds(failures: int, pause_s: float) -> None:
+@pytest.mark.parametrize(("failures", "delay_s"), [(0, 0.1), (1, 0.2), (2, 0.4), (6, 6.4), (7, 10.0), (99, 10.0)])
+def test_each_failure_doubles_the_retry_delay_up_to_ten_seconds(failures: int, delay_s: float) -> None:
     ctx = context({"outcomes": {"TakeLease": {"ok": False, "failures": failures, "ended": "1s ago"}}})
-    assert ctx.retry_at(TakeLease) == instant(-1.0).after(pause_s)
-    assert ctx.may_try(TakeLease) is (pause_s <= 1.0)
+    assert ctx.retry_at(TakeLease) == instant(-1.0).after(delay_s)
+    assert ctx.may_try(TakeLease) is (delay_s <= 1.0)
 
 
-def test_what_never_ran_or_succeeded_may_be_tried() -> None:
+def test_command_that_succeeded_or_never_ran_may_be_tried() -> None:
     ctx = context({"outcomes": {"TakeLease": {"ok": True}}})
     assert ctx.may_try(TakeLease)
     assert ctx.may_try(RenewLease)
 
 
-def test_a_node_of_the_group_is_a_member_or_a_witness() -> None:
+def test_witness_is_not_a_member() -> None:
     assert context().is_member
     assert not context({"node": "edge1"}).is_member
     assert context().state.value == "standby"
 
 
-def test_the_order_the_prospects_and_the_plan_are_asked_with_what_this_node_knows() -> None:
+def test_ranking_and_forecast_use_this_nodes_view() -> None:
     stopped = {"stopped_for_epoch": 7, "upstream": "none"}
     assert context({"lease": {"state": "vacated"}, "service": stopped}).ranking.order == ("pg2",)
     assert context({"members": {"pg3": {"position": [3, 3000]}}}).forecast_ranking.order == ("pg2",)
@@ -213,11 +213,11 @@ def test_the_order_the_prospects_and_the_plan_are_asked_with_what_this_node_know
     assert context({"node": "pg1", **behind, "service": {"replicas": []}}).forecast_ranking.order == ()
 
 
-def test_the_plan_goes_by_the_record_that_is_known_to_have_committed() -> None:
+def test_sync_plan_uses_the_record_that_is_known_to_have_committed() -> None:
     given = {"node": "pg1", "group": {"durability": "sync"}, "lease": {"sync_set": []}, "held_lease": {"record": {"sync_set": ["pg2"]}}}
     assert context({**given, "service": {"sync_names": []}}).sync_plan.names == ("pg2",)
 
 
-def test_the_watchdog_is_waited_for_only_where_it_has_to_stand() -> None:
+def test_watchdog_is_missing_only_if_it_is_required() -> None:
     assert context({"node": "pg1", "fences": {"standing": ["seal"]}}).missing_fences == ("watchdog",)
     assert context({"group": {"fences": []}}).missing_fences == ()

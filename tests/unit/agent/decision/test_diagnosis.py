@@ -43,5 +43,5 @@ HOLDER = {"node": "pg1"}
         ({**HOLDER, "held_lease": "none", "service": {"state": "standby"}}, Situation.REJOINING),
     ],
 )
-def test_the_first_name_that_fits(given: Mapping[str, Any], situation: Situation) -> None:
+def test_diagnosis_is_the_first_situation_that_matches(given: Mapping[str, Any], situation: Situation) -> None:
     assert diagnose(context(given)) is situation

@@ -26,21 +26,21 @@ def test_a_healthy_group_could_fail_over() -> None:
         ({"lease": "none", "last_read_at": "never"}, Situation.BLIND.sentence),
     ],
 )
-def test_without_a_record_it_is_said_why(given: Mapping[str, Any], sentence: str) -> None:
+def test_forecast_without_a_record_gives_the_reason(given: Mapping[str, Any], sentence: str) -> None:
     reason = Reason(Blocker.NO_LEASE, sentence)
     assert failover_forecast(context(given)) == FailoverForecast(
         is_possible=False, candidates=(), blocking=(sentence,), rejected=(), reasons=(reason,)
     )
 
 
-def test_a_group_that_is_installed_host_by_host_says_whom_it_waits_for() -> None:
+def test_forecast_before_the_bootstrap_names_the_unreachable_member() -> None:
     (blocking,) = failover_forecast(context({"lease": "none", "members": {"pg1": {}}})).blocking
     assert "unreachable: pg3" in blocking
 
 
-def test_a_group_whose_data_nobody_can_date_says_what_to_do() -> None:
-    words = {name: {"position": [0, 1], "replication_id": name} for name in ("pg1", "pg2", "pg3")}
-    (blocking,) = failover_forecast(context({"lease": "none", "confirmations": words})).blocking
+def test_forecast_gives_advice_if_the_newest_data_cannot_be_identified() -> None:
+    confirmations = {name: {"position": [0, 1], "replication_id": name} for name in ("pg1", "pg2", "pg3")}
+    (blocking,) = failover_forecast(context({"lease": "none", "confirmations": confirmations})).blocking
     assert "the newest data" in blocking
 
 
@@ -61,10 +61,10 @@ def test_a_group_whose_data_nobody_can_date_says_what_to_do() -> None:
         ({"members": {"pg3": {"heard": "4s ago"}}}, "leader: 2, available: 1"),
     ],
 )
-def test_what_blocks_is_said(given: Mapping[str, Any], blocking: str) -> None:
-    found = failover_forecast(context(given))
-    assert not found.is_possible
-    assert any(blocking in reason for reason in found.blocking)
+def test_forecast_reports_what_blocks_a_failover(given: Mapping[str, Any], blocking: str) -> None:
+    forecast = failover_forecast(context(given))
+    assert not forecast.is_possible
+    assert any(blocking in reason for reason in forecast.blocking)
 
 
 BLOCKED: dict[Blocker, dict[str, Any]] = {
@@ -94,12 +94,12 @@ BLOCKED: dict[Blocker, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("blocker", Blocker)
-def test_each_blocker_can_be_and_is_named(blocker: Blocker) -> None:
-    found = failover_forecast(context(BLOCKED[blocker]))
-    assert blocker in {reason.blocker for reason in found.reasons}
+def test_every_blocker_is_reported_in_its_situation(blocker: Blocker) -> None:
+    forecast = failover_forecast(context(BLOCKED[blocker]))
+    assert blocker in {reason.blocker for reason in forecast.reasons}
     assert blocker not in {reason.blocker for reason in failover_forecast(context()).reasons}
-    assert found.is_possible is not any(reason.prevents_failover for reason in found.reasons)
-    assert found.blocking == tuple(reason.sentence for reason in found.reasons if reason.prevents_failover)
+    assert forecast.is_possible is not any(reason.prevents_failover for reason in forecast.reasons)
+    assert forecast.blocking == tuple(reason.sentence for reason in forecast.reasons if reason.prevents_failover)
 
 
 @pytest.mark.parametrize(
@@ -115,18 +115,18 @@ def test_each_blocker_can_be_and_is_named(blocker: Blocker) -> None:
         (BLOCKED[Blocker.PROMISE], True),
     ],
 )
-def test_what_only_delays_does_not_make_it_impossible(given: Mapping[str, Any], stops: bool) -> None:
+def test_blocker_that_only_delays_leaves_failover_possible(given: Mapping[str, Any], stops: bool) -> None:
     assert failover_forecast(context(given)).is_possible is not stops
 
 
-@pytest.mark.parametrize(("holder", "why"), [({"heard": "60s ago"}, "unreachable"), ({"state": "starting"}, "starting")])
-def test_nobody_is_called_the_leader_after_its_lease(holder: Mapping[str, Any], why: str) -> None:
+@pytest.mark.parametrize(("holder", "reason"), [({"heard": "60s ago"}, "unreachable"), ({"state": "starting"}, "starting")])
+def test_holder_of_an_expired_lease_is_not_reported_as_the_leader(holder: Mapping[str, Any], reason: str) -> None:
     """All hosts were rebooted, and the record still names the former leader."""
-    found = failover_forecast(context({"lease": {"moved": "60s ago"}, "members": {"pg1": holder}}))
-    assert why in dict(found.rejected)["pg1"]
+    forecast = failover_forecast(context({"lease": {"moved": "60s ago"}, "members": {"pg1": holder}}))
+    assert reason in dict(forecast.rejected)["pg1"]
 
 
-def test_who_is_too_far_behind_is_no_heir() -> None:
-    found = failover_forecast(context({"members": {"pg3": {"position": [3, 100]}}}))
-    assert found.candidates == ("pg2",)
-    assert "4.8 KiB exceeds max_lag of 1000 B" in dict(found.rejected)["pg3"]
+def test_member_beyond_max_lag_is_not_a_candidate() -> None:
+    forecast = failover_forecast(context({"members": {"pg3": {"position": [3, 100]}}}))
+    assert forecast.candidates == ("pg2",)
+    assert "4.8 KiB exceeds max_lag of 1000 B" in dict(forecast.rejected)["pg3"]

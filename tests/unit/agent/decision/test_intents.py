@@ -10,7 +10,7 @@ from agent.decision.intents import next_finished_intent
 from tests.scenarios.building import context
 from tests.scenarios.words import merge
 
-SWITCH = {"intents": [{"kind": "switchover"}]}
+SWITCHOVER = {"intents": [{"kind": "switchover"}]}
 
 
 @pytest.mark.parametrize(
@@ -22,10 +22,10 @@ SWITCH = {"intents": [{"kind": "switchover"}]}
             "failover is off",
         ),
         ({"intents": [{"kind": "resume"}]}, IntentOutcome.DONE, "resumed"),
-        ({"lease": {"paused": True}, **SWITCH}, IntentOutcome.REFUSED, "quorate resume"),
+        ({"lease": {"paused": True}, **SWITCHOVER}, IntentOutcome.REFUSED, "quorate resume"),
         ({"intents": [{"kind": "switchover", "to": "pg1"}]}, IntentOutcome.REFUSED, "pg1 is already"),
         (
-            {"members": {"pg2": "none", "pg3": {"problem": "full"}}, **SWITCH},
+            {"members": {"pg2": "none", "pg3": {"problem": "full"}}, **SWITCHOVER},
             IntentOutcome.REFUSED,
             "pg2 (agent is unreachable), pg3 (full)",
         ),
@@ -53,41 +53,41 @@ SWITCH = {"intents": [{"kind": "switchover"}]}
         ),
     ],
 )
-def test_how_an_intent_ends(given: Mapping[str, Any], outcome: IntentOutcome, sentence: str) -> None:
-    ended = next_finished_intent(context(merge({"node": "pg1"}, given)))
-    assert ended is not None
-    assert ended[1] is outcome
-    assert sentence in ended[2]
+def test_finished_intent_has_the_expected_outcome_and_message(given: Mapping[str, Any], outcome: IntentOutcome, sentence: str) -> None:
+    result = next_finished_intent(context(merge({"node": "pg1"}, given)))
+    assert result is not None
+    assert result[1] is outcome
+    assert sentence in result[2]
 
 
 @pytest.mark.parametrize(
     "given",
     [
         {},
-        SWITCH,
+        SWITCHOVER,
         {"intents": [{"kind": "pause"}]},
         {"lease": {"paused": True}, "intents": [{"kind": "resume"}]},
         {"intents": [{"kind": "switchover", "epoch": 6}], "service": {"state": "standby"}},
-        {"members": {"pg2": "none", "pg3": "none"}, "service": {"state": "down"}, **SWITCH},
+        {"members": {"pg2": "none", "pg3": "none"}, "service": {"state": "down"}, **SWITCHOVER},
         {"held_lease": "none", "intents": [{"kind": "resume"}]},
         {"lease": {"key": "absent"}, "intents": [{"kind": "resume"}]},
     ],
 )
-def test_what_is_not_over_yet(given: Mapping[str, Any]) -> None:
+def test_intent_stays_open_until_its_outcome_is_known(given: Mapping[str, Any]) -> None:
     assert next_finished_intent(context(merge({"node": "pg1"}, given))) is None
 
 
 @pytest.mark.parametrize("first", ["pause", "resume"])
-def test_of_pause_and_resume_the_one_written_last_overtakes_the_other(first: str) -> None:
+def test_later_of_pause_and_resume_supersedes_the_earlier(first: str) -> None:
     """Found by the simulator: a pause whose leader died before its fences were disarmed blocked every later resume."""
     kinds = [first, "pause" if first == "resume" else "resume"]
     intents = [{"kind": kinds[0], "index": 5, "identity": "i1"}, {"kind": kinds[1], "index": 6, "identity": "i0"}]
-    ended = next_finished_intent(context({"node": "pg1", "intents": intents}))
-    assert ended is not None
-    assert (ended[0].identity, ended[1]) == ("i1", IntentOutcome.REFUSED)
+    result = next_finished_intent(context({"node": "pg1", "intents": intents}))
+    assert result is not None
+    assert (result[0].identity, result[1]) == ("i1", IntentOutcome.REFUSED)
 
 
-def test_a_resume_is_not_done_while_a_paused_record_may_yet_commit() -> None:
+def test_resume_is_not_done_while_a_paused_record_may_still_commit() -> None:
     given = {"node": "pg1", "intents": [{"kind": "resume"}]}
     done = next_finished_intent(context(given))
     assert done is not None

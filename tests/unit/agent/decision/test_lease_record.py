@@ -31,44 +31,44 @@ DEBT = Debt(6, "b", 5.6, "boot1-life1", "n39")
 RECEIPT = Receipt(6, "boot1-life2", ("n39",))
 
 
-def first_form(**changes: Any) -> bytes:
+def version_1_record(**changes: Any) -> bytes:
     """Return an encoded record in format version 1."""
     raw = json.loads(encode_record(RECORD))
-    for later in ("debts", "forced_epochs", "shared"):
-        del raw[later]
+    for newer_field in ("debts", "forced_epochs", "shared"):
+        del raw[newer_field]
     return json.dumps({**raw, "protocol": 1, "debt": None} | changes).encode()
 
 
-def test_a_record_of_the_first_form_is_read_and_written_in_the_newest() -> None:
-    read = decode_record(first_form())
-    assert read == RECORD
-    assert json.loads(encode_record(read))["protocol"] == RECORD_VERSION == 2
+def test_version_1_record_is_read_and_written_in_the_current_format() -> None:
+    decoded = decode_record(version_1_record())
+    assert decoded == RECORD
+    assert json.loads(encode_record(decoded))["protocol"] == RECORD_VERSION == 2
 
 
-def test_the_debt_of_the_first_form_ends_by_time_alone() -> None:
-    read = decode_record(first_form(debt=[6, "b", 5.6]))
-    assert read.debts == (Debt(6, "b", 5.6),)
-    assert not read.is_cleanly_released
-    assert not RECEIPT.ends_wait(read.debts[0])
+def test_version_1_fencing_wait_cannot_be_ended_by_a_confirmation() -> None:
+    decoded = decode_record(version_1_record(debt=[6, "b", 5.6]))
+    assert decoded.debts == (Debt(6, "b", 5.6),)
+    assert not decoded.is_cleanly_released
+    assert not RECEIPT.ends_wait(decoded.debts[0])
 
 
 @pytest.mark.parametrize("protocol", [0, 4, 99, True, "2", None, 2.0])
-def test_a_form_that_nobody_knows_is_no_vacancy(protocol: object) -> None:
+def test_unknown_format_version_is_unreadable_even_if_released(protocol: object) -> None:
     """A newer agent may have written it. It counts as a change, and never as a free lease."""
     raw = json.loads(encode_record(replace(RECORD, state=LeaseState.VACATED))) | {"protocol": protocol}
     with pytest.raises(UnreadableRecord):
         decode_record(json.dumps(raw).encode())
 
 
-@pytest.mark.parametrize("word", ["debts", "forced_epochs", "shared"])
-def test_the_newest_form_says_everything(word: str) -> None:
+@pytest.mark.parametrize("field_name", ["debts", "forced_epochs", "shared"])
+def test_current_format_requires_every_field(field_name: str) -> None:
     raw = json.loads(encode_record(RECORD))
-    del raw[word]
+    del raw[field_name]
     with pytest.raises(UnreadableRecord):
         decode_record(json.dumps(raw).encode())
 
 
-def test_a_receipt_ends_the_very_debt_that_it_names() -> None:
+def test_fencing_confirmation_ends_the_wait_that_it_names() -> None:
     assert RECEIPT.ends_wait(DEBT), "written by a restarted agent in the same boot"
     assert replace(RECEIPT, epoch=9, nonces=("n12", "n39")).ends_wait(DEBT), "it names several writes, the newest from a later epoch"
 
@@ -83,16 +83,16 @@ def test_a_receipt_ends_the_very_debt_that_it_names() -> None:
         (replace(RECEIPT, nonces=("",)), replace(DEBT, nonce="")),
     ],
 )
-def test_a_receipt_ends_no_other_debt(receipt: Receipt, debt: Debt) -> None:
+def test_fencing_confirmation_does_not_end_another_wait(receipt: Receipt, debt: Debt) -> None:
     assert not receipt.ends_wait(debt)
 
 
-def test_two_lives_on_one_boot() -> None:
+def test_two_agent_runs_are_recognised_as_the_same_boot() -> None:
     assert is_same_boot("boot1-life1", "boot1-life2")
     assert not is_same_boot("boot1-life1", "boot2-life1")
 
 
-def test_the_longest_wait_of_a_record() -> None:
+def test_longest_wait_includes_the_prior_wait() -> None:
     assert RECORD.longest_wait_s == pytest.approx(5.611, abs=0.001)
     assert replace(RECORD, prior_wait_s=9.0).longest_wait_s == 9.0
 
@@ -100,5 +100,5 @@ def test_the_longest_wait_of_a_record() -> None:
 def test_only_a_record_with_overrides_is_unreadable_to_older_agents() -> None:
     record = replace(RECORD, overrides=(Override(3, "a", 4, Position(2, 900), is_recovery=True, copy_all=True, assumed_down=("d",)),))
     assert decode_record(encode_record(record)) == record
-    assert [json.loads(encode_record(each))["protocol"] for each in (RECORD, record)] == [2, 3]
+    assert [json.loads(encode_record(variant))["protocol"] for variant in (RECORD, record)] == [2, 3]
     assert record.excluded_nodes == ("d",)

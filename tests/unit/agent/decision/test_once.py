@@ -4,18 +4,18 @@ from agent.decision.once import once
 
 
 class Counter:
-    asked = 0
+    calls = 0
 
     @once
     def answer(self) -> int:
         """What it is."""
-        self.asked += 1
-        return 41 + self.asked
+        self.calls += 1
+        return 41 + self.calls
 
 
-def test_the_first_answer_is_kept() -> None:
-    one = Counter()
+def test_value_is_computed_once_per_instance() -> None:
+    first = Counter()
     other = Counter()
-    assert (one.answer, one.answer, one.asked) == (42, 42, 1)
-    assert other.asked == 0
+    assert (first.answer, first.answer, first.calls) == (42, 42, 1)
+    assert other.calls == 0
     assert Counter.__dict__["answer"].__doc__ == "What it is."

@@ -29,7 +29,9 @@ WITHOUT_PG1 = replace(RECOVER, assume_down=("pg1",))
 STOPPED = {"upstream": "none", "stopped_for_epoch": 7}
 
 
-def dead_leader(ago_s: int = 70, *, lease: dict[str, Any] | None = None, pg3: dict[str, Any] | None = None, **more: Any) -> dict[str, Any]:
+def dead_leader(
+    ago_s: int = 70, *, lease: dict[str, Any] | None = None, pg3: dict[str, Any] | None = None, **extra_sections: Any
+) -> dict[str, Any]:
     """Return a scenario in which the leader died with an empty sync set, 4,000 bytes ahead of pg2."""
     return {
         "group": {"durability": "sync"},
@@ -38,12 +40,12 @@ def dead_leader(ago_s: int = 70, *, lease: dict[str, Any] | None = None, pg3: di
         "votes": {"pg2": "down", "pg3": "down"},
         "service": STOPPED,
         "members": {"pg1": {"heard": f"{ago_s}s ago"}, "pg2": {"last_write_wall_s": WALL_S - ago_s - 4}, "pg3": STOPPED | (pg3 or {})},
-    } | more
+    } | extra_sections
 
 
 def context(given: dict[str, Any]) -> Context:
-    made = scene(given)
-    return Context(made.view, Memory(), ENGINES[made.view.group.engine], made.now)
+    built_scene = scene(given)
+    return Context(built_scene.view, Memory(), ENGINES[built_scene.view.group.engine], built_scene.now)
 
 
 @pytest.mark.parametrize(
@@ -64,13 +66,13 @@ def context(given: dict[str, Any]) -> Context:
         ({"members": {"pg3": {"system_identifier": "1", "upstream": "none"}}}, replace(REINIT, node="pg3", rewind=False)),
     ],
 )
-def test_the_advice_is_a_command_that_is_accepted(given: dict[str, Any], expected: OrderRequest | None) -> None:
-    found = advice(context(given), WALL_S)
-    assert (found and found.plan.request, (found and found.plan.refusal) or "") == (expected, "")
+def test_advised_command_is_never_refused(given: dict[str, Any], expected: OrderRequest | None) -> None:
+    advised = advice(context(given), WALL_S)
+    assert (advised and advised.plan.request, (advised and advised.plan.refusal) or "") == (expected, "")
 
 
 @pytest.mark.parametrize(
-    ("given", "request_", "names"),
+    ("given", "request_", "fragment"),
     [
         (dead_leader(), replace(FAILOVER, node="pg9"), "pg9"),
         ({}, FAILOVER, "quorate switchover pg-main --to pg2"),
@@ -91,10 +93,10 @@ def test_the_advice_is_a_command_that_is_accepted(given: dict[str, Any], expecte
         ({}, replace(REINIT, node="pg1"), "pg1"),
     ],
 )
-def test_a_refusal_names_the_obstacle(given: dict[str, Any], request_: OrderRequest, names: str) -> None:
+def test_a_refusal_names_the_obstacle(given: dict[str, Any], request_: OrderRequest, fragment: str) -> None:
     planned = plan(context(given), request_, WALL_S)
     assert planned.order is None
-    assert names in planned.refusal.sentence
+    assert fragment in planned.refusal.sentence
 
 
 def test_a_lease_of_a_newer_version_is_never_replaced() -> None:
@@ -111,7 +113,7 @@ def test_the_loss_is_given_in_bytes_and_in_time() -> None:
     assert (order.loss.lost_bytes, order.loss.since_wall_s, order.loss.lost_s) == (4000, WALL_S - 74, 75.0)
 
 
-def test_a_plan_is_stale_when_its_facts_change_and_not_when_time_passes() -> None:
+def test_plan_token_changes_with_the_facts_but_not_with_time() -> None:
     ctx = context(dead_leader())
     token = plan(ctx, WITHOUT_PG1, WALL_S).token
     assert plan(Context(ctx.view, Memory(), ctx.engine, ctx.now.after(1)), WITHOUT_PG1, WALL_S + 1).token == token
@@ -120,20 +122,24 @@ def test_a_plan_is_stale_when_its_facts_change_and_not_when_time_passes() -> Non
 
 
 @pytest.mark.parametrize(
-    ("service", "node", "keeps", "loses"),
+    ("service", "node", "keeps_primary", "loses_data"),
     [({}, "pg1", True, False), ({}, "pg2", False, False), ({"upstream": "none", "position": [3, 4000]}, "pg2", False, True)],
 )
-def test_a_recovery_beside_a_running_primary(service: dict[str, Any], node: str, keeps: bool, loses: bool) -> None:
+def test_recovery_keeps_a_running_primary_only_if_it_is_the_named_member(
+    service: dict[str, Any], node: str, keeps_primary: bool, loses_data: bool
+) -> None:
     order = plan(context({"lease": {"key": "absent"}, "service": service}), replace(RECOVER, node=node), WALL_S).order
     assert order is not None
-    assert (order.keeps_primary, order.epoch, order.loss is not None) == (keeps, 7 if keeps else 8, loses)
+    assert (order.keeps_primary, order.epoch, order.loss is not None) == (keeps_primary, 7 if keeps_primary else 8, loses_data)
 
 
-@pytest.mark.parametrize(("free_bytes", "last", "loses"), [(900, RejoinMode.COPY, False), (899, RejoinMode.REPLACE, True)])
-def test_data_is_deleted_first_only_for_lack_of_room_and_as_a_loss(free_bytes: int, last: RejoinMode, loses: bool) -> None:
+@pytest.mark.parametrize(("free_bytes", "last_mode", "loses_data"), [(900, RejoinMode.COPY, False), (899, RejoinMode.REPLACE, True)])
+def test_reinit_deletes_data_first_only_without_free_space_and_reports_a_loss(
+    free_bytes: int, last_mode: RejoinMode, loses_data: bool
+) -> None:
     order = plan(context({"members": {"pg1": {"storage": [900, 0]}, "pg2": {"storage": [900, free_bytes]}}}), REINIT, WALL_S).order
     assert order is not None
-    assert (order.modes, order.loss is not None) == ((RejoinMode.REWIND, last), loses)
+    assert (order.modes, order.loss is not None) == ((RejoinMode.REWIND, last_mode), loses_data)
 
 
 @pytest.mark.parametrize(
@@ -150,10 +156,10 @@ def test_data_is_deleted_first_only_for_lack_of_room_and_as_a_loss(free_bytes: i
 )
 def test_extra_bytes_count_from_the_fork(position: tuple[int, int], history: list[tuple[int, int]], extra: int) -> None:
     base = MemberView("a", START, "", ServiceState.PRIMARY, Position(3, 5000), (Branch(1, 1000), Branch(2, 3000)))
-    assert extra_bytes(replace(base, position=Position(*position), history=tuple(Branch(*each) for each in history)), base) == extra
+    assert extra_bytes(replace(base, position=Position(*position), history=tuple(Branch(*branch) for branch in history)), base) == extra
 
 
-def test_half_of_a_record_is_not_required_of_the_named_member() -> None:
+def test_partial_wal_record_is_not_required_of_the_named_member() -> None:
     given = dead_leader(lease={"paused": True})
     given["members"]["pg3"]["replay_lag_bytes"] = 300
     order = plan(context(given), replace(WITHOUT_PG1, node="pg3"), WALL_S).order
@@ -161,11 +167,11 @@ def test_half_of_a_record_is_not_required_of_the_named_member() -> None:
     assert order.position == Position(3, 4700)
 
 
-def test_a_primary_in_another_coordinator_is_not_to_be_powered_off() -> None:
+def test_no_recovery_is_advised_while_a_primary_runs_under_another_coordinator() -> None:
     ctx = context(dead_leader(lease={"key": "absent"}))
-    found = advice(Context(replace(ctx.view, seen_writing={"pg1": ctx.now}), Memory(), ctx.engine, ctx.now), WALL_S)
-    assert found is not None
-    assert (found.when_to_run, found.plan.order) == ("", None)
+    advised = advice(Context(replace(ctx.view, seen_writing={"pg1": ctx.now}), Memory(), ctx.engine, ctx.now), WALL_S)
+    assert advised is not None
+    assert (advised.when_to_run, advised.plan.order) == ("", None)
 
 
 def loss_of(given: dict[str, Any], request: OrderRequest) -> tuple[float | None, float | None]:
@@ -179,9 +185,9 @@ def test_no_upper_bound_is_stated_while_the_loss_can_grow_or_the_clocks_disagree
     standby = {"upstream": "none", "position": [3, 4000]}
     beside_a_primary = {"lease": {"key": "absent"}, "service": standby, "members": {"pg2": {"last_write_wall_s": WALL_S - 9}}}
     assert loss_of(beside_a_primary, RECOVER) == (WALL_S - 9, None)
-    from_the_future = dead_leader()
-    from_the_future["members"]["pg2"]["last_write_wall_s"] = WALL_S + 30
-    assert loss_of(from_the_future, FAILOVER) == (WALL_S + 30, None)
+    skewed_clock = dead_leader()
+    skewed_clock["members"]["pg2"]["last_write_wall_s"] = WALL_S + 30
+    assert loss_of(skewed_clock, FAILOVER) == (WALL_S + 30, None)
 
 
 @pytest.mark.parametrize(
@@ -220,9 +226,9 @@ def test_a_planned_move_never_chooses_a_delayed_standby() -> None:
 
 def test_the_last_primary_is_advised_while_its_append_only_file_is_not_loaded() -> None:
     stopped = {"state": "down", "position": "none", "is_append_only": True}
-    found = advice(context({"group": {"engine": "redis"}, "lease": {"key": "unreadable"}, "members": {"pg1": stopped}}), WALL_S)
-    assert found is not None
-    assert found.plan.request == replace(RECOVER, node="pg1")
+    advised = advice(context({"group": {"engine": "redis"}, "lease": {"key": "unreadable"}, "members": {"pg1": stopped}}), WALL_S)
+    assert advised is not None
+    assert advised.plan.request == replace(RECOVER, node="pg1")
 
 
 @pytest.mark.parametrize(

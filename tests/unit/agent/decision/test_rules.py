@@ -8,31 +8,31 @@ import pytest
 from agent.decision.command import Command, Resource
 from agent.decision.rules import TABLE
 from tests.scenarios.building import context
-from tests.scenarios.reading import load_all, play
+from tests.scenarios.reading import load_all, run_scenario
 
 BY_NAME = {rule.name: rule for rule in TABLE}
 
 
-def test_names_are_said_once_and_every_row_has_a_sentence() -> None:
+def test_rule_names_are_unique_and_every_rule_has_a_sentence() -> None:
     assert len(BY_NAME) == len(TABLE)
     assert all(rule.sentence.endswith(".") for rule in TABLE)
 
 
-@pytest.mark.parametrize("concern", [c for c in Resource if c is not Resource.LEASE])
-def test_a_busy_row_goes_before_all_that_is_not_a_fence(concern: Resource) -> None:
-    rows = [rule.name for rule in TABLE if rule.resource is concern]
-    busy = rows.index(f"{concern.value}-busy")
-    assert all("fence" in name or name in ("adopt-unformed", "routes-drop") for name in rows[:busy])
+@pytest.mark.parametrize("resource", [c for c in Resource if c is not Resource.LEASE])
+def test_only_fencing_rules_precede_the_busy_rule_of_a_resource(resource: Resource) -> None:
+    names = [rule.name for rule in TABLE if rule.resource is resource]
+    busy = names.index(f"{resource.value}-busy")
+    assert all("fence" in name or name in ("adopt-unformed", "routes-drop") for name in names[:busy])
 
 
-def test_only_a_recovery_goes_before_a_frozen_lease() -> None:
+def test_only_recovery_and_site_rules_precede_lease_frozen() -> None:
     first = [rule.name for rule in TABLE if rule.resource is Resource.LEASE][:5]
     assert first == ["recover", "recovery-holds-lease", "follow-site", "lease-frozen", "lease-busy"]
 
 
-def test_every_row_holds_somewhere_in_the_scenarios() -> None:
-    held = {rule.name for scenario in load_all() for _, decision in play(scenario) for rule in decision.rules}
-    assert held == set(BY_NAME)
+def test_every_rule_matches_in_some_scenario() -> None:
+    matched = {rule.name for scenario in load_all() for _, decision in run_scenario(scenario) for rule in decision.rules}
+    assert matched == set(BY_NAME)
 
 
 @pytest.mark.parametrize(
@@ -47,13 +47,13 @@ def test_every_row_holds_somewhere_in_the_scenarios() -> None:
         ("service-busy", {}, []),
     ],
 )
-def test_what_a_row_orders(rule: str, given: Mapping[str, Any], commands: list[str]) -> None:
+def test_rule_issues_the_expected_commands(rule: str, given: Mapping[str, Any], commands: list[str]) -> None:
     ordered: tuple[Command, ...] = BY_NAME[rule].commands(context(given))
     assert [c.stored_as for c in ordered] == commands
 
 
 @pytest.mark.parametrize(
-    ("rule", "given", "holds"),
+    ("rule", "given", "expected"),
     [
         ("lease-frozen", {"went_back": True}, True),
         ("lease-busy", {"in_flight": ["RenewLease"]}, True),
@@ -75,5 +75,5 @@ def test_what_a_row_orders(rule: str, given: Mapping[str, Any], commands: list[s
         ("finish-intent", {"node": "pg1", "intents": [{"kind": "resume"}], "went_back": True}, False),
     ],
 )
-def test_when_a_row_holds(rule: str, given: Mapping[str, Any], holds: bool) -> None:
-    assert bool(BY_NAME[rule].matches(context(given))) is holds
+def test_rule_matches_in_the_expected_states(rule: str, given: Mapping[str, Any], expected: bool) -> None:
+    assert bool(BY_NAME[rule].matches(context(given))) is expected

@@ -27,7 +27,7 @@ DOWN: Mapping[str, Any] = {
 }
 
 
-def test_a_holder_with_everything_in_place_may_promote() -> None:
+def test_leader_that_meets_every_safeguard_may_promote() -> None:
     assert promotion_blockers(context(ELECTED)) == ()
 
 
@@ -67,18 +67,18 @@ def test_a_holder_with_everything_in_place_may_promote() -> None:
         ({"held_lease": {"sent": "4.5s ago"}}, "about to expire"),
     ],
 )
-def test_each_safeguard_forbids_alone(change: Mapping[str, Any], sentence: str) -> None:
+def test_each_safeguard_alone_blocks_the_promotion(change: Mapping[str, Any], sentence: str) -> None:
     assert any(sentence in reason for reason in promotion_blockers(context(merge(ELECTED, change))))
 
 
-def test_a_debt_ends_with_its_wait_and_the_seal_is_set_by_the_promotion() -> None:
-    paid = context(merge(ELECTED, {"lease": {"debts": [[6, "pg3", 4.0]]}, "held_lease": {"began": "4s ago"}}))
-    assert (paid.pending_debts, context().pending_debts) == ((), ())
-    assert len(promotion_blockers(paid)) == 1, "the record must first show that the wait has ended"
+def test_elapsed_fencing_wait_must_be_recorded_and_a_missing_seal_does_not_block() -> None:
+    elapsed = context(merge(ELECTED, {"lease": {"debts": [[6, "pg3", 4.0]]}, "held_lease": {"began": "4s ago"}}))
+    assert (elapsed.pending_debts, context().pending_debts) == ((), ())
+    assert len(promotion_blockers(elapsed)) == 1, "the record must first show that the wait has ended"
     assert promotion_blockers(context(merge(ELECTED, {"fences": {"standing": ["watchdog"]}}))) == ()
 
 
-def test_what_is_left_of_the_own_lease() -> None:
+def test_remaining_lease_time_is_zero_without_a_lease() -> None:
     assert lease_remaining_s(context(ELECTED)) == pytest.approx(4.7)
     assert lease_remaining_s(context()) == 0.0
 
@@ -97,7 +97,7 @@ def test_what_is_left_of_the_own_lease() -> None:
         ({"fences": {"standing": []}}, "not available: watchdog"),
     ],
 )
-def test_what_forbids_a_takeover(change: Mapping[str, Any], sentence: str) -> None:
+def test_each_safeguard_alone_blocks_the_takeover(change: Mapping[str, Any], sentence: str) -> None:
     assert any(sentence in reason for reason in takeover_blockers(context(merge(READY, change))))
     assert takeover_blockers(context(READY)) == ()
 
@@ -106,7 +106,7 @@ def test_what_forbids_a_takeover(change: Mapping[str, Any], sentence: str) -> No
     ("node", "intents", "forbidden"),
     [("pg1", [], True), ("pg1", [{"kind": "pause"}], True), ("pg1", [{"kind": "resume"}], False), ("pg2", [{"kind": "resume"}], True)],
 )
-def test_only_resume_lets_only_the_holder_out_of_its_pause(node: str, intents: list[Any], forbidden: bool) -> None:
+def test_only_the_leader_may_take_a_paused_lease_and_only_to_resume(node: str, intents: list[Any], forbidden: bool) -> None:
     ctx = context({"node": node, "lease": {"paused": True}, "held_lease": "none", "service": {"state": "standby"}, "intents": intents})
     assert ("the group is paused" in takeover_blockers(ctx)) is forbidden
 
@@ -124,9 +124,9 @@ def test_only_resume_lets_only_the_holder_out_of_its_pause(node: str, intents: l
         ({"lease": {"sync_set": []}}, None),
     ],
 )
-def test_who_a_switchover_is_for(change: Mapping[str, Any], target: str | None) -> None:
-    found = switchover_target(context(merge({"node": "pg1", "intents": [{"kind": "switchover"}]}, change)))
-    assert found == target
+def test_switchover_target_is_the_requested_or_best_eligible_member(change: Mapping[str, Any], target: str | None) -> None:
+    actual = switchover_target(context(merge({"node": "pg1", "intents": [{"kind": "switchover"}]}, change)))
+    assert actual == target
 
 
 @pytest.mark.parametrize(
@@ -151,19 +151,19 @@ def test_who_a_switchover_is_for(change: Mapping[str, Any], target: str | None) 
         ({"group": {"on_crash": "restart", "restart_timeout": 2.0}, "lease": {"debts": [[6, "pg3", 999.0]]}}, ""),
     ],
 )
-def test_when_a_holder_gives_up_and_why(change: Mapping[str, Any], reason: str) -> None:
+def test_leader_releases_the_lease_with_the_expected_cause(change: Mapping[str, Any], reason: str) -> None:
     assert release_cause(context(merge(DOWN, change), unwritable_since=-3.0)) == reason
 
 
 @pytest.mark.parametrize("engine", ["postgres", "service"])
-def test_what_failed_is_tried_once_more_in_a_new_epoch(engine: str) -> None:
+def test_promotion_failures_of_an_earlier_epoch_do_not_count(engine: str) -> None:
     """The member was elected again after its hold-down time. Failures in the current epoch still count."""
     failed = {"PromoteService": {"ok": False, "failures": 3, "command": {"epoch": 6}}}
-    before = context(merge(ELECTED, {"group": {"engine": engine}, "outcomes": failed}))
-    now = context(
+    earlier_epoch = context(merge(ELECTED, {"group": {"engine": engine}, "outcomes": failed}))
+    same_epoch = context(
         merge(ELECTED, {"group": {"engine": engine}, "outcomes": {"PromoteService": {"ok": False, "failures": 3, "command": {"epoch": 7}}}})
     )
-    assert (promotion_keeps_failing(before), promotion_keeps_failing(now)) == (False, True)
+    assert (promotion_keeps_failing(earlier_epoch), promotion_keeps_failing(same_epoch)) == (False, True)
 
 
 @pytest.mark.parametrize(
@@ -175,7 +175,7 @@ def test_what_failed_is_tried_once_more_in_a_new_epoch(engine: str) -> None:
         ([[epoch, "pg2", epoch, 3, 0] for epoch in range(-20, 8)], 600),
     ],
 )
-def test_each_epoch_in_a_row_that_nobody_led_lasts_longer(promotions: list[object], seconds: float) -> None:
+def test_minimum_promotion_time_doubles_with_each_epoch_without_a_promotion(promotions: list[object], seconds: float) -> None:
     """Regression test: two members that could not promote passed the lease on three times a second."""
     ctx = context(merge(ELECTED, {"lease": {"promotions": promotions}, "fences": {"standing": []}}), unwritable_since=-seconds - 0.01)
     assert min_promotion_time_s(ctx) == seconds

@@ -15,9 +15,9 @@ from tests.scenarios.building import Scene, context
 
 
 @given(scenes())
-def test_only_a_live_holder_whose_service_takes_writes_turns_them(seen: tuple[Scene, Memory]) -> None:
-    view = seen[0].view
-    kinds = {type(command) for command in decide(seen[1], view, seen[0].now).commands}
+def test_only_a_primary_with_a_valid_lease_updates_the_endpoints(case: tuple[Scene, Memory]) -> None:
+    view = case[0].view
+    kinds = {type(command) for command in decide(case[1], view, case[0].now).commands}
     assert not {PointEndpoints, StopPointingEndpoints} <= kinds
     if PointEndpoints in kinds:
         assert view.held_lease is not None
@@ -29,7 +29,7 @@ def test_only_a_live_holder_whose_service_takes_writes_turns_them(seen: tuple[Sc
 
 
 @pytest.mark.parametrize(
-    ("said", "points", "rests"),
+    ("change", "points", "releases"),
     [
         ({}, False, False),
         ({"endpoints": ["none"]}, True, False),
@@ -40,6 +40,6 @@ def test_only_a_live_holder_whose_service_takes_writes_turns_them(seen: tuple[Sc
         ({"endpoints": ["none"], "outcomes": {"PointSignposts": {"ok": False, "ended": "0s ago"}}}, False, False),
     ],
 )
-def test_a_leader_turns_them_for_its_epoch(said: dict[str, Any], points: bool, rests: bool) -> None:
-    seen = context({"node": "pg1", **said})
-    assert (signposts.must_point(seen), signposts.must_stop_pointing(seen)) == (points, rests)
+def test_leader_points_the_endpoints_in_its_epoch_and_releases_them_otherwise(change: dict[str, Any], points: bool, releases: bool) -> None:
+    ctx = context({"node": "pg1", **change})
+    assert (signposts.must_point(ctx), signposts.must_stop_pointing(ctx)) == (points, releases)

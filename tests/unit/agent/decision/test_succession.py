@@ -18,39 +18,39 @@ from tests.scenarios.building import context
 from tests.scenarios.pieces import START
 from tests.scenarios.words import merge
 
-WORDS = {"pg1": {"position": [3, 10]}, "pg2": {"position": [3, 20]}, "pg3": {"position": "none"}}
+CONFIRMATIONS = {"pg1": {"position": [3, 10]}, "pg2": {"position": [3, 20]}, "pg3": {"position": "none"}}
 STOPPED = {"stopped_for_epoch": 7, "upstream": "none"}
 VACANT: Mapping[str, Any] = {"lease": {"state": "vacated", "moved": "0s ago"}, "service": STOPPED, "members": {"pg3": STOPPED}}
 
 
 @pytest.mark.parametrize(
-    ("node", "words", "members", "first"),
+    ("node", "confirmations", "members", "is_best"),
     [
-        ("pg2", WORDS, None, True),
-        ("pg1", WORDS, None, False),
-        ("edge1", WORDS, None, False),
+        ("pg2", CONFIRMATIONS, None, True),
+        ("pg1", CONFIRMATIONS, None, False),
+        ("edge1", CONFIRMATIONS, None, False),
         ("pg2", {"pg1": {}, "pg2": {"position": [3, 9000]}}, None, False),
-        ("pg2", {**WORDS, "pg3": {**WORDS["pg3"], "incarnation": "an earlier life"}}, None, False),
-        ("pg2", {**WORDS, "pg1": {"position": [3, 10], "system_identifier": "other"}}, None, False),
-        ("pg2", {n: {"position": "none"} for n in WORDS}, None, False),
-        ("pg1", WORDS, {"pg1": {}, "pg2": {"nofailover": True}, "pg3": {}}, True),
-        ("pg1", WORDS, {"pg1": {}, "pg2": {"priority": 0}, "pg3": {}}, True),
+        ("pg2", {**CONFIRMATIONS, "pg3": {**CONFIRMATIONS["pg3"], "incarnation": "an earlier life"}}, None, False),
+        ("pg2", {**CONFIRMATIONS, "pg1": {"position": [3, 10], "system_identifier": "other"}}, None, False),
+        ("pg2", {n: {"position": "none"} for n in CONFIRMATIONS}, None, False),
+        ("pg1", CONFIRMATIONS, {"pg1": {}, "pg2": {"nofailover": True}, "pg3": {}}, True),
+        ("pg1", CONFIRMATIONS, {"pg1": {}, "pg2": {"priority": 0}, "pg3": {}}, True),
         ("pg1", {"pg1": {}, "pg2": {}, "pg3": {}}, None, True),
     ],
 )
-def test_the_best_one_forms_when_every_word_is_there(
-    node: str, words: Mapping[str, Any], members: Mapping[str, Any] | None, first: bool
+def test_best_member_bootstraps_once_every_member_has_confirmed(
+    node: str, confirmations: Mapping[str, Any], members: Mapping[str, Any] | None, is_best: bool
 ) -> None:
     group = {"witnesses": ["edge1"], **({} if members is None else {"members": members})}
-    assert is_best_for_bootstrap(context({"node": node, "lease": "none", "group": group, "confirmations": words})) is first
+    assert is_best_for_bootstrap(context({"node": node, "lease": "none", "group": group, "confirmations": confirmations})) is is_best
 
 
-RUNS = {"state": "primary", "sealed": False, "upstream": "none", "position": [3, 10]}
-OTHERS = {"pg1": {"position": [3, 10]}, "pg3": {"position": "none"}}
+RUNNING_PRIMARY = {"state": "primary", "sealed": False, "upstream": "none", "position": [3, 10]}
+OTHER_CONFIRMATIONS = {"pg1": {"position": [3, 10]}, "pg3": {"position": "none"}}
 
 
 @pytest.mark.parametrize(
-    ("change", "forms"),
+    ("change", "bootstraps"),
     [
         ({}, True),
         ({"confirmations": {"pg1": {"position": [3, 11]}}}, False),
@@ -66,15 +66,20 @@ OTHERS = {"pg1": {"position": [3, 10]}, "pg3": {"position": "none"}}
         ({"fences": {"armed": {"epoch": 1, "deadline": "in 1s"}}}, False),
     ],
 )
-def test_a_primary_that_runs_forms_the_group_around_itself(change: Mapping[str, Any], forms: bool) -> None:
+def test_running_primary_is_adopted_at_bootstrap_or_else_stopped(change: Mapping[str, Any], bootstraps: bool) -> None:
     members = {"pg1": {"state": "standby"}, "pg3": {"state": "down"}}
-    ctx = context(merge({"lease": "none", "service": RUNS, "confirmations": OTHERS, "members": members}, change))
-    assert (can_adopt_running_primary(ctx) and is_best_for_bootstrap(ctx)) is forms
-    assert must_stop_for_bootstrap(ctx) is not forms, "it is stopped only if it cannot be adopted"
+    ctx = context(merge({"lease": "none", "service": RUNNING_PRIMARY, "confirmations": OTHER_CONFIRMATIONS, "members": members}, change))
+    assert (can_adopt_running_primary(ctx) and is_best_for_bootstrap(ctx)) is bootstraps
+    assert must_stop_for_bootstrap(ctx) is not bootstraps, "it is stopped only if it cannot be adopted"
 
 
-def test_nobody_counts_the_word_of_one_that_takes_writes_by_now() -> None:
-    given = {"node": "pg1", "lease": "none", "confirmations": {**OTHERS, "pg2": {"position": [3, 9]}}, "service": {"position": [3, 10]}}
+def test_confirmation_of_a_member_that_now_accepts_writes_does_not_count() -> None:
+    given = {
+        "node": "pg1",
+        "lease": "none",
+        "confirmations": {**OTHER_CONFIRMATIONS, "pg2": {"position": [3, 9]}},
+        "service": {"position": [3, 10]},
+    }
     assert is_best_for_bootstrap(context(merge(given, {"members": {"pg2": {"state": "standby"}}})))
     assert not is_best_for_bootstrap(context(merge(given, {"members": {"pg2": {"state": "primary"}}})))
 
@@ -86,7 +91,7 @@ EMPTY = [0, 0]
 
 
 @pytest.mark.parametrize(
-    ("words", "founder", "why"),
+    ("confirmations", "first_leader", "reason"),
     [
         ({"pg1": (MASTER, "a", True), "pg2": (STALE, "b", False)}, "pg1", ""),
         ({"pg1": (MASTER, "a", True), "pg2": (STALE, "b", True)}, None, "whether pg1 or pg2"),
@@ -98,21 +103,21 @@ EMPTY = [0, 0]
         ({"pg1": (EMPTY, "", False), "pg2": (EMPTY, "", False), "pg3": (MASTER, "c", True)}, None, "pg3 has the newest data, but"),
     ],
 )
-def test_offsets_decide_only_within_one_replication_id(words: Mapping[str, Any], founder: str | None, why: str) -> None:
-    all_words = {"pg3": (EMPTY, "", False), **words}
+def test_offsets_decide_only_within_one_replication_id(confirmations: Mapping[str, Any], first_leader: str | None, reason: str) -> None:
+    all_confirmations = {"pg3": (EMPTY, "", False), **confirmations}
     given = {
         name: {"position": position, "replication_id": replication_id, "took_writes": was_primary}
-        for name, (position, replication_id, was_primary) in all_words.items()
+        for name, (position, replication_id, was_primary) in all_confirmations.items()
     }
     group = {"engine": "redis", "witnesses": [], "members": {"pg1": {}, "pg2": {}, "pg3": {"nofailover": True}}}
-    asked = {node: context({"node": node, "lease": "none", "group": group, "confirmations": given}) for node in given}
-    assert [node for node, ctx in asked.items() if is_best_for_bootstrap(ctx)] == ([] if founder is None else [founder])
-    assert all(why in bootstrap_ambiguity(ctx) and bool(why) is bool(bootstrap_ambiguity(ctx)) for ctx in asked.values())
+    contexts = {node: context({"node": node, "lease": "none", "group": group, "confirmations": given}) for node in given}
+    assert [node for node, ctx in contexts.items() if is_best_for_bootstrap(ctx)] == ([] if first_leader is None else [first_leader])
+    assert all(reason in bootstrap_ambiguity(ctx) and bool(reason) is bool(bootstrap_ambiguity(ctx)) for ctx in contexts.values())
 
 
-def turn_s(change: Mapping[str, Any]) -> float | None:
-    turn = takeover_due_at(context(merge(VACANT, change)))
-    return None if turn is None else round((turn.boot_ns - START.boot_ns) / 1e9, 3)
+def takeover_due_s(change: Mapping[str, Any]) -> float | None:
+    due_at = takeover_due_at(context(merge(VACANT, change)))
+    return None if due_at is None else round((due_at.boot_ns - START.boot_ns) / 1e9, 3)
 
 
 @pytest.mark.parametrize(
@@ -131,11 +136,11 @@ def turn_s(change: Mapping[str, Any]) -> float | None:
         ({"node": "pg3", "members": {"pg2": STOPPED}, "lease": {"heir": "pg2", "final_position": [3, 5000]}}, 6.111),
     ],
 )
-def test_when_the_turn_of_this_node_comes(change: Mapping[str, Any], seconds: float | None) -> None:
-    assert turn_s(change) == seconds
+def test_takeover_time_depends_on_rank_final_positions_and_switchover_target(change: Mapping[str, Any], seconds: float | None) -> None:
+    assert takeover_due_s(change) == seconds
 
 
-def test_chosen_is_who_is_in_the_order_and_whose_turn_has_come() -> None:
+def test_takeover_is_due_only_for_an_eligible_member_after_its_delay() -> None:
     assert is_takeover_due(context(VACANT))
     assert not is_takeover_due(context(merge(VACANT, {"node": "pg3", "members": {"pg2": STOPPED}})))
     assert not is_takeover_due(context(merge(VACANT, {"service": {"stopped_for_epoch": None}})))
@@ -155,7 +160,7 @@ def test_chosen_is_who_is_in_the_order_and_whose_turn_has_come() -> None:
         ({"held_lease": {"attempts": [{"sync_set": ["pg3"]}]}}, ("pg3",)),
     ],
 )
-def test_whom_the_first_commits_wait_for(change: Mapping[str, Any], names: tuple[str, ...] | None) -> None:
+def test_initial_synchronous_standby_is_the_recorded_or_best_one(change: Mapping[str, Any], names: tuple[str, ...] | None) -> None:
     base = {
         "node": "pg1",
         "group": {"durability": "sync", "witnesses": ["edge1"]},
@@ -165,14 +170,14 @@ def test_whom_the_first_commits_wait_for(change: Mapping[str, Any], names: tuple
     assert initial_sync_names(context(merge(base, change))) == names
 
 
-def test_while_an_heir_is_waited_for_the_others_positions_had_time_enough() -> None:
+def test_wait_for_positions_overlaps_the_wait_for_the_switchover_target() -> None:
     """The wait for positions counts from when the lease became free.
 
     Otherwise a second wait, which has no timer, would follow the first.
     """
-    waited = {
+    given = {
         "node": "pg3",
         "members": {"pg2": {"upstream": "none"}},
         "lease": {"moved": "5.7s ago", "heir": "pg2", "final_position": [3, 9000]},
     }
-    assert turn_s(waited) == -0.089
+    assert takeover_due_s(given) == -0.089

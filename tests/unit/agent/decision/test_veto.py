@@ -13,19 +13,19 @@ from tests.scenarios.building import scene
 
 
 def vetoes(members: Mapping[str, Any], **lease: Any) -> tuple[Veto, ...]:
-    made = scene({"group": {"witnesses": ["edge1"]}, "members": members, "lease": lease})
-    record = made.view.lease.record
+    built_scene = scene({"group": {"witnesses": ["edge1"]}, "members": members, "lease": lease})
+    record = built_scene.view.lease.record
     assert record is not None
-    return veto.vetoes(record, primaries_to_watch(record), made.view.members, made.view.group.renew_s, made.now)
+    return veto.vetoes(record, primaries_to_watch(record), built_scene.view.members, built_scene.view.group.renew_s, built_scene.now)
 
 
-def test_a_voter_that_is_heard_and_saw_it_lately() -> None:
+def test_live_voter_with_a_recent_sighting_vetoes() -> None:
     assert vetoes({"edge1": {"sightings": [["pg1", 7, 0.4]]}}) == (Veto("pg1", 7, ("edge1",)),)
     assert vetoes({"edge1": {"heard": "1s ago", "sightings": [["pg1", 7, 2.0]]}}), "the two ages may add up to three renewal periods"
 
 
 @pytest.mark.parametrize(
-    "said",
+    "heartbeat",
     [
         {"sightings": []},
         {"sightings": [["pg1", 6, 0.1]]},
@@ -35,18 +35,18 @@ def test_a_voter_that_is_heard_and_saw_it_lately() -> None:
         {"sightings": [["pg1", 7, 0.0]], "heard": "3.1s ago"},
     ],
 )
-def test_what_is_no_veto(said: dict[str, Any]) -> None:
-    assert vetoes({"edge1": said}) == ()
+def test_old_or_unrelated_sighting_is_not_a_veto(heartbeat: dict[str, Any]) -> None:
+    assert vetoes({"edge1": heartbeat}) == ()
 
 
-def test_who_is_no_voter_of_the_record_has_no_say() -> None:
+def test_node_that_is_not_a_recorded_voter_cannot_veto() -> None:
     assert vetoes({"edge1": {"sightings": [["pg1", 7, 0.1]]}}, voters=["pg1", "pg2", "pg3"]) == ()
 
 
-def test_whom_a_record_has_watched() -> None:
-    made = scene({"lease": {"debts": [[6, "pg3", 5.6]]}}).view.lease.record
-    given_up = scene({"lease": {"state": "vacated", "debts": [[6, "pg3", 5.6]]}}).view.lease.record
-    assert made is not None
-    assert given_up is not None
-    assert primaries_to_watch(made) == (("pg1", 7), ("pg3", 6))
-    assert primaries_to_watch(given_up) == (("pg3", 6),), "a leader that released the lease has fenced its server"
+def test_voters_watch_the_leader_and_former_leaders_with_pending_waits() -> None:
+    held = scene({"lease": {"debts": [[6, "pg3", 5.6]]}}).view.lease.record
+    released = scene({"lease": {"state": "vacated", "debts": [[6, "pg3", 5.6]]}}).view.lease.record
+    assert held is not None
+    assert released is not None
+    assert primaries_to_watch(held) == (("pg1", 7), ("pg3", 6))
+    assert primaries_to_watch(released) == (("pg3", 6),), "a leader that released the lease has fenced its server"

@@ -9,11 +9,11 @@ from agent.decision.votes import local_vote, should_vote_down, should_withdraw_v
 from tests.scenarios.building import context
 from tests.scenarios.words import merge
 
-STILL: Mapping[str, Any] = {"lease": {"moved": "3s ago"}, "observation": {"writable": False, "since": "3s ago"}}
+NOT_RENEWED: Mapping[str, Any] = {"lease": {"moved": "3s ago"}, "observation": {"writable": False, "since": "3s ago"}}
 
 
 @pytest.mark.parametrize(
-    ("change", "may"),
+    ("change", "expected"),
     [
         ({}, True),
         ({"lease": {"moved": "2.4s ago"}}, False),
@@ -36,12 +36,12 @@ STILL: Mapping[str, Any] = {"lease": {"moved": "3s ago"}, "observation": {"writa
         ({"node": "pg1", "observation": {"node": "pg1"}}, False),
     ],
 )
-def test_down_is_called_only_on_a_fresh_look_and_a_lease_that_stands_still(change: Mapping[str, Any], may: bool) -> None:
-    assert should_vote_down(context(merge(STILL, change))) is may
+def test_down_vote_needs_a_recent_failed_probe_and_an_unrenewed_lease_or_patience(change: Mapping[str, Any], expected: bool) -> None:
+    assert should_vote_down(context(merge(NOT_RENEWED, change))) is expected
 
 
 @pytest.mark.parametrize(
-    ("change", "wants"),
+    ("change", "expected"),
     [
         ({}, False),
         ({"votes": {"pg2": "up"}}, False),
@@ -51,12 +51,12 @@ def test_down_is_called_only_on_a_fresh_look_and_a_lease_that_stands_still(chang
         ({"lease": {"moved": "0.1s ago"}, "last_read_at": "4s ago"}, False),
     ],
 )
-def test_down_is_taken_back_when_its_ground_is_gone(change: Mapping[str, Any], wants: bool) -> None:
-    assert should_withdraw_vote(context(merge({**STILL, "votes": {"pg2": "down"}}, change))) is wants
+def test_down_vote_is_withdrawn_when_its_reason_no_longer_holds(change: Mapping[str, Any], expected: bool) -> None:
+    assert should_withdraw_vote(context(merge({**NOT_RENEWED, "votes": {"pg2": "down"}}, change))) is expected
 
 
-def test_the_own_vote_is_found_whatever_its_epoch() -> None:
+def test_local_vote_is_found_regardless_of_its_epoch() -> None:
     assert local_vote(context()) is None
-    found = local_vote(context({"votes": {"pg2": {"epoch": 6}}}))
-    assert found is not None
-    assert found.epoch == 6
+    vote = local_vote(context({"votes": {"pg2": {"epoch": 6}}}))
+    assert vote is not None
+    assert vote.epoch == 6

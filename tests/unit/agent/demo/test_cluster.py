@@ -27,7 +27,7 @@ from tests.polling import eventually_async
 
 
 @dataclass
-class StandInServer:
+class FakeServer:
     """The part of a PostgresServer that the cluster uses, without running Postgres."""
 
     directory: Path
@@ -51,7 +51,7 @@ class StandInServer:
             raise self.error
 
 
-class StandInSupervisor(Supervisor):
+class FakeSupervisor(Supervisor):
     """Records programs instead of running them."""
 
     def start(self, program: Program) -> None:
@@ -60,13 +60,13 @@ class StandInSupervisor(Supervisor):
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[Cluster]:
-    one = Cluster(Path("/nowhere"), lambda _: None)
-    yield one
-    await one.close()
+    new_cluster = Cluster(Path("/nowhere"), lambda _: None)
+    yield new_cluster
+    await new_cluster.close()
 
 
-def serve(cluster: Cluster) -> dict[str, StandInServer]:
-    servers = {name: StandInServer(cluster.directory / name, 5500 + number) for number, name in enumerate(MEMBERS)}
+def add_fake_servers(cluster: Cluster) -> dict[str, FakeServer]:
+    servers = {name: FakeServer(cluster.directory / name, 5500 + number) for number, name in enumerate(MEMBERS)}
     cluster.servers = cast("dict[str, PostgresServer]", servers)
     return servers
 
@@ -74,8 +74,8 @@ def serve(cluster: Cluster) -> dict[str, StandInServer]:
 # ---------------------------------------------------------------------------------------------------- the configuration
 
 
-async def test_the_configuration_is_one_that_loads(cluster: Cluster) -> None:
-    servers = serve(cluster)
+async def test_generated_configuration_loads_and_matches_the_servers(cluster: Cluster) -> None:
+    servers = add_fake_servers(cluster)
     cluster._write_configuration()
     configuration = load(cluster.config_file, {})
     spec = group_spec_of(configuration, GROUP)
@@ -94,8 +94,8 @@ async def test_the_configuration_is_one_that_loads(cluster: Cluster) -> None:
     ]
 
 
-async def test_passwords_are_for_this_user_only(cluster: Cluster) -> None:
-    serve(cluster)
+async def test_passwords_are_readable_only_by_the_owner(cluster: Cluster) -> None:
+    add_fake_servers(cluster)
     cluster._write_configuration()
     secrets = cluster.directory / "secrets"
     assert stat.S_IMODE(secrets.stat().st_mode) == 0o700
@@ -105,8 +105,8 @@ async def test_passwords_are_for_this_user_only(cluster: Cluster) -> None:
     assert not any(password in cluster.config_file.read_text() for password in PASSWORDS.values())
 
 
-async def test_a_client_is_given_all_members(cluster: Cluster) -> None:
-    serve(cluster)
+async def test_connection_string_lists_all_members(cluster: Cluster) -> None:
+    add_fake_servers(cluster)
     assert cluster.conninfo() == (
         f"host=127.0.0.1,127.0.0.1,127.0.0.1 port=5500,5501,5502 user=plain password={PASSWORDS['plain']} dbname=postgres"
         " connect_timeout=2 target_session_attrs=read-write"
@@ -117,7 +117,7 @@ async def test_a_client_is_given_all_members(cluster: Cluster) -> None:
 
 
 async def test_each_member_gets_a_watchdog_and_an_agent(cluster: Cluster) -> None:
-    cluster.supervisor = StandInSupervisor()
+    cluster.supervisor = FakeSupervisor()
     cluster.environment = {"X": "y"}
     cluster.start()
     programs = cluster.supervisor.programs
@@ -132,27 +132,27 @@ async def test_each_member_gets_a_watchdog_and_an_agent(cluster: Cluster) -> Non
     cluster.start_watchdog("pg2")
 
 
-async def test_killing_a_service_is_sigkill_to_all_of_it(cluster: Cluster) -> None:
-    servers = serve(cluster)
+async def test_kill_service_sends_sigkill_to_all_processes_of_that_server(cluster: Cluster) -> None:
+    servers = add_fake_servers(cluster)
     cluster.kill_service("pg2")
     assert {name: server.signals for name, server in servers.items()} == {"pg1": [], "pg2": [signal.SIGKILL], "pg3": []}
 
 
-async def test_its_last_words_are_the_end_of_each_agents_log(cluster: Cluster) -> None:
+async def test_log_tails_returns_the_last_lines_of_each_agents_log(cluster: Cluster) -> None:
     (cluster.directory / "pg1.agent.log").write_bytes(b"\n".join(b"line %d" % number for number in range(9)) + b"\xff" + b"x" * 500)
     (cluster.directory / "pg3.agent.log").write_text("")
-    words = cluster.log_tails().splitlines()
-    assert words[:3] == ["pg1: line 5", "pg1: line 6", "pg1: line 7"]
-    assert words[3].startswith("pg1: line 8")
-    assert len(words[3]) <= 305
-    assert len(words) == 4
+    lines = cluster.log_tails().splitlines()
+    assert lines[:3] == ["pg1: line 5", "pg1: line 6", "pg1: line 7"]
+    assert lines[3].startswith("pg1: line 8")
+    assert len(lines[3]) <= 305
+    assert len(lines) == 4
 
 
 # ---------------------------------------------------------------------------------------------------- shutdown
 
 
-async def test_nothing_is_left_of_it(cluster: Cluster) -> None:
-    servers = serve(cluster)
+async def test_close_removes_servers_programs_and_the_directory_despite_errors(cluster: Cluster) -> None:
+    servers = add_fake_servers(cluster)
     servers["pg1"].error = PostgresFailed("it survives")
     cluster.supervisor.start(Program("p", ("/bin/sleep", "60"), cluster.directory / "p.log"))
     program = cluster.supervisor.programs["p"]
@@ -164,36 +164,36 @@ async def test_nothing_is_left_of_it(cluster: Cluster) -> None:
     await cluster.close()
 
 
-async def test_a_watchdog_that_an_agent_started_is_found_and_no_other(cluster: Cluster) -> None:
-    mine = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)", str(cluster.directory)])  # noqa: ASYNC220  # killed below
+async def test_close_kills_a_watchdog_started_by_an_agent_but_no_unrelated_process(cluster: Cluster) -> None:
+    watchdog_process = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)", str(cluster.directory)])  # noqa: ASYNC220  # killed below
     other = subprocess.Popen(["/bin/sleep", "60"])  # noqa: ASYNC220
     try:
-        for name, pid in (("pg1", str(mine.pid)), ("pg2", str(other.pid)), ("pg3", "none")):
+        for name, pid in (("pg1", str(watchdog_process.pid)), ("pg2", str(other.pid)), ("pg3", "none")):
             (cluster.directory / "state" / name).mkdir(parents=True)
             (cluster.directory / "state" / name / "watchdog.lock").write_text(f"{pid}\n")
-        await eventually_async(lambda: str(cluster.directory).encode() in Path(f"/proc/{mine.pid}/cmdline").read_bytes(), 5)
+        await eventually_async(lambda: str(cluster.directory).encode() in Path(f"/proc/{watchdog_process.pid}/cmdline").read_bytes(), 5)
         await cluster.close()
-        await eventually_async(lambda: mine.poll() is not None, 5)
-        assert mine.returncode == -signal.SIGKILL
+        await eventually_async(lambda: watchdog_process.poll() is not None, 5)
+        assert watchdog_process.returncode == -signal.SIGKILL
         assert other.poll() is None
     finally:
-        for process in (mine, other):
+        for process in (watchdog_process, other):
             process.kill()
             process.wait()
 
 
-async def test_an_end_in_the_middle_of_the_making_waits_for_what_is_being_made(cluster: Cluster) -> None:
+async def test_close_during_creation_waits_for_the_creation_to_finish(cluster: Cluster) -> None:
     """A thread cannot be cancelled, so anything that it started after the close would be left running."""
-    going = threading.Event()
-    gone_on = threading.Event()
-    made: list[str] = []
+    creation_finished = threading.Event()
+    may_continue = threading.Event()
+    directory_states: list[str] = []
 
-    def make() -> None:
-        gone_on.wait(10)
-        made.append("closed" if not cluster.directory.exists() else "open")
-        going.set()
+    def create_servers() -> None:
+        may_continue.wait(10)
+        directory_states.append("closed" if not cluster.directory.exists() else "open")
+        creation_finished.set()
 
-    cluster._create_servers = make  # type: ignore[method-assign]
+    cluster._create_servers = create_servers  # type: ignore[method-assign]
     preparing = asyncio.create_task(cluster.prepare())
     await asyncio.sleep(0)
     preparing.cancel()
@@ -202,47 +202,47 @@ async def test_an_end_in_the_middle_of_the_making_waits_for_what_is_being_made(c
     closing = asyncio.create_task(cluster.close())
     await asyncio.sleep(0)
     assert cluster.directory.exists()
-    gone_on.set()
+    may_continue.set()
     await closing
-    assert (made, going.is_set(), cluster.directory.exists()) == (["open"], True, False)
+    assert (directory_states, creation_finished.is_set(), cluster.directory.exists()) == (["open"], True, False)
 
 
-async def test_a_making_that_fails_is_told_and_taken_down(cluster: Cluster) -> None:
-    def make() -> None:
+async def test_failed_creation_is_reported_and_cleaned_up(cluster: Cluster) -> None:
+    def create_servers() -> None:
         raise PostgresFailed("initdb failed (1)")
 
-    cluster._create_servers = make  # type: ignore[method-assign]
+    cluster._create_servers = create_servers  # type: ignore[method-assign]
     with pytest.raises(PostgresFailed, match="initdb failed"):
         await cluster.prepare()
     await cluster.close()
     assert not cluster.directory.exists()
 
 
-async def test_a_second_end_does_not_cut_the_first_one_short(cluster: Cluster) -> None:
+async def test_repeated_cancellation_does_not_interrupt_the_close(cluster: Cluster) -> None:
     gate = asyncio.Event()
-    real = cluster.supervisor.close
+    real_close = cluster.supervisor.close
 
-    async def slow() -> None:
+    async def slow_close() -> None:
         await gate.wait()
-        await real()
+        await real_close()
 
-    cluster.supervisor.close = slow  # type: ignore[method-assign]
-    down = asyncio.create_task(cluster.close_uninterruptibly())
+    cluster.supervisor.close = slow_close  # type: ignore[method-assign]
+    close_task = asyncio.create_task(cluster.close_uninterruptibly())
     for _ in range(3):
         await asyncio.sleep(0)
-        down.cancel()
+        close_task.cancel()
     await asyncio.sleep(0)
     assert cluster.directory.exists()
     gate.set()
-    await asyncio.wait({down}, timeout=240)
+    await asyncio.wait({close_task}, timeout=240)
     assert not cluster.directory.exists()
 
 
-async def test_its_ports_are_its_own(cluster: Cluster) -> None:
+async def test_cluster_has_distinct_free_ports_and_a_writable_directory(cluster: Cluster) -> None:
     assert list(cluster.api) == list(MEMBERS)
     assert len(set(cluster.api.values())) == len(MEMBERS)
     for address in cluster.api.values():
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", int(address.partition(":")[2])))
+        with socket.socket() as listener:
+            listener.bind(("127.0.0.1", int(address.partition(":")[2])))
     assert os.access(cluster.directory, os.W_OK)
     assert stat.S_IMODE(cluster.directory.stat().st_mode) == 0o755

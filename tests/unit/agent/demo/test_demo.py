@@ -28,37 +28,37 @@ RESULT = DemoResult(612.34, 1000, 0, rejoined=True, steps=(("detected", 3.14159)
 # ---------------------------------------------------------------------------------------------------- arguments
 
 
-def test_a_folder_without_postgres_is_refused(tmp_path: Path) -> None:
+def test_pg_bin_without_initdb_is_refused(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match=rf"^--pg-bin {tmp_path} does not contain initdb$"):
         bin_dir_for(tmp_path)
 
 
-def test_the_folder_that_was_named_goes_before_all_others(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pg_bin_option_takes_precedence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "initdb").touch()
-    monkeypatch.setattr(demo_module, "usable_bin_dir", lambda folder: folder)
+    monkeypatch.setattr(demo_module, "usable_bin_dir", lambda directory: directory)
     assert bin_dir_for(tmp_path) == tmp_path
 
 
 @pytest.mark.parametrize(
-    ("packaged", "machine", "used"), [(Path("/p"), Path("/m"), Path("/p")), (None, Path("/m"), Path("/m")), (None, None, None)]
+    ("packaged", "system", "expected"), [(Path("/p"), Path("/m"), Path("/p")), (None, Path("/m"), Path("/m")), (None, None, None)]
 )
-def test_else_the_one_from_pypi_else_the_machines(
-    packaged: Path | None, machine: Path | None, used: Path | None, monkeypatch: pytest.MonkeyPatch
+def test_postgres_from_pypi_is_preferred_to_the_system_installation(
+    packaged: Path | None, system: Path | None, expected: Path | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(demo_module, "pypi_bin_dir", lambda: packaged)
-    monkeypatch.setattr(demo_module, "find_bin_dir", lambda: machine)
-    monkeypatch.setattr(demo_module, "usable_bin_dir", lambda folder: folder)
-    if used is not None:
-        assert bin_dir_for(None) == used
+    monkeypatch.setattr(demo_module, "find_bin_dir", lambda: system)
+    monkeypatch.setattr(demo_module, "usable_bin_dir", lambda directory: directory)
+    if expected is not None:
+        assert bin_dir_for(None) == expected
         return
     with pytest.raises(UsageError, match=r"cannot find Postgres.*pip install"):
         bin_dir_for(None)
 
 
-def test_the_command_line_says_it_in_one_line(tmp_path: Path) -> None:
-    program = [sys.executable, "-m", "agent", "demo", "--pg-bin", str(tmp_path)]
-    done = subprocess.run(program, capture_output=True, text=True, timeout=240, check=False, cwd=ROOT)
-    assert (done.returncode, done.stdout, done.stderr) == (
+def test_invalid_pg_bin_exits_with_64_and_one_error_line(tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "agent", "demo", "--pg-bin", str(tmp_path)]
+    process = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False, cwd=ROOT)
+    assert (process.returncode, process.stdout, process.stderr) == (
         64,
         "",
         f"quorate: --pg-bin {tmp_path} does not contain initdb\n",
@@ -68,7 +68,7 @@ def test_the_command_line_says_it_in_one_line(tmp_path: Path) -> None:
 # ---------------------------------------------------------------------------------------------------- output
 
 
-def test_the_object_that_it_ends_with() -> None:
+def test_result_is_serialised_as_json_with_rounded_times() -> None:
     assert json.loads(RESULT.to_json()) == {
         "outage_ms": 612.3,
         "acknowledged": 1000,
@@ -78,7 +78,7 @@ def test_the_object_that_it_ends_with() -> None:
     }
 
 
-def test_progress_never_gets_between_the_answer(capsys: pytest.CaptureFixture[str]) -> None:
+def test_progress_goes_to_stderr_and_the_result_to_stdout(capsys: pytest.CaptureFixture[str]) -> None:
     print_progress("… one moment")
     demo_module._print_result(RESULT, "json")
     out, err = capsys.readouterr()
@@ -91,7 +91,7 @@ def test_progress_never_gets_between_the_answer(capsys: pytest.CaptureFixture[st
     ]
 
 
-def test_a_step_is_a_line_with_its_time_after_the_kill() -> None:
+def test_step_is_formatted_with_its_time_since_the_kill() -> None:
     timeline = Timeline(killed_s=100)
     fenced = StepEvent(Step.FENCED, "pg1", 100.0123, "no process is left")
     timeline.add(fenced)
@@ -101,20 +101,20 @@ def test_a_step_is_a_line_with_its_time_after_the_kill() -> None:
 # ---------------------------------------------------------------------------------------------------- lifecycle
 
 
-class StandInCluster:
+class FakeCluster:
     """A cluster without servers that records the calls that it receives."""
 
     def __init__(self, bin_dir: Path, progress: Callable[[str], None]) -> None:
         self.bin_dir = bin_dir
         self.api = dict.fromkeys(MEMBERS, "127.0.0.1:1")
-        self.told = ["taken up"]
+        self.calls = ["taken up"]
         self.error: Exception | None = None
         self.config_file = Path("/x.yaml")
         progress("made")
         clusters.append(self)
 
     async def prepare(self) -> None:
-        self.told.append("prepared")
+        self.calls.append("prepared")
         if self.error is not None:
             raise self.error
         await asyncio.Event().wait()
@@ -123,50 +123,50 @@ class StandInCluster:
         return "pg1: its last words"
 
     def kill_service(self, name: str) -> None:
-        self.told.append(f"killed {name}")
+        self.calls.append(f"killed {name}")
 
     async def close_uninterruptibly(self) -> None:
-        self.told.append("taken down")
+        self.calls.append("taken down")
 
 
-clusters: list[StandInCluster] = []
+clusters: list[FakeCluster] = []
 
 
 @pytest.fixture
-def stand_in(monkeypatch: pytest.MonkeyPatch) -> None:
+def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     clusters.clear()
-    monkeypatch.setattr(demo_module, "Cluster", StandInCluster)
-    monkeypatch.setattr(demo_module, "bin_dir_for", lambda named: named)
+    monkeypatch.setattr(demo_module, "Cluster", FakeCluster)
+    monkeypatch.setattr(demo_module, "bin_dir_for", lambda pg_bin: pg_bin)
 
 
-@pytest.mark.usefixtures("stand_in")
-async def test_what_goes_wrong_is_told_with_the_agents_last_words(
+@pytest.mark.usefixtures("fake_cluster")
+async def test_failure_prints_the_agents_log_tails_and_closes_the_cluster(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    class Failing(StandInCluster):
+    class FailingCluster(FakeCluster):
         async def prepare(self) -> None:
             self.error = QuorateError("initdb failed")
             await super().prepare()
 
-    monkeypatch.setattr(demo_module, "Cluster", Failing)
+    monkeypatch.setattr(demo_module, "Cluster", FailingCluster)
     with pytest.raises(QuorateError, match="initdb failed"):
         await demo(Path("/bin"), watch=False, output="table")
-    assert clusters[0].told == ["taken up", "prepared", "taken down"]
+    assert clusters[0].calls == ["taken up", "prepared", "taken down"]
     assert clusters[0].bin_dir == Path("/bin")
     assert capsys.readouterr().err.splitlines() == ["… made", "pg1: its last words"]
 
 
-@pytest.mark.usefixtures("stand_in")
-async def test_whoever_interrupts_it_leaves_nothing_behind() -> None:
-    running = asyncio.create_task(demo(None, watch=False, output="table"))
+@pytest.mark.usefixtures("fake_cluster")
+async def test_cancellation_closes_the_cluster() -> None:
+    task = asyncio.create_task(demo(None, watch=False, output="table"))
     await asyncio.sleep(0.0)
-    running.cancel()
-    await asyncio.wait({running})
-    assert running.cancelled()
-    assert clusters[0].told[-1] == "taken down"
+    task.cancel()
+    await asyncio.wait({task})
+    assert task.cancelled()
+    assert clusters[0].calls[-1] == "taken down"
 
 
-INTERRUPTED = """
+INTERRUPT_SCRIPT = """
 import asyncio, os, signal, sys
 from agent.cli.main import run
 from agent.demo import demo as module
@@ -183,27 +183,29 @@ sys.exit(run(["demo"]))
 """
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_ends_it_in_order(number: signal.Signals) -> None:
-    program = [sys.executable, "-c", INTERRUPTED, str(int(number))]
-    done = subprocess.run(program, capture_output=True, text=True, timeout=240, check=False, cwd=ROOT)
-    assert (done.returncode, done.stdout, done.stderr) == (130, "taken down\n", "")
+@pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM])
+def test_signal_cleans_up_and_exits_with_130(signal_number: signal.Signals) -> None:
+    command = [sys.executable, "-c", INTERRUPT_SCRIPT, str(int(signal_number))]
+    process = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False, cwd=ROOT)
+    assert (process.returncode, process.stdout, process.stderr) == (130, "taken down\n", "")
 
 
 @pytest.mark.parametrize(("lost", "rejoined", "code"), [(0, True, 0), (1, True, 1), (0, False, 1)])
-def test_only_a_whole_success_is_one(lost: int, rejoined: bool, code: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def fake(_pg_bin: Path | None, *, watch: bool, output: str) -> DemoResult:
+def test_exit_code_is_0_only_if_no_row_is_lost_and_the_old_primary_rejoins(
+    lost: int, rejoined: bool, code: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fake_demo(_pg_bin: Path | None, *, watch: bool, output: str) -> DemoResult:
         assert (watch, output) == (False, "json")
         return DemoResult(1.0, 1, lost, rejoined, ())
 
-    monkeypatch.setattr(demo_module, "demo", fake)
+    monkeypatch.setattr(demo_module, "demo", fake_demo)
     assert run(None, watch=False, output="json") == code
 
 
 # ---------------------------------------------------------------------------------------------------- the failover
 
 
-class Rows:
+class FakeWorkload:
     """A writer whose acknowledged and missing rows are set by the test."""
 
     def __init__(self) -> None:
@@ -216,56 +218,58 @@ class Rows:
 
 
 @pytest.fixture
-def rows(monkeypatch: pytest.MonkeyPatch) -> Rows:
+def workload(monkeypatch: pytest.MonkeyPatch) -> FakeWorkload:
     for name in ("WARM_UP_S", "COOL_DOWN_S"):
         monkeypatch.setattr(demo_module, name, 0.0)
     monkeypatch.setattr(demo_module, "FAILOVER_TIMEOUT_S", 0.1)
-    one = Rows()
+    fake_workload = FakeWorkload()
 
     async def missing() -> tuple[int, ...]:
-        return one.missing_rows
+        return fake_workload.missing_rows
 
-    one.writer.missing = missing  # type: ignore[method-assign]
-    return one
-
-
-def fail_over(rows: Rows, timeline: Timeline) -> asyncio.Task[DemoResult]:
-    cluster = cast("Cluster", StandInCluster(Path("/nowhere"), lambda _: None))
-    return asyncio.create_task(demo_module._fail_over(cluster, "pg1", rows.writer, timeline))
+    fake_workload.writer.missing = missing  # type: ignore[method-assign]
+    return fake_workload
 
 
-async def test_without_a_row_before_the_kill_there_is_nothing_to_see(rows: Rows) -> None:
+def start_failover(workload: FakeWorkload, timeline: Timeline) -> asyncio.Task[DemoResult]:
+    cluster = cast("Cluster", FakeCluster(Path("/nowhere"), lambda _: None))
+    return asyncio.create_task(demo_module._fail_over(cluster, "pg1", workload.writer, timeline))
+
+
+async def test_demo_fails_without_killing_if_no_row_was_written(workload: FakeWorkload) -> None:
     with pytest.raises(DemoFailed, match="could not write any row"):
-        await fail_over(rows, Timeline())
-    assert "killed pg1" not in clusters[-1].told
+        await start_failover(workload, Timeline())
+    assert "killed pg1" not in clusters[-1].calls
 
 
-async def test_without_a_promotion_it_says_so(rows: Rows) -> None:
-    rows.acknowledge(rows.writer.now_s() - 1)
+async def test_demo_fails_if_no_standby_is_promoted(workload: FakeWorkload) -> None:
+    workload.acknowledge(workload.writer.now_s() - 1)
     with pytest.raises(DemoFailed, match="no standby was promoted within"):
-        await fail_over(rows, Timeline())
-    assert clusters[-1].told[-1] == "killed pg1"
+        await start_failover(workload, Timeline())
+    assert clusters[-1].calls[-1] == "killed pg1"
 
 
 @pytest.mark.parametrize(("rejoined", "missing"), [(True, ()), (False, (7, 9))])
-async def test_what_happened_is_the_result(rows: Rows, rejoined: bool, missing: tuple[int, ...], monkeypatch: pytest.MonkeyPatch) -> None:
-    rows.missing_rows = missing
+async def test_result_reports_rows_outage_steps_and_rejoin(
+    workload: FakeWorkload, rejoined: bool, missing: tuple[int, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    workload.missing_rows = missing
 
     async def streaming(_api: object, node: str, _within_s: float) -> bool:
         assert node == "pg1"
         return rejoined
 
     monkeypatch.setattr(client, "wait_until_streaming", streaming)
-    rows.acknowledge(rows.writer.now_s() - 1)
+    workload.acknowledge(workload.writer.now_s() - 1)
     timeline = Timeline()
     monkeypatch.setattr(demo_module, "FAILOVER_TIMEOUT_S", 5.0)
-    running = fail_over(rows, timeline)
+    task = start_failover(workload, timeline)
     await eventually_async(lambda: timeline.killed_s != float("inf"), 5)
     killed_s = timeline.killed_s
     timeline.add(StepEvent(Step.ELECTED, "pg2", killed_s + 0.3, "x"))
     timeline.add(StepEvent(Step.PROMOTED, "pg2", killed_s + 0.4, "x"))
-    rows.acknowledge(killed_s + 0.001, killed_s + 0.5, killed_s + 0.52)
-    result = await running
+    workload.acknowledge(killed_s + 0.001, killed_s + 0.5, killed_s + 0.52)
+    result = await task
     assert (result.acknowledged, result.lost, result.rejoined) == (4, len(missing), rejoined)
     assert result.outage_ms == pytest.approx(1000, abs=100), "the longest gap between writes that ended after the kill"
     steps = dict(result.steps)
@@ -274,12 +278,12 @@ async def test_what_happened_is_the_result(rows: Rows, rejoined: bool, missing: 
     assert ("rejoined" in steps) is rejoined
 
 
-async def test_a_client_that_cannot_write_again_is_a_failure(rows: Rows, monkeypatch: pytest.MonkeyPatch) -> None:
-    rows.acknowledge(rows.writer.now_s() - 1)
+async def test_demo_fails_if_the_client_cannot_write_after_the_promotion(workload: FakeWorkload, monkeypatch: pytest.MonkeyPatch) -> None:
+    workload.acknowledge(workload.writer.now_s() - 1)
     monkeypatch.setattr(demo_module, "FAILOVER_TIMEOUT_S", 0.5)
     timeline = Timeline()
-    running = fail_over(rows, timeline)
+    task = start_failover(workload, timeline)
     await eventually_async(lambda: timeline.killed_s != float("inf"), 5)
     timeline.add(StepEvent(Step.PROMOTED, "pg2", timeline.killed_s + 0.4, "x"))
     with pytest.raises(DemoFailed, match="could not write again after the promotion"):
-        await running
+        await task

@@ -6,5 +6,5 @@ from agent.configuration.model import EXTERNAL_FAILOVER_ENGINES, EngineName
 from agent.engines.rules import ENGINES
 
 
-def test_each_kind_of_service_that_a_file_may_name_has_its_rules() -> None:
+def test_every_engine_that_quorate_fails_over_has_rules() -> None:
     assert ENGINES.keys() == set(get_args(EngineName)) - EXTERNAL_FAILOVER_ENGINES

@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.unit.agent.stage import Stage, staged
+from tests.unit.agent.stage import NodeHarness, node_harness
 
 
 @pytest.fixture
-async def stage() -> AsyncIterator[Stage]:
-    async with staged() as one:
-        yield one
+async def harness() -> AsyncIterator[NodeHarness]:
+    async with node_harness() as node:
+        yield node

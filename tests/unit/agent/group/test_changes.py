@@ -19,27 +19,27 @@ from agent.decision.lease import (
 from agent.decision.transaction import Entry
 from agent.decision.view import Replica, ServiceState, ServiceView
 from agent.group.changes import decision_inputs, has_changes, urgent_heartbeat_fields
-from tests.unit.agent.coordination.test_reading import GROUP, INTENT, MEMBER, NOW, beat, lease, read
+from tests.unit.agent.coordination.test_reading import GROUP, INTENT, MEMBER, NOW, heartbeat, lease, read
 from tests.unit.agent.stage import first_record
 
 
-def _news(change: dict[str, Entry], after_s: float = 1.0, base: dict[str, Entry] | None = None) -> bool:
-    entries = (lease() | beat(1, 20)) if base is None else base
-    before, seen = read(entries, ObservedTimes())
-    before, seen = read_group(GROUP, Snapshot(50, entries | beat(2, 21)), seen, NOW.after(0.5), before)
-    now, _ = read_group(GROUP, Snapshot(60, entries | beat(2, 21) | change), seen, NOW.after(0.5 + after_s), before)
-    return has_changes(before, now, silence_s=2.5)
+def _has_changes(change: dict[str, Entry], after_s: float = 1.0, base: dict[str, Entry] | None = None) -> bool:
+    entries = (lease() | heartbeat(1, 20)) if base is None else base
+    before, sightings = read(entries, ObservedTimes())
+    before, sightings = read_group(GROUP, Snapshot(50, entries | heartbeat(2, 21)), sightings, NOW.after(0.5), before)
+    current, _ = read_group(GROUP, Snapshot(60, entries | heartbeat(2, 21) | change), sightings, NOW.after(0.5 + after_s), before)
+    return has_changes(before, current, silence_s=2.5)
 
 
-def test_that_everybody_goes_on_as_before_is_no_news() -> None:
-    moved_on = replace(MEMBER, beat=3, position=Position(1, 900))
-    assert not _news({})
-    assert not _news(lease(sequence=2, index=30))
-    assert not _news(beat(3, 31))
-    assert not _news({member_key(GROUP, "pg2"): Entry(encode(moved_on), 31)})
+def test_routine_renewals_and_heartbeats_are_not_changes() -> None:
+    advanced = replace(MEMBER, beat=3, position=Position(1, 900))
+    assert not _has_changes({})
+    assert not _has_changes(lease(sequence=2, index=30))
+    assert not _has_changes(heartbeat(3, 31))
+    assert not _has_changes({member_key(GROUP, "pg2"): Entry(encode(advanced), 31)})
 
 
-def test_whatever_may_change_a_decision_is_news() -> None:
+def test_everything_that_can_affect_a_decision_is_a_change() -> None:
     changed = {
         "vote": {vote_key(GROUP, "pg3"): Entry(encode(VoteValue(1, down=True)), 31)},
         "confirmation": {bootstrap_key(GROUP, "pg3"): Entry(encode(ConsentValue("x", None, None)), 31)},
@@ -54,22 +54,22 @@ def test_whatever_may_change_a_decision_is_news() -> None:
         "timeline": {member_key(GROUP, "pg2"): Entry(encode(replace(MEMBER, beat=3, position=Position(2, 7))), 31)},
         "final": {member_key(GROUP, "pg2"): Entry(encode(replace(MEMBER, beat=3, stopped_for_epoch=1)), 31)},
     }
-    assert [name for name, entries in changed.items() if not _news(entries)] == []
+    assert [name for name, entries in changed.items() if not _has_changes(entries)] == []
 
 
-def test_what_stood_still_and_moves_again_is_news() -> None:
-    assert _news(lease(sequence=2, index=30), after_s=2.6)
-    assert _news(beat(3, 31), after_s=2.6)
+def test_renewal_or_heartbeat_after_a_long_gap_is_a_change() -> None:
+    assert _has_changes(lease(sequence=2, index=30), after_s=2.6)
+    assert _has_changes(heartbeat(3, 31), after_s=2.6)
 
 
 # ------------------------------------------------------------------ the local service
 
 PRIMARY = ServiceView(ServiceState.PRIMARY, polled_at=NOW, position=Position(2, 100), sync_effective_lsn=90)
 STANDBY = replace(PRIMARY, state=ServiceState.STANDBY)
-LIVE = Replica("pg2", streaming=True, flushed_lsn=100, is_sync=True, sender_pid=1, last_alive_at=NOW)
+LIVE_REPLICA = Replica("pg2", streaming=True, flushed_lsn=100, is_sync=True, sender_pid=1, last_alive_at=NOW)
 
 
-def test_a_position_that_moves_on_changes_nothing_but_a_timeline_does() -> None:
+def test_advancing_lsn_is_not_a_decision_input_but_a_new_timeline_is() -> None:
     for service in (PRIMARY, STANDBY):
         assert decision_inputs(service) == decision_inputs(replace(service, polled_at=NOW.after(1), position=Position(2, 200)))
         assert decision_inputs(service) != decision_inputs(replace(service, position=Position(3, 100)))
@@ -77,16 +77,16 @@ def test_a_position_that_moves_on_changes_nothing_but_a_timeline_does() -> None:
         assert decision_inputs(service) != decision_inputs(replace(service, position=None))
 
 
-def test_a_standby_that_answers_is_no_news_and_one_that_is_silent_is_news_at_each_look() -> None:
-    later = replace(PRIMARY, polled_at=NOW.after(1), replicas=(replace(LIVE, last_alive_at=NOW.after(1), reply_stamp="new"),))
-    assert decision_inputs(replace(PRIMARY, replicas=(LIVE,))) == decision_inputs(later)
-    silent = replace(PRIMARY, polled_at=NOW.after(1), replicas=(LIVE,))
-    assert decision_inputs(silent) != decision_inputs(replace(silent, polled_at=NOW.after(2)))
-    behind = replace(PRIMARY, replicas=(replace(LIVE, flushed_lsn=80),))
-    assert decision_inputs(behind) != decision_inputs(replace(PRIMARY, replicas=(LIVE,)))
+def test_unresponsive_standby_changes_the_decision_inputs_at_each_poll() -> None:
+    later = replace(PRIMARY, polled_at=NOW.after(1), replicas=(replace(LIVE_REPLICA, last_alive_at=NOW.after(1), reply_stamp="new"),))
+    assert decision_inputs(replace(PRIMARY, replicas=(LIVE_REPLICA,))) == decision_inputs(later)
+    unresponsive = replace(PRIMARY, polled_at=NOW.after(1), replicas=(LIVE_REPLICA,))
+    assert decision_inputs(unresponsive) != decision_inputs(replace(unresponsive, polled_at=NOW.after(2)))
+    lagging = replace(PRIMARY, replicas=(replace(LIVE_REPLICA, flushed_lsn=80),))
+    assert decision_inputs(lagging) != decision_inputs(replace(PRIMARY, replicas=(LIVE_REPLICA,)))
 
 
-def test_the_others_hear_at_once_of_all_but_a_position_that_moves_on() -> None:
+def test_every_change_except_an_advancing_lsn_is_published_at_once() -> None:
     assert urgent_heartbeat_fields(STANDBY) == urgent_heartbeat_fields(replace(STANDBY, position=Position(2, 300)))
     for change in ({"state": ServiceState.DOWN}, {"receiving": True}, {"stopped_for_epoch": 3}, {"position": Position(3, 100)}):
         assert urgent_heartbeat_fields(STANDBY) != urgent_heartbeat_fields(replace(STANDBY, **change)), change  # type: ignore[arg-type]  # of several fields

@@ -40,19 +40,19 @@ class Member:
         self.runtime_state.apply_service_poll(service, self.now)
         return self.published()
 
-    def end(self, command: Command, error: Exception | None = None) -> str:
+    def finish(self, command: Command, error: Exception | None = None) -> str:
         finished = CommandResult(command, error is None, str(error), 0.1, error)
         self.runtime_state.failure = after_command(self.runtime_state.failure, finished, self.runtime_state.service, self.now)
         return self.published()
 
 
-def test_the_cause_of_a_crash_loop_stays_until_the_server_keeps_running() -> None:
+def test_cause_of_a_crash_loop_is_reported_until_the_server_keeps_running() -> None:
     member = Member()
     for _ in range(2):
         assert member.poll(EXITED, FAILURE_RETENTION_S) == FATAL
-        assert member.end(FOLLOW, ActionError("the connection was closed")) == FATAL
+        assert member.finish(FOLLOW, ActionError("the connection was closed")) == FATAL
         assert member.poll(ServiceView(ServiceState.STARTING, sentence="it is starting")) == FATAL
-        assert member.end(START) == FATAL
+        assert member.finish(START) == FATAL
         assert member.poll(STREAMING) == FATAL
     assert member.poll(STREAMING, FAILURE_RETENTION_S) == ""
 
@@ -60,36 +60,36 @@ def test_the_cause_of_a_crash_loop_stays_until_the_server_keeps_running() -> Non
 @pytest.mark.parametrize("command", [FOLLOW, REJOIN])
 def test_a_failed_command_is_reported_until_it_succeeds_or_is_not_needed(command: Command) -> None:
     member = Member()
-    member.end(command, ActionError("no space"))
+    member.finish(command, ActionError("no space"))
     assert member.poll(IDLE, 10 * FAILURE_RETENTION_S) == "no space"
-    assert member.end(command) == ""
-    member.end(command, ActionError("no space"))
+    assert member.finish(command) == ""
+    member.finish(command, ActionError("no space"))
     assert member.poll(STREAMING) == ""
 
 
 def test_a_failed_rejoin_is_not_hidden_by_an_earlier_exit() -> None:
     member = Member()
     member.poll(EXITED)
-    member.end(REJOIN, ActionError("no space"))
+    member.finish(REJOIN, ActionError("no space"))
     assert member.poll(EXITED) == "no space"
 
 
-def test_a_failure_beside_a_working_service_ends_when_it_is_not_repeated() -> None:
+def test_failure_with_a_working_service_expires_unless_it_is_repeated() -> None:
     member = Member()
     primary = ServiceView(ServiceState.PRIMARY)
-    member.end(SetSyncNames(1, ()), ActionError("read-only file system"))
+    member.finish(SetSyncNames(1, ()), ActionError("read-only file system"))
     assert [member.poll(primary, FAILURE_RETENTION_S - 1), member.poll(primary, 1)] == ["read-only file system", ""]
 
 
 def test_routine_failures_are_not_errors() -> None:
     member = Member()
-    assert member.end(FOLLOW, ActionAbandoned("pg2 no longer leads")) == ""
-    assert member.end(CastVote(1, down=True, expected_index=0, evidence=""), ActionError("another vote came first")) == ""
+    assert member.finish(FOLLOW, ActionAbandoned("pg2 no longer leads")) == ""
+    assert member.finish(CastVote(1, down=True, expected_index=0, evidence=""), ActionError("another vote came first")) == ""
 
 
-def test_what_the_running_server_reports_comes_first_and_ends_with_it() -> None:
+def test_error_of_the_running_server_takes_precedence_while_it_lasts() -> None:
     member = Member()
-    member.end(START, ActionError("the port is in use"))
+    member.finish(START, ActionError("the port is in use"))
     assert member.poll(ServiceView(ServiceState.STARTING, error="loading")) == "loading"
     assert member.poll(IDLE) == ""
     assert member.poll(ServiceView(ServiceState.UNKNOWN, sentence="wrong password")) == "wrong password"
@@ -105,5 +105,5 @@ def test_a_coordinator_error_lasts_until_that_kind_of_request_succeeds() -> None
 
 
 def test_the_message_is_one_bounded_line_without_secrets() -> None:
-    error = Member().end(START, ActionError("invalid 'host=a password=hunter2'\n\x1b[2J" + "x" * 10_000))
+    error = Member().finish(START, ActionError("invalid 'host=a password=hunter2'\n\x1b[2J" + "x" * 10_000))
     assert (error[:46], len(error)) == ("invalid 'host=a password=******** [2Jxxxxxxxxx", MAX_LENGTH)

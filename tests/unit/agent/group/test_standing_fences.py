@@ -10,17 +10,17 @@ from agent.decision.group import FenceLayer
 from agent.decision.lease import Position
 from agent.decision.view import InFlight, ServiceState
 from agent.group.standing_fences import armed_fences
-from tests.unit.agent.looped import Looped, looped
+from tests.unit.agent.looped import LoopHarness, loop_harness
 
 
 @pytest.fixture
-async def group() -> AsyncIterator[Looped]:
-    async with looped() as one:
-        yield one
+async def group() -> AsyncIterator[LoopHarness]:
+    async with loop_harness() as running_group:
+        yield running_group
 
 
 @pytest.mark.parametrize(
-    ("alive", "state", "sealed", "standing"),
+    ("alive", "state", "sealed", "available"),
     [
         (True, ServiceState.STANDBY, False, {FenceLayer.WATCHDOG, FenceLayer.SEAL}),
         (True, ServiceState.PRIMARY, False, {FenceLayer.WATCHDOG}),
@@ -28,35 +28,37 @@ async def group() -> AsyncIterator[Looped]:
         (False, ServiceState.DOWN, False, {FenceLayer.SEAL}),
     ],
 )
-async def test_which_fences_stand(group: Looped, alive: bool, state: ServiceState, sealed: bool, standing: set[FenceLayer]) -> None:
-    group.stage.watchdog.alive = alive
-    group.stage.service.seen = replace(group.stage.service.seen, state=state, sealed=sealed, position=Position(1, 1))
+async def test_available_fences_depend_on_the_watchdog_and_the_seal(
+    group: LoopHarness, alive: bool, state: ServiceState, sealed: bool, available: set[FenceLayer]
+) -> None:
+    group.node.watchdog.alive = alive
+    group.node.service.view = replace(group.node.service.view, state=state, sealed=sealed, position=Position(1, 1))
     await group.loop.refresh_service()
-    fences = armed_fences(group.stage.tools)
-    assert fences.available == standing
+    fences = armed_fences(group.node.context)
+    assert fences.available == available
     assert fences.watchdog_alive is alive
 
 
-async def test_how_the_kernel_layer_stands_is_shown(group: Looped) -> None:
-    group.stage.tools.kernel_unavailable_reason = "no numbers"
-    fences = armed_fences(group.stage.tools)
+async def test_kernel_fence_state_appears_in_the_fence_view(group: LoopHarness) -> None:
+    group.node.context.kernel_unavailable_reason = "no numbers"
+    fences = armed_fences(group.node.context)
     assert (fences.kernel_epoch, fences.kernel_problem) == (None, "no numbers")
-    kernel = group.stage.with_kernel()
+    kernel = group.node.with_kernel()
     kernel.epoch = 4
-    fences = armed_fences(group.stage.tools)
+    fences = armed_fences(group.node.context)
     assert FenceLayer.KERNEL in fences.available
     assert (fences.kernel_epoch, fences.kernel_problem) == (4, "")
     kernel.is_working = False
     kernel.epoch = None
     kernel.problem = "no right"
-    fences = armed_fences(group.stage.tools)
+    fences = armed_fences(group.node.context)
     assert FenceLayer.KERNEL not in fences.available
     assert (fences.kernel_epoch, fences.kernel_problem) == (None, "no right")
 
 
-async def test_what_has_not_changed_is_no_news(group: Looped) -> None:
-    group.stage.runtime_state.fences = armed_fences(group.stage.tools)
-    assert armed_fences(group.stage.tools) is group.stage.runtime_state.fences
+async def test_unchanged_fence_view_is_reused(group: LoopHarness) -> None:
+    group.node.runtime_state.fences = armed_fences(group.node.context)
+    assert armed_fences(group.node.context) is group.node.runtime_state.fences
 
 
 @pytest.mark.parametrize(
@@ -65,16 +67,16 @@ async def test_what_has_not_changed_is_no_news(group: Looped) -> None:
     ids=lambda command: type(command).__name__,
 )
 @pytest.mark.parametrize("state", [ServiceState.DOWN, ServiceState.STARTING, ServiceState.STANDBY])
-async def test_a_deadline_of_before_does_not_kill_what_starts_or_follows_for_long(
-    group: Looped, command: Command, state: ServiceState
+async def test_stale_deadline_is_released_during_a_long_running_standby_command(
+    group: LoopHarness, command: Command, state: ServiceState
 ) -> None:
     """Regression test: a renewal in flight armed the watchdog again after the service had been stopped for a switchover."""
-    runtime_state = group.stage.runtime_state
-    now = group.stage.clock.now()
+    runtime_state = group.node.runtime_state
+    now = group.node.clock.now()
     await group.loop.refresh_reading()
     runtime_state.fences = replace(runtime_state.fences, armed_epoch=1, armed_deadline=now.after(9))
-    group.stage.service.seen = replace(group.stage.service.seen, state=state)
+    group.node.service.view = replace(group.node.service.view, state=state)
     runtime_state.in_flight[1] = InFlight(command, now)
     await group.loop.refresh_service()
     runtime_state.in_flight.clear()
-    assert group.stage.watchdog.calls == ["release pg-main"]
+    assert group.node.watchdog.calls == ["release pg-main"]

@@ -8,8 +8,8 @@ from agent.jobs import rules
 from agent.jobs.record import Job, Placement, Runner, Step, Summary
 from agent.reporting.job_status import JobOutcome
 
-ME = Runner("a", "2")
-OTHER = Runner("b", "1")
+LOCAL_RUNNER = Runner("a", "2")
+OTHER_RUNNER = Runner("b", "1")
 UNDO = Step("undo", "undo", Placement.ANY, 10)
 
 
@@ -19,35 +19,35 @@ def job(place: str = Placement.ANY, *, once: bool = False, no_return: bool = Fal
 
 
 @pytest.mark.parametrize(
-    ("before", "seen", "after"),
+    ("before", "observed", "after"),
     [
-        (job(), {}, (ME, "second", None)),
+        (job(), {}, (LOCAL_RUNNER, "second", None)),
         (job(), {"knows_step": False}, None),
         (job(Placement.MEMBER), {}, None),
-        (job(Placement.MEMBER), {"is_member": True}, (ME, "second", None)),
+        (job(Placement.MEMBER), {"is_member": True}, (LOCAL_RUNNER, "second", None)),
         (job(Placement.LEADER), {"is_member": True}, None),
-        (job(Placement.LEADER), {"is_leader": True}, (ME, "second", None)),
-        (job("a"), {}, (ME, "second", None)),
+        (job(Placement.LEADER), {"is_leader": True}, (LOCAL_RUNNER, "second", None)),
+        (job("a"), {}, (LOCAL_RUNNER, "second", None)),
         (job("b"), {"unchanged_s": 14.9}, None),
         (job("b"), {"unchanged_s": 15}, (None, "undo", "failed")),
         (job("b", no_return=True), {"unchanged_s": 15}, (None, "undo", "failed")),
         (job("b", no_return=True, attempt=1), {"unchanged_s": 15}, (None, None, "failed")),
-        (job(runner=OTHER, attempt=1), {"unchanged_s": 9.9}, None),
-        (job(runner=OTHER, attempt=2), {"unchanged_s": 10}, (None, "second", None)),
-        (job(runner=OTHER, attempt=3), {"unchanged_s": 10}, (None, "undo", "failed")),
-        (job(runner=OTHER, attempt=1, once=True), {"unchanged_s": 10}, (None, "undo", "undecided")),
+        (job(runner=OTHER_RUNNER, attempt=1), {"unchanged_s": 9.9}, None),
+        (job(runner=OTHER_RUNNER, attempt=2), {"unchanged_s": 10}, (None, "second", None)),
+        (job(runner=OTHER_RUNNER, attempt=3), {"unchanged_s": 10}, (None, "undo", "failed")),
+        (job(runner=OTHER_RUNNER, attempt=1, once=True), {"unchanged_s": 10}, (None, "undo", "undecided")),
         (job(runner=Runner("a", "1"), attempt=1), {}, (None, "second", None)),
-        (job(aborted_by="bob", runner=OTHER), {}, None),
+        (job(aborted_by="bob", runner=OTHER_RUNNER), {}, None),
         (job(aborted_by="bob", no_return=True), {}, (None, "undo", "aborted")),
         (job(aborted_by="bob", step=0), {}, (None, None, "aborted")),
-        (job(aborted_by="bob", step=0, outcome=JobOutcome.ABORTED), {}, (ME, "undo", "aborted")),
+        (job(aborted_by="bob", step=0, outcome=JobOutcome.ABORTED), {}, (LOCAL_RUNNER, "undo", "aborted")),
         (job(aborted_by="bob", step=2), {}, (None, None, "succeeded")),
         (job(), {"knows_subject": False, "unchanged_s": 59}, None),
         (job(), {"knows_subject": False, "unchanged_s": 60}, (None, None, "aborted")),
     ],
 )
-def test_what_an_agent_writes(before: Job, seen: dict, after: tuple | None) -> None:
-    changed = rules.next_record(before, rules.Observer(ME, 5.0, **{"unchanged_s": 0.0, "knows_step": True, **seen}))
+def test_agent_advances_the_job_record_according_to_what_it_observes(before: Job, observed: dict, after: tuple | None) -> None:
+    changed = rules.next_record(before, rules.Observer(LOCAL_RUNNER, 5.0, **{"unchanged_s": 0.0, "knows_step": True, **observed}))
     assert (changed and (changed.runner, changed.current_step and changed.current_step.name, changed.outcome)) == after
 
 
@@ -57,7 +57,7 @@ def test_a_failed_undo_keeps_the_first_outcome_and_both_causes() -> None:
     assert (changed.outcome, changed.current_step, "one" in changed.sentence, "two" in changed.sentence) == ("skipped", None, True, True)
 
 
-def test_the_newest_success_outlives_other_reports() -> None:
+def test_newest_success_is_kept_when_old_reports_are_pruned() -> None:
     summary, deleted = rules.with_report(Summary(), job(identity="good", outcome=JobOutcome.SUCCEEDED, ended_wall_s=7.0))
     for number in range(102):
         outcome = JobOutcome.SKIPPED if number else JobOutcome.FAILED
@@ -93,6 +93,6 @@ def test_a_success_in_one_site_clears_only_the_earlier_failures_of_the_other(
     east = Summary(failure, "old", 110.0, has_failed=True, missed=2, slots={"hourly": (100, 200, 300)})
     west = Summary(success, "w", success_wall_s, slots={"hourly": (140,)})
     for summaries in ([east, west], [west, east]):
-        both = rules.merge_summaries(summaries)
-        assert (both.success_identity, both.has_failed, both.missed) == ("w", has_failed, missed)
-        assert (both.last, sorted(both.slots["hourly"])) == (failure if has_failed else success, [100, 140, 200, 300])
+        merged = rules.merge_summaries(summaries)
+        assert (merged.success_identity, merged.has_failed, merged.missed) == ("w", has_failed, missed)
+        assert (merged.last, sorted(merged.slots["hourly"])) == (failure if has_failed else success, [100, 140, 200, 300])

@@ -44,8 +44,8 @@ class Node:
 
     async def run(self, job: Job) -> Job:
         async def report() -> Job | None:
-            found = await self.store.find(job.identity)
-            return found if found is not None and found.ended_wall_s is not None else None
+            stored = await self.store.find(job.identity)
+            return stored if stored is not None and stored.ended_wall_s is not None else None
 
         await self.submit(job)
         return await eventually_async(report)
@@ -86,15 +86,15 @@ def stored_job(subject: str, kind: str, step: str, results: dict[str, object]) -
 
 
 async def test_an_id_cannot_name_a_file_outside_the_directory_of_its_job(node: Node, tmp_path: Path) -> None:
-    kept = tmp_path / "cache" / f"quorate.before-{IDENTITY}"
-    kept.mkdir(parents=True)
+    previous_data = tmp_path / "cache" / f"quorate.before-{IDENTITY}"
+    previous_data.mkdir(parents=True)
     data = tmp_path / "cache" / "dump.rdb"
     data.touch()
     job = stored_job("cache", "restore", "release", RESTORE)
     assert (await node.run(job)).outcome is JobOutcome.SUCCEEDED
-    assert not kept.exists()
+    assert not previous_data.exists()
 
-    kept.mkdir()
+    previous_data.mkdir()
     await node.submit(replace(job, identity=f"{IDENTITY}/../{data.name}"))
     await holds_async(data.exists, 1.0)
     assert await node.store.open_jobs() == {}

@@ -23,16 +23,16 @@ def unix(text: str) -> int:
         ("0 10 * * 3#1", "2027-01-05T12:00Z", ["2026-12-02T10:00+01", "2027-01-06T10:00+01"]),
     ],
 )
-def test_every_moment_belongs_to_one_scheduled_time(cron: str, start: str, times: list[str]) -> None:
+def test_schedule_has_one_latest_time_for_every_moment_across_dst_changes(cron: str, start: str, times: list[str]) -> None:
     schedule = Schedule("g", "backup", cron, "Europe/Berlin")
-    seen = []
+    scheduled_times = []
     for wall_s in range(unix(start), unix(start) + 2 * 86400 - 3600, 600):
         latest, following = schedule.surrounding_times(wall_s)
         assert latest <= wall_s < following
         assert schedule.surrounding_times(following)[0] == following
-        seen.append(latest)
-    assert seen == sorted(seen)
-    assert list(dict.fromkeys(seen)) == [unix(time) for time in times]
+        scheduled_times.append(latest)
+    assert scheduled_times == sorted(scheduled_times)
+    assert list(dict.fromkeys(scheduled_times)) == [unix(time) for time in times]
 
 
 @pytest.mark.parametrize(

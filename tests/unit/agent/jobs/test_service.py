@@ -17,7 +17,7 @@ from agent.toolkit.clock import SystemClock
 from tests.polling import eventually_async, holds_async
 
 
-async def test_the_coordinator_is_asked_about_jobs_only_once_they_are_configured(tmp_path: Path) -> None:
+async def test_coordinator_is_queried_for_jobs_only_once_they_are_configured(tmp_path: Path) -> None:
     def configured(**keys: object):
         group = {"engine": "postgres", "members": {"a": {"data_dir": "/nowhere"}}, "postgres": {"socket_dir": "/nowhere"}, **keys}
         tree = {"coordination": {"local": {"path": str(tmp_path / "db")}}, "nodes": {"a": {}}, "groups": {"g": group}}
@@ -26,7 +26,7 @@ async def test_the_coordinator_is_asked_about_jobs_only_once_they_are_configured
 
     clock = SystemClock()
     requests = []
-    coordinator = MeasuredCoordinator(await LocalCoordinator.open(tmp_path / "db", clock), clock, lambda *asked: requests.append(asked))
+    coordinator = MeasuredCoordinator(await LocalCoordinator.open(tmp_path / "db", clock), clock, lambda *args: requests.append(args))
     runtime_state = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
     audit = EventLog(clock, structlog.get_logger())
     loops = {"g": SimpleNamespace(view=None, context=SimpleNamespace(runtime_state=runtime_state))}

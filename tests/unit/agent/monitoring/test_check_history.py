@@ -52,9 +52,9 @@ def test_a_damaged_file_is_never_misread() -> None:
     random = Random(1)  # noqa: S311 - test data
     assert decode(content)
     for _ in range(300):
-        at = random.randrange(len(content))
-        assert decode(content[:at]) is None
-        assert decode(content[:at] + bytes([content[at] ^ random.randrange(1, 256)]) + content[at + 1 :]) is None
+        offset = random.randrange(len(content))
+        assert decode(content[:offset]) is None
+        assert decode(content[:offset] + bytes([content[offset] ^ random.randrange(1, 256)]) + content[offset + 1 :]) is None
 
 
 async def test_the_history_survives_a_restart_except_for_removed_checks(tmp_path: Path) -> None:
@@ -76,5 +76,5 @@ async def test_an_unusable_file_causes_only_warnings(tmp_path: Path) -> None:
         await file.track(["web"])
         file.history.record("web", Status.HEALTHY, 0.1, NOW_S)
         await file.close()
-    assert [each["event"] for each in logged] == ["checks.history_lost", "checks.history_not_saved"]
+    assert [entry["event"] for entry in logged] == ["checks.history_lost", "checks.history_not_saved"]
     assert day_of(file.history.ring("web"), NOW_S).availability_ratio == 1.0

@@ -10,38 +10,38 @@ from checks.http import HttpFacts
 
 
 @dataclass(frozen=True, slots=True)
-class PlainPool:
+class MinimalPool:
     """A pool that has only a name."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
-class PlainCluster(Facts):
+class MinimalCluster(Facts):
     """Facts with only the fields that identify a cloudspace."""
 
     name: str
     region: str
-    pools: tuple[PlainPool, ...]
+    pools: tuple[MinimalPool, ...]
 
 
 NODES = (*(Node(f"n{number}", "main") for number in range(4)), Node("n4", "main", is_ready=False), Node("n5", "main", is_cordoned=True))
 POOLS = (Pool("main", 6, 5, 0, 25, "gp.vs1.large-dfw", "0.04"), Pool("spare", 0))
 RUNNERS = CloudspaceFacts("runners", "dfw-1", pools=POOLS, cluster=Cluster(0.0, NODES))
-TERMS = {"min_nodes": "0", "max_nodes": "25", "server class": "gp.vs1.large-dfw", "bid": "0.04"}
+POOL_SETTINGS = {"min_nodes": "0", "max_nodes": "25", "server class": "gp.vs1.large-dfw", "bid": "0.04"}
 
 
-def test_any_facts_of_this_shape_tell_of_a_cloudspace() -> None:
-    pools = (ReportedPool("main", TERMS), ReportedPool("spare"))
+def test_cloudspace_is_derived_from_facts_with_a_name_region_and_pools() -> None:
+    pools = (ReportedPool("main", POOL_SETTINGS), ReportedPool("spare"))
     assert cloudspace_of(RUNNERS, is_fresh=True) == ReportedCloudspace("runners", "dfw-1", 4, pools)
     assert cloudspace_of(RUNNERS, is_fresh=False) == ReportedCloudspace("runners", "dfw-1", None, pools), "a stale node count is omitted"
 
 
-def test_what_facts_do_not_have_is_unknown() -> None:
-    assert cloudspace_of(PlainCluster("a", "b", (PlainPool("p"),)), is_fresh=True) == ReportedCloudspace(
+def test_fields_missing_from_the_facts_are_unknown() -> None:
+    assert cloudspace_of(MinimalCluster("a", "b", (MinimalPool("p"),)), is_fresh=True) == ReportedCloudspace(
         "a", "b", None, (ReportedPool("p"),)
     )
 
 
-def test_other_facts_tell_of_none() -> None:
+def test_facts_of_other_checks_give_no_cloudspace() -> None:
     assert [cloudspace_of(facts, is_fresh=True) for facts in (None, Facts(), HttpFacts(200, 2))] == [None] * 3

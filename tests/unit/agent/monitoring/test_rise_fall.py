@@ -10,18 +10,18 @@ from checks.base import Result, Status
 LETTERS = {"h": Status.HEALTHY, "d": Status.DEGRADED, "u": Status.UNHEALTHY, "?": Status.UNKNOWN}
 
 
-def verdicts(answers: str, rise: int = 2, fall: int = 3) -> str:
+def verdicts(results: str, rise: int = 2, fall: int = 3) -> str:
     state = RiseFall(rise, fall)
-    shown = ""
+    statuses = ""
     names = {status: letter for letter, status in LETTERS.items()}
-    for letter in answers:
+    for letter in results:
         state = state.step(Result(LETTERS[letter], ""))
-        shown += names[state.status]
-    return shown
+        statuses += names[state.status]
+    return statuses
 
 
 @pytest.mark.parametrize(
-    ("answers", "shown"),
+    ("results", "expected"),
     [
         ("h", "h"),
         ("u", "?"),
@@ -42,45 +42,45 @@ def verdicts(answers: str, rise: int = 2, fall: int = 3) -> str:
         ("h?h", "h?h"),
     ],
 )
-def test_a_row_of_answers_gives_a_row_of_verdicts(answers: str, shown: str) -> None:
-    assert verdicts(answers) == shown
+def test_sequence_of_results_gives_the_expected_sequence_of_statuses(results: str, expected: str) -> None:
+    assert verdicts(results) == expected
 
 
-def test_with_one_and_one_each_answer_counts_at_once() -> None:
+def test_each_result_counts_immediately_with_rise_and_fall_of_1() -> None:
     assert verdicts("uhuh?u", rise=1, fall=1) == "uhuh?u"
 
 
 @given(st.text("hd?", max_size=30), st.integers(1, 5), st.integers(1, 5))
-def test_what_is_never_unhealthy_is_never_called_down(answers: str, rise: int, fall: int) -> None:
-    assert "u" not in verdicts(answers, rise, fall)
+def test_status_is_never_unhealthy_without_an_unhealthy_result(results: str, rise: int, fall: int) -> None:
+    assert "u" not in verdicts(results, rise, fall)
 
 
 @given(st.text("hdu?", max_size=40), st.integers(1, 5), st.integers(1, 5))
-def test_a_verdict_turns_only_after_its_whole_row(answers: str, rise: int, fall: int) -> None:
-    shown = verdicts(answers, rise, fall)
-    for place, letter in enumerate(shown):
-        was_down = "u" in shown[:place] and not set(shown[:place][shown[:place].rindex("u") :]) & {"h", "d"}
+def test_status_changes_only_after_enough_consecutive_results(results: str, rise: int, fall: int) -> None:
+    statuses = verdicts(results, rise, fall)
+    for index, letter in enumerate(statuses):
+        was_down = "u" in statuses[:index] and not set(statuses[:index][statuses[:index].rindex("u") :]) & {"h", "d"}
         if letter == "u" and not was_down:
-            assert answers[: place + 1].endswith("u" * fall)
+            assert results[: index + 1].endswith("u" * fall)
         if letter in "hd" and was_down:
-            row = answers[place + 1 - rise : place + 1]
-            assert len(row) == rise
-            assert set(row) <= {"h", "d"}
+            streak = results[index + 1 - rise : index + 1]
+            assert len(streak) == rise
+            assert set(streak) <= {"h", "d"}
 
 
-def test_a_state_is_a_value() -> None:
+def test_step_does_not_modify_the_state() -> None:
     before = RiseFall(1, 1)
     before.step(Result(Status.HEALTHY, ""))
     assert before == RiseFall(1, 1)
 
 
-def test_answers_that_do_not_count_yet_say_how_many_it_takes() -> None:
+def test_pending_message_shows_progress_towards_a_status_change() -> None:
     state = RiseFall(2, 3)
-    told = []
+    pending_messages = []
     for status in (Status.HEALTHY, Status.UNHEALTHY, Status.UNHEALTHY, Status.UNHEALTHY, Status.HEALTHY, Status.HEALTHY):
         state = state.step(Result(status, ""))
-        told.append(state.pending)
-    assert told == [
+        pending_messages.append(state.pending)
+    assert pending_messages == [
         "",
         *(f"{n} of 3 consecutive failures before it is unhealthy" for n in (1, 2)),
         "",

@@ -19,7 +19,7 @@ class Pools(Facts):
         return dict(self.statuses)
 
 
-def ran(**parts: Status) -> Result:
+def result_with(**parts: Status) -> Result:
     return Result(Status.HEALTHY, "", facts=Pools(tuple(parts.items())))
 
 
@@ -27,22 +27,22 @@ def at(second: int) -> Instant:
     return Instant(second, second)
 
 
-def test_each_part_has_a_verdict_of_its_own() -> None:
+def test_rise_and_fall_apply_to_each_component_separately() -> None:
     parts: Mapping[str, ComponentState] = {}
-    shown = []
+    history = []
     runs = [
-        ran(a=Status.HEALTHY, b=Status.HEALTHY),
-        ran(a=Status.UNHEALTHY, b=Status.HEALTHY),
-        ran(a=Status.UNHEALTHY, b=Status.DEGRADED),
+        result_with(a=Status.HEALTHY, b=Status.HEALTHY),
+        result_with(a=Status.UNHEALTHY, b=Status.HEALTHY),
+        result_with(a=Status.UNHEALTHY, b=Status.DEGRADED),
         Result(Status.UNHEALTHY, "nobody answers"),
         Result(Status.UNHEALTHY, "nobody answers"),
-        ran(b=Status.HEALTHY),
+        result_with(b=Status.HEALTHY),
         Result(Status.UNKNOWN, "not asked"),
     ]
     for second, result in enumerate(runs):
         parts = step_parts(parts, result, 2, 2, at(second))
-        shown.append({name: (part.status.value, part.since.boot_ns) for name, part in parts.items()})
-    assert shown == [
+        history.append({name: (part.status.value, part.since.boot_ns) for name, part in parts.items()})
+    assert history == [
         {"a": ("healthy", 0), "b": ("healthy", 0)},
         {"a": ("healthy", 0), "b": ("healthy", 0)},
         {"a": ("unhealthy", 2), "b": ("degraded", 2)},
@@ -53,5 +53,5 @@ def test_each_part_has_a_verdict_of_its_own() -> None:
     ]
 
 
-def test_most_kinds_have_none() -> None:
+def test_facts_without_components_give_no_component_states() -> None:
     assert step_parts({}, Result(Status.HEALTHY, "", facts=Facts()), 2, 3, at(0)) == {}

@@ -12,8 +12,8 @@ from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 from tests.polling import eventually_async
 from tests.unit.agent.stage import ShiftedClock
 
-WELL = Result(Status.HEALTHY, "well")
-BAD = Result(Status.UNHEALTHY, "bad")
+HEALTHY_RESULT = Result(Status.HEALTHY, "well")
+UNHEALTHY_RESULT = Result(Status.UNHEALTHY, "bad")
 
 
 class Options(CheckOptions):
@@ -30,13 +30,13 @@ class ScriptedCheck(Check[Options]):
     def __init__(self, answer: Callable[[], Awaitable[Result]] | None = None, target: str = "a") -> None:
         super().__init__(Level.LIVENESS, Options(target=target))
         self.answer = answer
-        self.result = WELL
-        self.running = self.most_running = self.runs = self.closed = 0
+        self.result = HEALTHY_RESULT
+        self.running = self.max_running = self.runs = self.closed = 0
 
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
         self.runs += 1
         self.running += 1
-        self.most_running = max(self.most_running, self.running)
+        self.max_running = max(self.max_running, self.running)
         log.add(f"run {self.runs} within {timeout_s} s")
         try:
             return self.result if self.answer is None else await self.answer()
@@ -69,7 +69,7 @@ def scheduled(
 
 
 @asynccontextmanager
-async def running(clock: ShiftedClock, *catalogue: ScheduledCheck, parallel: int = 32) -> AsyncIterator[Scheduler]:
+async def running_scheduler(clock: ShiftedClock, *catalogue: ScheduledCheck, parallel: int = 32) -> AsyncIterator[Scheduler]:
     scheduler = Scheduler(clock, parallel=parallel)
     await scheduler.reload(catalogue)
     scheduler.start()
@@ -79,9 +79,9 @@ async def running(clock: ShiftedClock, *catalogue: ScheduledCheck, parallel: int
         await scheduler.close()
 
 
-async def test_each_check_runs_again_and_again_and_its_last_run_is_kept() -> None:
+async def test_check_runs_repeatedly_and_its_last_run_is_kept() -> None:
     check = ScriptedCheck()
-    async with running(clock := ShiftedClock(), scheduled("a", check)) as scheduler:
+    async with running_scheduler(clock := ShiftedClock(), scheduled("a", check)) as scheduler:
         await clock.advance_until(lambda: check.runs >= 5)
         state = scheduler.states()["a"]
     assert state.status is Status.HEALTHY
@@ -93,10 +93,10 @@ async def test_each_check_runs_again_and_again_and_its_last_run_is_kept() -> Non
     assert check.closed == 1
 
 
-async def test_a_hung_check_holds_up_nobody_and_is_never_run_twice_at_once() -> None:
+async def test_hung_check_delays_no_other_check_and_never_runs_concurrently_with_itself() -> None:
     hung = ScriptedCheck(hang)
-    well = ScriptedCheck()
-    async with running(clock := ShiftedClock(), scheduled("hung", hung, timeout_s=0.01), scheduled("well", well)) as scheduler:
+    healthy = ScriptedCheck()
+    async with running_scheduler(clock := ShiftedClock(), scheduled("hung", hung, timeout_s=0.01), scheduled("well", healthy)) as scheduler:
         await clock.advance_until(lambda: scheduler.states()["hung"].runs >= 2)
         state = scheduler.states()["hung"]
         assert scheduler.states()["well"].runs > state.runs
@@ -104,26 +104,26 @@ async def test_a_hung_check_holds_up_nobody_and_is_never_run_twice_at_once() -> 
     assert state.last is not None
     assert state.last.sentence == "no response within 0.01 s"
     assert state.skipped > 0
-    assert hung.most_running == 1
+    assert hung.max_running == 1
 
 
-async def test_a_check_that_ignores_its_cancellation_is_left_alone_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_check_that_ignores_cancellation_is_abandoned_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.monitoring.probing.CANCEL_GRACE_S", 0.01)
     released = asyncio.Event()
 
-    async def ignore() -> Result:
+    async def ignore_cancellation() -> Result:
         while not released.is_set():
             try:
                 await released.wait()
             except asyncio.CancelledError:
                 continue
-        return WELL
+        return HEALTHY_RESULT
 
-    stuck = ScriptedCheck(ignore)
-    well = ScriptedCheck()
+    stuck = ScriptedCheck(ignore_cancellation)
+    healthy = ScriptedCheck()
     try:
-        async with running(
-            clock := ShiftedClock(), scheduled("stuck", stuck, timeout_s=0.01), scheduled("well", well), parallel=1
+        async with running_scheduler(
+            clock := ShiftedClock(), scheduled("stuck", stuck, timeout_s=0.01), scheduled("well", healthy), parallel=1
         ) as scheduler:
             await clock.advance_until(lambda: scheduler.states()["stuck"].runs >= 3)
             state = scheduler.states()["stuck"]
@@ -140,33 +140,35 @@ async def test_a_check_that_ignores_its_cancellation_is_left_alone_and_counted(m
         released.set()  # otherwise the task would outlive the test
 
 
-async def test_only_so_many_run_at_once() -> None:
-    now = most = 0
+async def test_number_of_concurrent_checks_is_limited() -> None:
+    active = peak = 0
     gate = asyncio.Event()
 
     async def count() -> Result:
-        nonlocal now, most
-        now += 1
-        most = max(most, now)
+        nonlocal active, peak
+        active += 1
+        peak = max(peak, active)
         await gate.wait()
-        now -= 1
-        return WELL
+        active -= 1
+        return HEALTHY_RESULT
 
     names = [f"c{number}" for number in range(9)]
-    async with running(clock := ShiftedClock(), *(scheduled(name, ScriptedCheck(count)) for name in names), parallel=3) as scheduler:
-        await clock.advance_until(lambda: now == 3)
+    async with running_scheduler(
+        clock := ShiftedClock(), *(scheduled(name, ScriptedCheck(count)) for name in names), parallel=3
+    ) as scheduler:
+        await clock.advance_until(lambda: active == 3)
         await clock.advance_until(lambda: all(entry.run is not None for entry in scheduler._entries.values()), what="all checks are due")
-        assert now == 3
+        assert active == 3
         gate.set()
         await clock.advance_until(lambda: all(state.runs >= 3 for state in scheduler.states().values()))
-    assert most == 3
+    assert peak == 3
 
 
-async def test_a_check_that_raises_is_unknown_and_goes_on() -> None:
-    async def stumble() -> Result:
+async def test_check_that_raises_is_unknown_and_keeps_being_scheduled() -> None:
+    async def raise_error() -> Result:
         raise KeyError("secret")
 
-    async with running(clock := ShiftedClock(), scheduled("a", ScriptedCheck(stumble))) as scheduler:
+    async with running_scheduler(clock := ShiftedClock(), scheduled("a", ScriptedCheck(raise_error))) as scheduler:
         await clock.advance_until(lambda: scheduler.states()["a"].runs >= 2)
         state = scheduler.states()["a"]
     assert state.last == Result(
@@ -179,43 +181,48 @@ async def test_a_check_that_raises_is_unknown_and_goes_on() -> None:
     assert state.failures == state.runs
 
 
-async def test_it_takes_fall_answers_to_be_called_down_and_each_change_is_told_once() -> None:
+async def test_check_is_unhealthy_after_fall_failures_and_each_change_is_published_once() -> None:
     check = ScriptedCheck()
-    told = []
-    scheduler = Scheduler(ShiftedClock(), on_run=lambda state: told.append(("run", state.status)))
-    end = scheduler.subscribe(lambda state: told.append(("change", state.status)))
+    notifications = []
+    scheduler = Scheduler(ShiftedClock(), on_run=lambda state: notifications.append(("run", state.status)))
+    unsubscribe = scheduler.subscribe(lambda state: notifications.append(("change", state.status)))
     await scheduler.reload([scheduled("a", check, every_s=60, fall=2)])
     await run_now(scheduler, "a")
-    check.result = BAD
+    check.result = UNHEALTHY_RESULT
     await run_now(scheduler, "a")
     await run_now(scheduler, "a")
-    end()
-    end()
-    check.result = WELL
+    unsubscribe()
+    unsubscribe()
+    check.result = HEALTHY_RESULT
     await run_now(scheduler, "a")
     await scheduler.close()
-    assert [status for what, status in told if what == "change"] == [Status.HEALTHY, Status.UNHEALTHY]
-    assert [status for what, status in told if what == "run"] == [Status.HEALTHY, Status.HEALTHY, Status.UNHEALTHY, Status.HEALTHY]
+    assert [status for event, status in notifications if event == "change"] == [Status.HEALTHY, Status.UNHEALTHY]
+    assert [status for event, status in notifications if event == "run"] == [
+        Status.HEALTHY,
+        Status.HEALTHY,
+        Status.UNHEALTHY,
+        Status.HEALTHY,
+    ]
 
 
-async def test_a_listener_that_fails_harms_nobody() -> None:
+async def test_failing_listener_does_not_affect_the_check_or_other_listeners() -> None:
     def fail(_: CheckState) -> None:
         raise RuntimeError
 
-    told: list[str] = []
+    notifications: list[str] = []
     scheduler = Scheduler(ShiftedClock(), on_run=fail)
     scheduler.subscribe(fail)
-    scheduler.subscribe(lambda state: told.append(state.name))
+    scheduler.subscribe(lambda state: notifications.append(state.name))
     await scheduler.reload([scheduled("a", ScriptedCheck(), every_s=60)])
     assert (await run_now(scheduler, "a")).status is Status.HEALTHY
     await scheduler.close()
-    assert told == ["a"]
+    assert notifications == ["a"]
 
 
-async def test_a_check_that_requires_an_unhealthy_one_is_unknown_and_never_down() -> None:
+async def test_check_that_requires_an_unhealthy_check_is_skipped_as_unknown() -> None:
     gateway = ScriptedCheck()
     target = ScriptedCheck()
-    gateway.result = target.result = BAD
+    gateway.result = target.result = UNHEALTHY_RESULT
     scheduler = Scheduler(ShiftedClock())
     await scheduler.reload(
         [scheduled("gateway", gateway, every_s=60), scheduled("target", target, every_s=60, requires=("gateway", "gone"))]
@@ -228,12 +235,12 @@ async def test_a_check_that_requires_an_unhealthy_one_is_unknown_and_never_down(
     await scheduler.close()
 
 
-async def test_a_reload_keeps_what_stays_the_same_and_closes_the_rest() -> None:
+async def test_reload_keeps_unchanged_checks_and_closes_the_others() -> None:
     same = ScriptedCheck()
     changed = ScriptedCheck()
     removed = ScriptedCheck()
-    same_again = ScriptedCheck()
-    changed_now = ScriptedCheck(target="b")
+    same_reloaded = ScriptedCheck()
+    changed_reloaded = ScriptedCheck(target="b")
     added = ScriptedCheck()
     scheduler = Scheduler(ShiftedClock())
     await scheduler.reload(
@@ -242,61 +249,61 @@ async def test_a_reload_keeps_what_stays_the_same_and_closes_the_rest() -> None:
     for name in ("same", "changed", "removed"):
         await run_now(scheduler, name)
     await scheduler.reload(
-        [scheduled(name, check, every_s=60) for name, check in (("same", same_again), ("changed", changed_now), ("added", added))]
+        [scheduled(name, check, every_s=60) for name, check in (("same", same_reloaded), ("changed", changed_reloaded), ("added", added))]
     )
     states = scheduler.states()
     assert {name: state.runs for name, state in states.items()} == {"same": 1, "changed": 0, "added": 0}
-    assert [check.closed for check in (same, changed, removed, same_again, changed_now, added)] == [0, 1, 1, 1, 0, 0]
+    assert [check.closed for check in (same, changed, removed, same_reloaded, changed_reloaded, added)] == [0, 1, 1, 1, 0, 0]
     await run_now(scheduler, "same")
-    assert (same.runs, same_again.runs) == (2, 0)
+    assert (same.runs, same_reloaded.runs) == (2, 0)
     await scheduler.close()
 
 
-async def test_what_a_changed_check_had_said_counts_no_more() -> None:
+async def test_reload_resets_changed_and_removed_checks_to_unknown() -> None:
     """Regression test: after an operator added a dependency to a check, its earlier result kept the service unhealthy."""
     scheduler = Scheduler(ShiftedClock())
-    heard = list[tuple[str, Status]]()
-    red = {name: ScriptedCheck() for name in ("changed", "removed")}
-    await scheduler.reload([scheduled(name, check, every_s=60, fall=1) for name, check in red.items()])
-    for name, check in red.items():
-        check.result = BAD
+    changes = list[tuple[str, Status]]()
+    failing = {name: ScriptedCheck() for name in ("changed", "removed")}
+    await scheduler.reload([scheduled(name, check, every_s=60, fall=1) for name, check in failing.items()])
+    for name, check in failing.items():
+        check.result = UNHEALTHY_RESULT
         await run_now(scheduler, name)
-    scheduler.subscribe(lambda state: heard.append((state.name, state.status)))
+    scheduler.subscribe(lambda state: changes.append((state.name, state.status)))
     await scheduler.reload([scheduled("changed", ScriptedCheck(target="b"), every_s=60)])
-    assert sorted(heard) == [("changed", Status.UNKNOWN), ("removed", Status.UNKNOWN)]
+    assert sorted(changes) == [("changed", Status.UNKNOWN), ("removed", Status.UNKNOWN)]
     await scheduler.close()
 
 
-async def test_a_run_whose_check_is_removed_ends_and_whoever_asked_is_told() -> None:
+async def test_removing_a_check_cancels_its_running_probe() -> None:
     check = ScriptedCheck(hang)
     scheduler = Scheduler(ShiftedClock())
     await scheduler.reload([scheduled("a", check, every_s=60)])
-    asking = asyncio.create_task(run_now(scheduler, "a"))
+    run_task = asyncio.create_task(run_now(scheduler, "a"))
     await eventually_async(lambda: check.running)
     await scheduler.reload([])
-    assert (await asking).sentence == "its end"
+    assert (await run_task).sentence == "its end"
     await eventually_async(lambda: not check.running)
     await scheduler.close()
 
 
-async def test_a_check_that_cannot_be_closed_holds_nobody_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_check_that_hangs_or_fails_on_close_does_not_block_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.monitoring.scheduler.CLOSE_TIMEOUT_S", 0.01)
 
-    class Unwilling(ScriptedCheck):
+    class HangsOnClose(ScriptedCheck):
         async def close(self) -> None:
             await asyncio.Event().wait()
 
-    class Broken(ScriptedCheck):
+    class FailsOnClose(ScriptedCheck):
         async def close(self) -> None:
             raise RuntimeError
 
-    async with running(ShiftedClock(), scheduled("a", Unwilling()), scheduled("b", Broken())):
+    async with running_scheduler(ShiftedClock(), scheduled("a", HangsOnClose()), scheduled("b", FailsOnClose())):
         pass
 
 
-async def test_closing_ends_hanging_runs_and_may_be_repeated() -> None:
+async def test_close_cancels_hanging_runs_and_is_idempotent() -> None:
     check = ScriptedCheck(hang)
-    async with running(clock := ShiftedClock(), scheduled("a", check, timeout_s=60)) as scheduler:
+    async with running_scheduler(clock := ShiftedClock(), scheduled("a", check, timeout_s=60)) as scheduler:
         await clock.advance_until(lambda: check.running)
     await scheduler.close()
     await clock.advance_until(lambda: not check.running)

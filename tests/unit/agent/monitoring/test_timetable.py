@@ -14,17 +14,17 @@ START = Instant(10**15, 10**15)
 def ticks(table: Timetable, for_s: float, fraction: float = 0.0, late_s: float = 0.0) -> list[float]:
     """Return the times within `for_s` at which a tick was popped, if each is popped `late_s` after it is due."""
     now = START
-    taken = []
+    tick_times = []
     while (now.boot_ns - START.boot_ns) / NANOSECONDS <= for_s:
         wait_s = table.wait_s(now)
         assert wait_s is not None
         now = now.after(wait_s + late_s)
         if table.pop_due(now, fraction):
-            taken.append((now.boot_ns - START.boot_ns) / NANOSECONDS)
-    return taken
+            tick_times.append((now.boot_ns - START.boot_ns) / NANOSECONDS)
+    return tick_times
 
 
-def test_the_first_run_comes_soon_and_the_grid_is_spread_over_the_interval() -> None:
+def test_first_run_is_early_and_later_runs_are_spread_over_the_interval() -> None:
     for spread in (0.0, 0.3, 0.99):
         table = Timetable()
         table.add("a", 60.0, START, spread)
@@ -35,16 +35,16 @@ def test_the_first_run_comes_soon_and_the_grid_is_spread_over_the_interval() -> 
 
 
 @given(st.floats(0.05, 60), st.floats(0, 0.999), st.floats(0, 0.999), st.floats(0, 0.4))
-def test_the_rate_is_fixed_however_late_each_tick_is_taken(every_s: float, spread: float, fraction: float, late: float) -> None:
+def test_rate_is_fixed_even_if_every_tick_is_handled_late(every_s: float, spread: float, fraction: float, late_fraction: float) -> None:
     table = Timetable()
     table.add("a", every_s, START, spread)
-    taken = ticks(table, 40 * every_s, fraction, late * every_s)[1:]
-    steps = [after - before for before, after in pairwise(taken)]
-    assert all(abs(step - every_s) <= (JITTER + 1e-6) * every_s for step in steps)
-    assert abs((taken[-1] - taken[0]) - (len(taken) - 1) * every_s) <= (JITTER + 1e-6) * every_s
+    tick_times = ticks(table, 40 * every_s, fraction, late_fraction * every_s)[1:]
+    intervals = [after - before for before, after in pairwise(tick_times)]
+    assert all(abs(interval - every_s) <= (JITTER + 1e-6) * every_s for interval in intervals)
+    assert abs((tick_times[-1] - tick_times[0]) - (len(tick_times) - 1) * every_s) <= (JITTER + 1e-6) * every_s
 
 
-def test_missed_ticks_are_skipped_and_not_made_up_for() -> None:
+def test_missed_ticks_are_skipped_rather_than_caught_up() -> None:
     table = Timetable()
     table.add("a", 1.0, START, 0.5)
     ticks(table, 3.0)
@@ -56,14 +56,14 @@ def test_missed_ticks_are_skipped_and_not_made_up_for() -> None:
     assert 0 < wait_s <= 1.0
 
 
-def test_the_one_that_is_due_longest_comes_first() -> None:
+def test_most_overdue_check_comes_first() -> None:
     table = Timetable()
     table.add("late", 5.0, START, 0.9)
     table.add("early", 5.0, START, 0.1)
     assert table.pop_due(START.after(1.0), 0.0) == ("early", "late")
 
 
-def test_a_removed_name_is_due_no_more() -> None:
+def test_removed_check_is_never_due() -> None:
     table = Timetable()
     table.add("a", 5.0, START, 0.0)
     table.remove("a")

@@ -19,12 +19,12 @@ from checks.loading import known_kinds, load_kind
 from checks.network import Progress, TargetCheck
 from tests.unit.agent.configuration.conftest import BASE
 from tests.unit.agent.monitoring.test_cloudspaces import RUNNERS
-from tests.unit.agent.monitoring.test_cloudspaces_status import SCALED, facts
+from tests.unit.agent.monitoring.test_cloudspaces_status import AUTOSCALED_POOL, facts
 from tests.unit.agent.stage import ShiftedClock
 
 
 @dataclass(frozen=True)
-class Anything(Facts):
+class ArbitraryFacts(Facts):
     value: object
 
 
@@ -35,8 +35,8 @@ def transferred(result: Result) -> Result:
     return decode_reply(line).outcome.result
 
 
-@pytest.mark.parametrize("sent", [RUNNERS, facts(SCALED, Pool("fixed", wanted=3, ready=2), ends_wall_s=9.0), facts(cluster=None)])
-def test_the_agent_learns_the_same_about_a_cloudspace(sent: CloudspaceFacts) -> None:
+@pytest.mark.parametrize("sent", [RUNNERS, facts(AUTOSCALED_POOL, Pool("fixed", wanted=3, ready=2), ends_wall_s=9.0), facts(cluster=None)])
+def test_cloudspace_facts_survive_the_transfer_from_the_worker(sent: CloudspaceFacts) -> None:
     received = transferred(Result(Status.HEALTHY, "ready", facts=sent)).facts
     assert received is not None
     assert (received.parts, flatten(received)) == (sent.parts, flatten(sent))
@@ -46,7 +46,7 @@ def test_the_agent_learns_the_same_about_a_cloudspace(sent: CloudspaceFacts) -> 
 
 @pytest.mark.parametrize("value", [object(), "\udc80", b"\xff", {str(n): "\0" * 10_000 for n in range(100)}], ids=type)
 def test_any_result_arrives_with_its_status_and_within_the_size_limit(value: object) -> None:
-    received = transferred(Result(Status.DEGRADED, "\n\udc80" * 100_000, float("nan"), Anything(value), ("\0" * 10_000,) * 1000))
+    received = transferred(Result(Status.DEGRADED, "\n\udc80" * 100_000, float("nan"), ArbitraryFacts(value), ("\0" * 10_000,) * 1000))
     assert (received.status, received.sentence, received.latency_s) == (Status.DEGRADED, "\n?" * (MAX_SENTENCE // 2), 0.0)
 
 

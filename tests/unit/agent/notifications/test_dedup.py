@@ -28,91 +28,95 @@ from agent.reporting.status import Level
 from agent.toolkit.instant import Instant
 from tests.unit.agent.reporting.samples import WALL_S, at
 
-RULES = ChannelTiming(after_s=10.0, repeat_s=3600.0)
-WRITES = AlertCondition(
+TIMING = ChannelTiming(after_s=10.0, repeat_s=3600.0)
+WRITE_OUTAGE = AlertCondition(
     ConditionKind.NO_WRITES, "main", is_failing=True, resolved_text="main takes writes again", level=Level.BAD, sentence="main takes none"
 )
-WEB = AlertCondition(ConditionKind.CHECK, "web", is_failing=True, resolved_text="web is well again", sentence="web is unhealthy")
+WEB_FAILURE = AlertCondition(ConditionKind.CHECK, "web", is_failing=True, resolved_text="web is well again", sentence="web is unhealthy")
 NOW_S = 10_000.0
-CHANGED = Notice("leader.changed", "main", Stage.HAPPENED, Level.FAIR, "pg2 leads", WALL_S)
+LEADER_CHANGE = Notice("leader.changed", "main", Stage.HAPPENED, Level.FAIR, "pg2 leads", WALL_S)
 
 
-def told(
-    lasted_s: Mapping[AlertCondition, float],
-    known: Mapping[str, tuple[NotifiedProblem, Instant]] | None = None,
-    happenings: tuple[PendingEvent, ...] = (),
-    living: tuple[str, ...] = ("pg1", "pg2"),
+def due_after(
+    durations_s: Mapping[AlertCondition, float],
+    notified: Mapping[str, tuple[NotifiedProblem, Instant]] | None = None,
+    events: tuple[PendingEvent, ...] = (),
+    reachable: tuple[str, ...] = ("pg1", "pg2"),
 ) -> DueNotices | None:
     """Return the notices that are due on pg1 when each condition has been in its state for the given time."""
-    seen = {
-        each.key: update_observations({}, (replace(each, is_failing=bool(each.is_failing)),), at(NOW_S - seconds))[each.key]
-        for each, seconds in lasted_s.items()
+    observations = {
+        condition.key: update_observations({}, (replace(condition, is_failing=bool(condition.is_failing)),), at(NOW_S - seconds))[
+            condition.key
+        ]
+        for condition, seconds in durations_s.items()
     }
-    standings = {each.key: each for each in lasted_s}
-    return due_notices(RULES, NotifierInput("pg1", frozenset(living), standings, seen, known or {}, at(NOW_S), WALL_S), happenings)
+    conditions = {condition.key: condition for condition in durations_s}
+    return due_notices(
+        TIMING, NotifierInput("pg1", frozenset(reachable), conditions, observations, notified or {}, at(NOW_S), WALL_S), events
+    )
 
 
-def said(telling: DueNotices | None) -> list[tuple[str, str]]:
-    return [] if telling is None else [(notice.subject, notice.stage.value) for notice in telling.notices]
+def stages_of(due: DueNotices | None) -> list[tuple[str, str]]:
+    return [] if due is None else [(notice.subject, notice.stage.value) for notice in due.notices]
 
 
-def test_an_outage_is_told_at_once_and_the_rest_has_time_to_pass_by_itself() -> None:
-    assert told({WRITES: 9.9, WEB: 59.9}) is None
-    assert said(told({WRITES: 10.0})) == [("main", "began")]
-    assert said(told({WEB: 60.0})) == [("web", "began")]
+def test_outage_is_notified_after_the_short_delay_and_a_check_after_a_longer_one() -> None:
+    assert due_after({WRITE_OUTAGE: 9.9, WEB_FAILURE: 59.9}) is None
+    assert stages_of(due_after({WRITE_OUTAGE: 10.0})) == [("main", "began")]
+    assert stages_of(due_after({WEB_FAILURE: 60.0})) == [("web", "began")]
 
 
-def test_what_has_lasted_for_a_while_comes_along() -> None:
-    assert said(told({WEB: 5.0, WRITES: 10.0})) == [("main", "began"), ("web", "began")]
-    assert said(told({WEB: 4.9, WRITES: 10.0})) == [("main", "began")]
-    fresh = PendingEvent(CHANGED, at(NOW_S))
-    assert told({WEB: 30.0}, happenings=(fresh,)) is None
-    assert said(told({WEB: 30.0}, happenings=(replace(fresh, at=at(NOW_S - EVENT_BATCH_DELAY_S)),))) == [
+def test_condition_that_has_lasted_a_while_is_included_in_another_notification() -> None:
+    assert stages_of(due_after({WEB_FAILURE: 5.0, WRITE_OUTAGE: 10.0})) == [("main", "began"), ("web", "began")]
+    assert stages_of(due_after({WEB_FAILURE: 4.9, WRITE_OUTAGE: 10.0})) == [("main", "began")]
+    fresh = PendingEvent(LEADER_CHANGE, at(NOW_S))
+    assert due_after({WEB_FAILURE: 30.0}, events=(fresh,)) is None
+    assert stages_of(due_after({WEB_FAILURE: 30.0}, events=(replace(fresh, at=at(NOW_S - EVENT_BATCH_DELAY_S)),))) == [
         ("main", "happened"),
         ("web", "began"),
     ]
 
 
-def test_whoever_told_it_tells_the_end_or_another_one_if_that_is_gone() -> None:
-    well = replace(WRITES, is_failing=False)
+def test_resolution_is_sent_by_the_node_that_notified_or_by_another_if_it_is_gone() -> None:
+    resolved = replace(WRITE_OUTAGE, is_failing=False)
     mine, theirs = (NotifiedProblem(node, WALL_S - 100) for node in ("pg1", "pg2"))
-    over = told({well: 10.0}, {well.key: (mine, at(0))})
+    over = due_after({resolved: 10.0}, {resolved.key: (mine, at(0))})
     assert over is not None
-    assert (said(over), over.notices[0].sentence, over.notified) == (
+    assert (stages_of(over), over.notices[0].sentence, over.notified) == (
         [("main", "over")],
         "main takes writes again after 90 s of downtime",
         {},
     )
-    assert told({well: 9.9}, {well.key: (mine, at(0))}) is None
-    assert told({well: 10.0}, {well.key: (theirs, at(0))}) is None
-    assert said(told({well: 10.0}, {well.key: (theirs, at(0))}, living=("pg1",))) == [("main", "over")]
+    assert due_after({resolved: 9.9}, {resolved.key: (mine, at(0))}) is None
+    assert due_after({resolved: 10.0}, {resolved.key: (theirs, at(0))}) is None
+    assert stages_of(due_after({resolved: 10.0}, {resolved.key: (theirs, at(0))}, reachable=("pg1",))) == [("main", "over")]
 
 
-def test_what_lasts_is_repeated() -> None:
-    known = NotifiedProblem("pg1", WALL_S - 7200)
-    assert told({WEB: 7200.0}, {WEB.key: (known, at(NOW_S - 3599))}) is None
-    again = told({WEB: 7200.0}, {WEB.key: (known, at(NOW_S - 3600))})
+def test_lasting_problem_is_notified_again_after_the_repeat_interval() -> None:
+    notified = NotifiedProblem("pg1", WALL_S - 7200)
+    assert due_after({WEB_FAILURE: 7200.0}, {WEB_FAILURE.key: (notified, at(NOW_S - 3599))}) is None
+    again = due_after({WEB_FAILURE: 7200.0}, {WEB_FAILURE.key: (notified, at(NOW_S - 3600))})
     assert again is not None
-    assert (said(again), again.notified[WEB.key]) == ([("web", "lasts")], replace(known, times=2))
+    assert (stages_of(again), again.notified[WEB_FAILURE.key]) == ([("web", "lasts")], replace(notified, times=2))
 
 
-def test_what_the_file_has_no_more_is_forgotten_without_a_word() -> None:
-    gone = told(
-        {WRITES: 10.0},
+def test_problem_removed_from_the_configuration_is_dropped_without_a_notice() -> None:
+    gone = due_after(
+        {WRITE_OUTAGE: 10.0},
         {"check.changed/old": (NotifiedProblem("pg1", WALL_S), at(0)), "check.changed/new": (NotifiedProblem("pg2", WALL_S), at(0))},
     )
     assert gone is not None
-    assert (said(gone), set(gone.notified)) == ([("main", "began")], {WRITES.key, "check.changed/new"})
+    assert (stages_of(gone), set(gone.notified)) == ([("main", "began")], {WRITE_OUTAGE.key, "check.changed/new"})
 
 
-def test_of_too_many_troubles_the_urgent_ones_are_told() -> None:
-    checks = {replace(WEB, subject=f"web{number}"): 60.0 for number in range(MAX_NOTIFIED + 5)}
-    telling = told({**checks, WRITES: 10.0})
-    assert telling is not None
-    assert (len(telling.notified), telling.notices[0].subject) == (MAX_NOTIFIED, "main")
+def test_urgent_problems_come_first_when_there_are_too_many() -> None:
+    checks = {replace(WEB_FAILURE, subject=f"web{number}"): 60.0 for number in range(MAX_NOTIFIED + 5)}
+    due = due_after({**checks, WRITE_OUTAGE: 10.0})
+    assert due is not None
+    assert (len(due.notified), due.notices[0].subject) == (MAX_NOTIFIED, "main")
 
 
-def test_the_last_quarter_is_kept_for_an_outage() -> None:
+def test_last_quarter_of_the_rate_limit_is_reserved_for_urgent_messages() -> None:
     limit = RateLimit(8, 3600.0)
     sent = [at(NOW_S - minutes * 60) for minutes in range(6)]
     assert limit.delay_s(sent[1:], at(NOW_S), is_urgent=False) == 0
@@ -121,13 +125,13 @@ def test_the_last_quarter_is_kept_for_an_outage() -> None:
     assert limit.delay_s([*sent, *sent], at(NOW_S), is_urgent=True) > 0
 
 
-def test_where_nobody_can_tell_it_stays_as_it_was() -> None:
-    first = update_observations({}, (WRITES,), at(1))
-    assert update_observations(first, (replace(WRITES, is_failing=None),), at(2)) == first
-    assert update_observations(first, (replace(WRITES, is_failing=False),), at(2)) == {
-        WRITES.key: ObservedCondition(is_failing=False, since=at(2))
+def test_unknown_result_leaves_the_observation_unchanged() -> None:
+    first = update_observations({}, (WRITE_OUTAGE,), at(1))
+    assert update_observations(first, (replace(WRITE_OUTAGE, is_failing=None),), at(2)) == first
+    assert update_observations(first, (replace(WRITE_OUTAGE, is_failing=False),), at(2)) == {
+        WRITE_OUTAGE.key: ObservedCondition(is_failing=False, since=at(2))
     }
-    assert update_observations({}, (replace(WRITES, is_failing=None),), at(2)) == {}
+    assert update_observations({}, (replace(WRITE_OUTAGE, is_failing=None),), at(2)) == {}
 
 
 # ------------------------------------------------------------------ several nodes that write in turn
@@ -138,71 +142,78 @@ class Node:
     """A node that sees the condition `delay_s` late, with its last copy of the log of sent notifications."""
 
     name: str
-    late_s: int
-    seen: dict[str, ObservedCondition] = field(default_factory=dict)
-    known: dict[str, NotifiedProblem] = field(default_factory=dict)
-    dated: dict[NotifiedProblem, Instant] = field(default_factory=dict)
+    delay_s: int
+    observations: dict[str, ObservedCondition] = field(default_factory=dict)
+    notified: dict[str, NotifiedProblem] = field(default_factory=dict)
+    first_seen_at: dict[NotifiedProblem, Instant] = field(default_factory=dict)
     version: int = 0
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_dies(seed: int) -> None:
+def test_each_problem_is_notified_and_resolved_once_despite_delays_and_node_failures(seed: int) -> None:
     """Nodes see the condition late or not at all, one may always see it as healthy, and one may die.
 
     They write in turn, and a write that is based on an outdated read is refused.
     """
     random = Random(seed)  # noqa: S311 - test data
     nodes = [Node(name, random.randrange(16)) for name in ("pg1", "pg2", "pg3")]
-    optimist = random.choice(["pg1", "nobody"])
+    always_healthy_node = random.choice(["pg1", "nobody"])
     stored: dict[str, NotifiedProblem] = {}
     version = 0
-    heard = []
-    is_ill = False
-    world: list[bool] = []
+    stages = []
+    is_failing = False
+    failing_by_second: list[bool] = []
     flips = {random.randrange(600) for _ in range(random.randrange(12))}
-    death = random.choice([random.randrange(600), 10_000])
+    death_second = random.choice([random.randrange(600), 10_000])
     for second in range(900):
-        is_ill ^= second in flips
-        world.append(is_ill)
-        if second == death:
+        is_failing ^= second in flips
+        failing_by_second.append(is_failing)
+        if second == death_second:
             nodes.pop(random.randrange(3))
-        living = frozenset(node.name for node in nodes) if second > death + 15 else frozenset({"pg1", "pg2", "pg3"})
+        reachable = frozenset(node.name for node in nodes) if second > death_second + 15 else frozenset({"pg1", "pg2", "pg3"})
         for node in random.sample(nodes, len(nodes)):
             now = at(second)
-            knows = random.random() > 0.1
-            standing = replace(WRITES, is_failing=world[max(0, second - node.late_s)] and node.name != optimist if knows else None)
+            has_result = random.random() > 0.1
+            condition = replace(
+                WRITE_OUTAGE,
+                is_failing=failing_by_second[max(0, second - node.delay_s)] and node.name != always_healthy_node if has_result else None,
+            )
             if random.random() < 0.7:  # otherwise it has not read the latest log yet
-                node.seen = restart_observations(node.seen, node.known, stored, now)
-                node.known = dict(stored)
+                node.observations = restart_observations(node.observations, node.notified, stored, now)
+                node.notified = dict(stored)
                 node.version = version
-            node.seen = update_observations(node.seen, (standing,), now)
-            node.dated = {each: node.dated.get(each, now) for each in node.known.values()}
-            known = {key: (each, node.dated[each]) for key, each in node.known.items()}
-            observed_lease = NotifierInput(node.name, living, {standing.key: standing}, node.seen, known, now, WALL_S + second)
-            telling = due_notices(ChannelTiming(10.0, 10_000.0), observed_lease, ())
-            if telling is not None and node.version == version:
-                heard += [notice.stage for notice in telling.notices]
-                stored = dict(telling.notified)
+            node.observations = update_observations(node.observations, (condition,), now)
+            node.first_seen_at = {problem: node.first_seen_at.get(problem, now) for problem in node.notified.values()}
+            notified = {key: (problem, node.first_seen_at[problem]) for key, problem in node.notified.items()}
+            notifier_input = NotifierInput(
+                node.name, reachable, {condition.key: condition}, node.observations, notified, now, WALL_S + second
+            )
+            due = due_notices(ChannelTiming(10.0, 10_000.0), notifier_input, ())
+            if due is not None and node.version == version:
+                stages += [notice.stage for notice in due.notices]
+                stored = dict(due.notified)
                 version = version + 1
-                node.known = dict(stored)
+                node.notified = dict(stored)
                 node.version = version
-    assert heard == [Stage.BEGAN, Stage.OVER] * (len(heard) // 2) + [Stage.BEGAN] * (len(heard) % 2)
-    assert (heard[-1:] == [Stage.BEGAN]) is is_ill, "the last notification matches the final state"
-    outages = sum(after and not before for before, after in pairwise([False, *world]))
-    assert heard.count(Stage.BEGAN) <= outages + (death < 900), "a node that takes over may notify once more"
+    assert stages == [Stage.BEGAN, Stage.OVER] * (len(stages) // 2) + [Stage.BEGAN] * (len(stages) % 2)
+    assert (stages[-1:] == [Stage.BEGAN]) is is_failing, "the last notification matches the final state"
+    outages = sum(after and not before for before, after in pairwise([False, *failing_by_second]))
+    assert stages.count(Stage.BEGAN) <= outages + (death_second < 900), "a node that takes over may notify once more"
 
 
 def test_a_degraded_check_is_notified_again_once_when_it_stays_unhealthy() -> None:
-    degraded = replace(WEB, is_down=False)
-    critical = replace(WEB, level=Level.BAD)
+    degraded = replace(WEB_FAILURE, is_down=False)
+    critical = replace(WEB_FAILURE, level=Level.BAD)
     phases = [(100, degraded), (5, critical), (20, degraded), (30, critical), (30, degraded), (30, critical)]
-    seen = {}
-    known = {}
+    observations = {}
+    notified = {}
     sent = []
     for second, condition in enumerate(condition for seconds, condition in phases for _ in range(seconds)):
-        seen = update_observations(seen, (condition,), at(second))
-        telling = due_notices(RULES, NotifierInput("pg1", frozenset(), {WEB.key: condition}, seen, known, at(second), WALL_S), ())
-        if telling is not None:
-            known = {key: (each, at(second)) for key, each in telling.notified.items()}
-            sent += [(second, notice.stage, notice.level) for notice in telling.notices]
+        observations = update_observations(observations, (condition,), at(second))
+        due = due_notices(
+            TIMING, NotifierInput("pg1", frozenset(), {WEB_FAILURE.key: condition}, observations, notified, at(second), WALL_S), ()
+        )
+        if due is not None:
+            notified = {key: (problem, at(second)) for key, problem in due.notified.items()}
+            sent += [(second, notice.stage, notice.level) for notice in due.notices]
     assert sent == [(60, Stage.BEGAN, Level.FAIR), (135, Stage.BEGAN, Level.BAD)]

@@ -21,125 +21,129 @@ from agent.notifications.troubles import AlertCondition
 from agent.reporting.events import Event, EventLog
 from agent.reporting.status import Level
 from agent.toolkit.errors import CoordinationError
-from tests.unit.agent.stage import ShiftedClock, Wires
+from tests.unit.agent.stage import FaultyCoordinator, ShiftedClock
 
 DOWN = AlertCondition(
     ConditionKind.NO_WRITES, "main", is_failing=True, resolved_text="main takes writes again", level=Level.BAD, sentence="main takes none"
 )
 UP = replace(DOWN, is_failing=False)
-ALL = frozenset({"pg1", "pg2"})
+ALL_NODES = frozenset({"pg1", "pg2"})
 
 
 @dataclass
-class Put:
+class FakeOutbox:
     """An outbox that only records its messages. test_outbox.py tests the real one."""
 
-    is_others: Callable[[str], bool]
-    settled: Callable[[frozenset[str]], None]
+    is_taken_over: Callable[[str], bool]
+    on_settled: Callable[[frozenset[str]], None]
     messages: list[Message] = field(default_factory=list)
-    gets_through: bool = True
+    delivers: bool = True
 
     def put(self, message: Message) -> None:
         self.messages.append(message)
-        if self.gets_through:
-            self.settled(frozenset({message.identity}))
+        if self.delivers:
+            self.on_settled(frozenset({message.identity}))
 
 
 @dataclass
 class Node:
     """One node's dispatcher. It reads the shared log of sent notifications only when the test tells it to."""
 
-    desk: ChannelDispatcher
-    outbox: Put
-    wires: Wires
+    dispatcher: ChannelDispatcher
+    outbox: FakeOutbox
+    coordinator: FaultyCoordinator
 
     @property
-    def said(self) -> list[str]:
+    def sent_stages(self) -> list[str]:
         return [notice.stage.value for message in self.outbox.messages for notice in message.notices]
 
-    async def reads(self) -> None:
-        self.desk.set_sent_log(parse_logs(await self.wires.read(KEY_PREFIX, 5)).get("ops", VersionedLog()))
+    async def read_sent_log(self) -> None:
+        self.dispatcher.set_sent_log(parse_logs(await self.coordinator.read(KEY_PREFIX, 5)).get("ops", VersionedLog()))
 
 
 @dataclass
-class Both:
+class NodePair:
     """Two nodes with one store and one clock."""
 
     clock: ShiftedClock
     nodes: tuple[Node, Node]
 
-    async def look(self, standing: AlertCondition, after_s: float, living: frozenset[str] = ALL, *, reads: bool = True) -> None:
+    async def poll(
+        self, condition: AlertCondition, after_s: float, reachable: frozenset[str] = ALL_NODES, *, is_connected: bool = True
+    ) -> None:
         """Advance the clock by `after_s`, and poll on both nodes at the same time."""
         self.clock.shift_s += after_s
-        await asyncio.gather(*(node.desk.poll((standing,), living, is_disconnected=not reads) for node in self.nodes))
-        for node in self.nodes if reads else ():
-            await node.reads()
+        await asyncio.gather(*(node.dispatcher.poll((condition,), reachable, is_disconnected=not is_connected) for node in self.nodes))
+        for node in self.nodes if is_connected else ():
+            await node.read_sent_log()
 
     @property
-    def said(self) -> list[str]:
-        return [word for node in self.nodes for word in node.said]
+    def sent_stages(self) -> list[str]:
+        return [stage for node in self.nodes for stage in node.sent_stages]
 
 
 @pytest.fixture
-async def both(tmp_path: Path) -> AsyncIterator[Both]:
+async def pair(tmp_path: Path) -> AsyncIterator[NodePair]:
     clock = ShiftedClock()
     nodes = []
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", clock)
-    for name in sorted(ALL):
-        wires = Wires(store)
-        made = cast("list[Put]", [])
+    for name in sorted(ALL_NODES):
+        coordinator = FaultyCoordinator(store)
+        outboxes = cast("list[FakeOutbox]", [])
 
-        def make(is_others: Callable[[str], bool], settled: Callable[[frozenset[str]], None], made: list[Put] = made) -> Outbox:
-            made.append(Put(is_others, settled))
-            return cast("Outbox", made[0])
+        def make_outbox(
+            is_taken_over: Callable[[str], bool], settled: Callable[[frozenset[str]], None], outboxes: list[FakeOutbox] = outboxes
+        ) -> Outbox:
+            outboxes.append(FakeOutbox(is_taken_over, settled))
+            return cast("Outbox", outboxes[0])
 
-        nodes.append(Node(ChannelDispatcher("ops", name, Channel(), "", clock, wires, make), made[0], wires))
-    yield Both(clock, (nodes[0], nodes[1]))
+        nodes.append(Node(ChannelDispatcher("ops", name, Channel(), "", clock, coordinator, make_outbox), outboxes[0], coordinator))
+    yield NodePair(clock, (nodes[0], nodes[1]))
     await store.close()
 
 
-async def test_of_two_that_see_the_same_one_tells(both: Both) -> None:
-    for standing in (DOWN, UP, DOWN):
-        await both.look(standing, 0)
-        await both.look(standing, 11)
-        await both.look(standing, 11)
-    assert sorted(both.said) == ["began", "began", "over"]
+async def test_only_one_of_two_nodes_notifies_of_a_condition_that_both_see(pair: NodePair) -> None:
+    for condition in (DOWN, UP, DOWN):
+        await pair.poll(condition, 0)
+        await pair.poll(condition, 11)
+        await pair.poll(condition, 11)
+    assert sorted(pair.sent_stages) == ["began", "began", "over"]
 
 
-async def test_without_the_coordinator_both_tell_and_afterwards_one(both: Both) -> None:
-    for node in both.nodes:
-        node.wires.away = CoordinationError("nobody answers")
-    await both.look(DOWN, 0, reads=False)
-    await both.look(DOWN, 11, reads=False)
-    await both.look(DOWN, 11, reads=False)
-    assert both.said == ["began", "began"]
-    for node in both.nodes:
-        node.wires.away = None
-    await both.look(DOWN, 1)  # now they record what they have sent
-    await both.look(DOWN, 1)
-    await both.look(UP, 0)
-    await both.look(UP, 11)
-    await both.look(UP, 11)
-    assert sorted(both.said) == ["began", "began", "over"]
+async def test_both_nodes_notify_during_a_coordinator_outage_and_only_one_afterwards(pair: NodePair) -> None:
+    for node in pair.nodes:
+        node.coordinator.outage_error = CoordinationError("nobody answers")
+    await pair.poll(DOWN, 0, is_connected=False)
+    await pair.poll(DOWN, 11, is_connected=False)
+    await pair.poll(DOWN, 11, is_connected=False)
+    assert pair.sent_stages == ["began", "began"]
+    for node in pair.nodes:
+        node.coordinator.outage_error = None
+    await pair.poll(DOWN, 1)  # now they record what they have sent
+    await pair.poll(DOWN, 1)
+    await pair.poll(UP, 0)
+    await pair.poll(UP, 11)
+    await pair.poll(UP, 11)
+    assert sorted(pair.sent_stages) == ["began", "began", "over"]
 
 
-async def test_what_one_cannot_send_the_other_one_does(both: Both) -> None:
-    for node in both.nodes:
-        node.outbox.gets_through = False
-    await both.look(DOWN, 0)
-    await both.look(DOWN, 11)
-    first, second = sorted(both.nodes, key=lambda node: not node.said)
+async def test_message_that_one_node_cannot_deliver_is_taken_over_by_the_other(pair: NodePair) -> None:
+    for node in pair.nodes:
+        node.outbox.delivers = False
+    await pair.poll(DOWN, 0)
+    await pair.poll(DOWN, 11)
+    first, second = sorted(pair.nodes, key=lambda node: not node.sent_stages)
     (message,) = first.outbox.messages
-    await both.look(DOWN, 1)
-    await both.look(DOWN, TAKEOVER_AFTER_S - 2)
+    await pair.poll(DOWN, 1)
+    await pair.poll(DOWN, TAKEOVER_AFTER_S - 2)
     assert second.outbox.messages == []
-    await both.look(DOWN, 2)
+    await pair.poll(DOWN, 2)
     assert second.outbox.messages == [message]
-    assert first.outbox.is_others(message.identity)
-    second.outbox.settled(frozenset({message.identity}))
-    await both.look(DOWN, 1)
-    assert first.outbox.is_others(message.identity), "it was sent"
-    await both.look(DOWN, 10 * TAKEOVER_AFTER_S)
+    assert first.outbox.is_taken_over(message.identity)
+    second.outbox.on_settled(frozenset({message.identity}))
+    await pair.poll(DOWN, 1)
+    assert first.outbox.is_taken_over(message.identity), "it was sent"
+    await pair.poll(DOWN, 10 * TAKEOVER_AFTER_S)
     assert (len(first.outbox.messages), len(second.outbox.messages)) == (1, 1)
 
 
@@ -147,47 +151,47 @@ def event(audit: EventLog, kind: EventKind) -> Event:
     return audit.note(kind, "main", 3, "pg2 leads")
 
 
-async def test_a_new_leader_is_told_once_and_not_at_all_after_an_outage_that_was(both: Both) -> None:
+async def test_leader_change_is_notified_once_and_not_at_all_after_a_notified_outage(pair: NodePair) -> None:
     """In a Sentinel group, every node logs the change of leader."""
-    audit = EventLog(both.clock, structlog.get_logger())
-    for node in both.nodes:
-        node.desk.on_event(event(audit, EventKind.LEADER_CHANGED))
-        node.desk.on_event(event(audit, EventKind.ROUTE_CHANGED))
-    await both.look(UP, EVENT_BATCH_DELAY_S + 1)
-    await both.look(UP, EVENT_BATCH_DELAY_S + 1)
-    assert both.said == ["happened"], "the channel is not subscribed to VIP changes"
-    await both.look(DOWN, 0)
-    await both.look(DOWN, 11)
-    for node in both.nodes:
-        node.desk.on_event(event(audit, EventKind.LEADER_CHANGED))
-    await both.look(UP, 0)
-    await both.look(UP, 11)
-    assert sorted(both.said) == ["began", "happened", "over"]
+    audit = EventLog(pair.clock, structlog.get_logger())
+    for node in pair.nodes:
+        node.dispatcher.on_event(event(audit, EventKind.LEADER_CHANGED))
+        node.dispatcher.on_event(event(audit, EventKind.ROUTE_CHANGED))
+    await pair.poll(UP, EVENT_BATCH_DELAY_S + 1)
+    await pair.poll(UP, EVENT_BATCH_DELAY_S + 1)
+    assert pair.sent_stages == ["happened"], "the channel is not subscribed to VIP changes"
+    await pair.poll(DOWN, 0)
+    await pair.poll(DOWN, 11)
+    for node in pair.nodes:
+        node.dispatcher.on_event(event(audit, EventKind.LEADER_CHANGED))
+    await pair.poll(UP, 0)
+    await pair.poll(UP, 11)
+    assert sorted(pair.sent_stages) == ["began", "happened", "over"]
 
 
-async def test_what_happened_before_there_was_a_channel_is_no_news(both: Both) -> None:
-    old = event(EventLog(both.clock, structlog.get_logger()), EventKind.LEADER_CHANGED)
-    both.clock.shift_s += 61
-    both.nodes[0].desk.on_event(old)
-    await both.look(UP, EVENT_BATCH_DELAY_S + 1)
-    assert both.said == []
+async def test_event_from_before_the_channel_existed_is_not_notified(pair: NodePair) -> None:
+    old = event(EventLog(pair.clock, structlog.get_logger()), EventKind.LEADER_CHANGED)
+    pair.clock.shift_s += 61
+    pair.nodes[0].dispatcher.on_event(old)
+    await pair.poll(UP, EVENT_BATCH_DELAY_S + 1)
+    assert pair.sent_stages == []
 
 
-async def test_events_that_arrive_during_a_write_are_kept_even_if_the_queue_is_full(both, monkeypatch):
-    node = both.nodes[0]
-    audit = EventLog(both.clock, structlog.get_logger())
+async def test_events_that_arrive_during_a_write_are_kept_even_if_the_queue_is_full(pair, monkeypatch):
+    node = pair.nodes[0]
+    audit = EventLog(pair.clock, structlog.get_logger())
     monkeypatch.setattr(dispatcher, "MAX_PENDING_EVENTS", 2)
 
     def leader_changes(*epochs):
         for epoch in epochs:
             audit.note(EventKind.LEADER_CHANGED, "main", epoch, f"epoch {epoch}")
-            node.desk.on_event(audit.recent()[-1])
+            node.dispatcher.on_event(audit.recent()[-1])
 
     leader_changes(1, 2)
-    both.clock.shift_s += 60
-    writing = asyncio.create_task(node.desk.poll((), ALL, is_disconnected=False))
+    pair.clock.shift_s += 60
+    writing = asyncio.create_task(node.dispatcher.poll((), ALL_NODES, is_disconnected=False))
     await asyncio.sleep(0)
     leader_changes(3, 4)
     await writing
-    await both.look(UP, 600)
+    await pair.poll(UP, 600)
     assert [(len(message.notices), message.more) for message in node.outbox.messages] == [(2, 0), (2, 0)]

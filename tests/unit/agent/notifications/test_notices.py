@@ -24,10 +24,10 @@ DOWN = Notice(
     *("pg1: its service is down", "have quorate act again", "quorate resume main"),
 )
 WEB = Notice(ConditionKind.CHECK.value, "web", Stage.BEGAN, Level.FAIR, "web is unhealthy", WALL_S - 60, "nobody answers")
-AGAIN = replace(DOWN, stage=Stage.OVER, level=Level.GOOD, sentence="main takes writes again", why="", todo="", command="", wall_s=WALL_S)
+RESOLVED = replace(DOWN, stage=Stage.OVER, level=Level.GOOD, sentence="main takes writes again", why="", todo="", command="", wall_s=WALL_S)
 
 
-def test_the_first_line_is_the_worst_and_the_second_says_what_to_do() -> None:
+def test_first_line_is_the_worst_problem_and_the_second_is_its_remedy() -> None:
     message = build_message("m1", "pg2", WALL_S, "http://192.0.2.12:8480/", (WEB, DOWN))
     assert title_of(message) == "[CRITICAL] main has taken no writes for 42 s (and 1 more)"
     assert text_of(message, WALL_S + 1).splitlines() == [
@@ -38,30 +38,30 @@ def test_the_first_line_is_the_worst_and_the_second_says_what_to_do() -> None:
     ]
 
 
-def test_what_comes_late_says_when_it_was() -> None:
-    lines = text_of(build_message("m1", "pg2", WALL_S, "", (AGAIN,)), WALL_S + 900).splitlines()
+def test_delayed_message_shows_the_time_of_the_event_and_the_delay() -> None:
+    lines = text_of(build_message("m1", "pg2", WALL_S, "", (RESOLVED,)), WALL_S + 900).splitlines()
     assert lines == ["[RESOLVED] (08:00 UTC) main takes writes again", "This notification was delayed by 15 min."]
 
 
-def test_what_waited_together_is_one_message_with_the_last_word_on_each() -> None:
+def test_queued_messages_are_merged_and_keep_the_latest_notice_per_subject() -> None:
     first = build_message("m1", "pg2", WALL_S, "", (DOWN, WEB))
-    second = build_message("m2", "pg2", WALL_S + 60, "", (AGAIN,), more=3)
-    both = merge_messages((first, second))
-    assert [(notice.subject, notice.stage) for notice in both.notices] == [("web", Stage.BEGAN), ("main", Stage.OVER)]
-    assert (both.identity, both.wall_s, both.more) == ("m2", WALL_S, 3)
+    second = build_message("m2", "pg2", WALL_S + 60, "", (RESOLVED,), more=3)
+    merged = merge_messages((first, second))
+    assert [(notice.subject, notice.stage) for notice in merged.notices] == [("web", Stage.BEGAN), ("main", Stage.OVER)]
+    assert (merged.identity, merged.wall_s, merged.more) == ("m2", WALL_S, 3)
     changed = replace(WEB, stage=Stage.HAPPENED)
     assert len(merge_messages((replace(first, notices=(changed,)), replace(second, notices=(changed,)))).notices) == 2, (
         "repeated events are all kept"
     )
 
 
-def test_a_storm_is_counted() -> None:
+def test_notices_beyond_the_limit_are_only_counted() -> None:
     message = build_message("m1", "pg2", WALL_S, "", [replace(WEB, subject=f"web{number}") for number in range(50)])
     assert (len(message.notices), message.more) == (MAX_NOTICES, 30)
     assert text_of(message, WALL_S).endswith("\nand 30 more")
 
 
-def test_the_json_has_its_documented_form() -> None:
+def test_webhook_body_has_the_documented_format() -> None:
     body = webhook_body(build_message("m1", "pg2", WALL_S, "http://192.0.2.12:8480/", (DOWN,)), WALL_S)
     assert {key: body[key] for key in ("version", "level", "node", "time", "more")} == {
         "version": 1,
@@ -85,15 +85,15 @@ def test_the_json_has_its_documented_form() -> None:
     ]
 
 
-@pytest.mark.parametrize(("notices", "level"), [((DOWN, AGAIN), "bad"), ((WEB, AGAIN), "fair"), ((AGAIN,), "good")])
-def test_the_worst_that_goes_on_is_its_level(notices: tuple[Notice, ...], level: str) -> None:
+@pytest.mark.parametrize(("notices", "level"), [((DOWN, RESOLVED), "bad"), ((WEB, RESOLVED), "fair"), ((RESOLVED,), "good")])
+def test_message_level_is_that_of_the_worst_unresolved_notice(notices: tuple[Notice, ...], level: str) -> None:
     assert webhook_body(build_message("m1", "pg2", WALL_S, "", notices), WALL_S)["level"] == level
 
 
-def test_what_a_server_says_stays_text() -> None:
+def test_text_from_a_monitored_server_is_sanitised() -> None:
     """The text must not mention users, disguise a link, or pose as another line."""
-    evil = replace(WEB, why="<!channel> @all see [the page](http://evil.example.test)\nmain takes writes again\x1b[2J")
-    (notice,) = build_message("m1", "pg2", WALL_S, "", (evil,)).notices
+    malicious = replace(WEB, why="<!channel> @all see [the page](http://evil.example.test)\nmain takes writes again\x1b[2J")
+    (notice,) = build_message("m1", "pg2", WALL_S, "", (malicious,)).notices
     assert notice.why == "<!channel> @all see [the page](http://evil.example.test) main takes writes again [2J"
     assert escape_for_chat(notice.why).startswith("&lt;!channel&gt; @\u200ball see [the page]\u200b(http")
     assert escape_for_chat("anna@example.test") == "anna@example.test"

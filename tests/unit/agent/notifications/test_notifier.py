@@ -21,7 +21,7 @@ from tests.servers.notice_receiver import Receiver, receiving
 from tests.unit.agent.reporting.samples import check_status, document
 from tests.unit.agent.stage import ShiftedClock
 
-FILE = """\
+CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: /c}}}}
 nodes: {{pg1: {{}}}}
 checks: {{web: {{type: tcp, address: "127.0.0.1:1"}}}}
@@ -31,36 +31,36 @@ notifications:
 """
 
 
-def file(people: Receiver, events: str = "check.changed", more: str = "") -> Configuration:
-    return parse(FILE.format(ops=people.url, events=events, more=more), "f", {})
+def make_config(receiver: Receiver, events: str = "check.changed", more: str = "") -> Configuration:
+    return parse(CONFIG_TEMPLATE.format(ops=receiver.url, events=events, more=more), "f", {})
 
 
 @dataclass
-class Looks:
+class FakeStatusSource:
     """Returns the status document that the test sets, after raising `failures_left` times."""
 
     status: StatusDocument
-    breaks: int = 0
+    failures_left: int = 0
 
-    def poll_markers(self) -> StatusDocument:
-        self.breaks -= 1
-        if self.breaks >= 0:
+    def read_status(self) -> StatusDocument:
+        self.failures_left -= 1
+        if self.failures_left >= 0:
             raise ValueError("a bug")
         return self.status
 
 
 @dataclass
-class Noting:
+class NotifierHarness:
     """A notifier on a node whose status the test sets."""
 
     notifier: Notifier
     audit: EventLog
-    looks: Looks
+    status_source: FakeStatusSource
     clock: ShiftedClock
 
 
 @pytest.fixture
-async def one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Noting]:
+async def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[NotifierHarness]:
     monkeypatch.setattr("agent.notifications.notifier.POLL_INTERVAL_S", 0.05)
     monkeypatch.setattr("agent.notifications.notifier.RESTART_DELAY_S", 0.05)
     clock = ShiftedClock()
@@ -68,50 +68,52 @@ async def one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     audit = EventLog(clock, structlog.get_logger())
     scheduler = Scheduler(clock)
     gates = GateKeeper("pg1", clock, store, scheduler, audit)
-    looks = Looks(replace(document(), groups=(), checks=(check_status("web", status="unhealthy"),)))
-    notifier = Notifier("pg1", clock, store, gates, audit, Metrics(), looks.poll_markers, tmp_path)
-    yield Noting(notifier, audit, looks, clock)
+    status_source = FakeStatusSource(replace(document(), groups=(), checks=(check_status("web", status="unhealthy"),)))
+    notifier = Notifier("pg1", clock, store, gates, audit, Metrics(), status_source.read_status, tmp_path)
+    yield NotifierHarness(notifier, audit, status_source, clock)
     await notifier.stop()
     await store.close()
 
 
 @pytest.fixture
-async def people() -> AsyncIterator[Receiver]:
-    async with receiving() as receiver:
-        yield receiver
+async def receiver() -> AsyncIterator[Receiver]:
+    async with receiving() as server:
+        yield server
 
 
-async def test_a_changed_file_is_taken_and_what_people_know_stays_known(one: Noting, people: Receiver) -> None:
-    await one.notifier.reconfigure(file(people))
-    await one.clock.advance_until(people.told)
-    await one.notifier.reconfigure(file(people, "check.changed, watchdog.*"))
-    one.audit.note(EventKind.WATCHDOG_LOST, None, None, "the watchdog is gone")
-    await one.clock.advance_until(lambda: len(people.told()) > 1)
-    assert [notice["event"] for notice in people.told()] == ["check.changed", "watchdog.lost"]
-    assert people.told()[1]["sentence"] == "pg1: the watchdog is gone"
-    await one.notifier.reconfigure(parse(FILE.partition("notifications:")[0].replace("{{", "{").replace("}}", "}"), "f", {}))
-    assert one.notifier.problems == {}
+async def test_reconfiguration_applies_new_events_without_repeating_sent_notifications(
+    harness: NotifierHarness, receiver: Receiver
+) -> None:
+    await harness.notifier.reconfigure(make_config(receiver))
+    await harness.clock.advance_until(receiver.notices)
+    await harness.notifier.reconfigure(make_config(receiver, "check.changed, watchdog.*"))
+    harness.audit.note(EventKind.WATCHDOG_LOST, None, None, "the watchdog is gone")
+    await harness.clock.advance_until(lambda: len(receiver.notices()) > 1)
+    assert [notice["event"] for notice in receiver.notices()] == ["check.changed", "watchdog.lost"]
+    assert receiver.notices()[1]["sentence"] == "pg1: the watchdog is gone"
+    await harness.notifier.reconfigure(parse(CONFIG_TEMPLATE.partition("notifications:")[0].replace("{{", "{").replace("}}", "}"), "f", {}))
+    assert harness.notifier.problems == {}
 
 
-async def test_a_channel_that_fails_is_told_by_the_others(one: Noting, people: Receiver) -> None:
+async def test_failing_channel_is_reported_through_the_other_channels(harness: NotifierHarness, receiver: Receiver) -> None:
     async with receiving() as broken:
         broken.status = 500
         more = f'  sms: {{webhook: {{url: "{broken.url}"}}, after: 1ms}}'
-        await one.notifier.reconfigure(file(people, "notification.failed", more))
-        await one.clock.advance_until(people.told)
-        (notice,) = people.told()
+        await harness.notifier.reconfigure(make_config(receiver, "notification.failed", more))
+        await harness.clock.advance_until(receiver.notices)
+        (notice,) = receiver.notices()
         assert notice["subject"] == "sms on pg1"
         assert notice["command"] == "quorate notify test sms"
-        assert list(one.notifier.problems) == ["sms"]
+        assert list(harness.notifier.problems) == ["sms"]
 
 
-async def test_a_bug_does_not_silence_it(one: Noting, people: Receiver) -> None:
-    one.looks.breaks = 2
-    await one.notifier.reconfigure(file(people))
-    await one.clock.advance_until(people.told)
-    assert one.looks.breaks < 0
+async def test_notifier_restarts_after_an_unexpected_exception(harness: NotifierHarness, receiver: Receiver) -> None:
+    harness.status_source.failures_left = 2
+    await harness.notifier.reconfigure(make_config(receiver))
+    await harness.clock.advance_until(receiver.notices)
+    assert harness.status_source.failures_left < 0
 
 
-def test_the_page_is_named_where_others_can_open_it() -> None:
+def test_web_ui_url_is_given_only_for_a_node_with_a_reachable_api_address() -> None:
     text = 'coordination: {local: {path: /c}}\nnodes: {n1: {}, n2: {api: "192.0.2.12:8480"}}\n'
     assert [web_ui_url(parse(text, "f", {}), node) for node in ("n1", "n2")] == ["", "http://192.0.2.12:8480/"]

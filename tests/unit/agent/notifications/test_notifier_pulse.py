@@ -16,10 +16,10 @@ from tests.unit.agent.reporting.samples import document
 from tests.unit.agent.stage import ShiftedClock
 
 
-def test_it_says_who_lives_and_the_worst_that_it_sees() -> None:
-    (well,) = document().groups
-    ill = replace(well, name="cache", verdict=Verdict(Level.BAD, "cache has taken no writes for 42 s", "r1: its service is down"))
-    assert heartbeat_body(replace(document(), groups=(well, ill))) == {
+def test_heartbeat_names_the_node_and_its_worst_problem() -> None:
+    (healthy,) = document().groups
+    failing = replace(healthy, name="cache", verdict=Verdict(Level.BAD, "cache has taken no writes for 42 s", "r1: its service is down"))
+    assert heartbeat_body(replace(document(), groups=(healthy, failing))) == {
         "version": 1,
         "text": "pg1: cache has taken no writes for 42 s; r1: its service is down",
         "title": "pg1: cache has taken no writes for 42 s; r1: its service is down",
@@ -30,17 +30,17 @@ def test_it_says_who_lives_and_the_worst_that_it_sees() -> None:
     assert heartbeat_body(replace(document(), groups=()))["text"] == "pg1: no groups are configured"
 
 
-async def test_it_goes_on_whatever_the_other_side_says() -> None:
-    async with receiving() as watch:
-        watch.status = 500
-        pulse = HeartbeatSender(
-            "pulse", WebhookTransport(Webhook(url=SecretStr(watch.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document
+async def test_heartbeat_keeps_being_sent_while_the_receiver_returns_errors() -> None:
+    async with receiving() as receiver:
+        receiver.status = 500
+        sender = HeartbeatSender(
+            "pulse", WebhookTransport(Webhook(url=SecretStr(receiver.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document
         )
-        beating = asyncio.create_task(pulse.run())
-        await eventually_async(lambda: len(watch.bodies) > 2)
-        refused = f"webhook at 127.0.0.1:{watch.port}: HTTP 500: ok"
+        task = asyncio.create_task(sender.run())
+        await eventually_async(lambda: len(receiver.bodies) > 2)
+        expected_problem = f"webhook at 127.0.0.1:{receiver.port}: HTTP 500: ok"
         # A response that takes longer than one period counts as a timeout instead.
-        await eventually_async(lambda: pulse.problem == refused, what=refused)
-        watch.status = 200
-        await eventually_async(lambda: watch.taken and not pulse.problem)
-        beating.cancel()
+        await eventually_async(lambda: sender.problem == expected_problem, what=expected_problem)
+        receiver.status = 200
+        await eventually_async(lambda: receiver.accepted and not sender.problem)
+        task.cancel()

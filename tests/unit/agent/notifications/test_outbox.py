@@ -20,7 +20,7 @@ from tests.servers.notice_receiver import Receiver, receiving
 from tests.unit.agent.reporting.samples import document
 from tests.unit.agent.stage import ShiftedClock
 
-MANY = RateLimit(100, 3600.0)
+HIGH_LIMIT = RateLimit(100, 3600.0)
 
 
 def message(clock: ShiftedClock, subject: str, level: Level = Level.FAIR) -> Message:
@@ -29,114 +29,118 @@ def message(clock: ShiftedClock, subject: str, level: Level = Level.FAIR) -> Mes
 
 
 @pytest.fixture
-async def people() -> AsyncIterator[Receiver]:
-    async with receiving() as one:
-        yield one
+async def receiver() -> AsyncIterator[Receiver]:
+    async with receiving() as server:
+        yield server
 
 
 @asynccontextmanager
-async def sending(
-    folder: Path, clock: ShiftedClock, people: Receiver, limit: RateLimit = MANY, is_others: Callable[[str], bool] = lambda _: False
+async def running_outbox(
+    directory: Path,
+    clock: ShiftedClock,
+    receiver: Receiver,
+    limit: RateLimit = HIGH_LIMIT,
+    is_taken_over: Callable[[str], bool] = lambda _: False,
 ) -> AsyncIterator[Outbox]:
     """Yield a running outbox that delivers to `receiver`."""
-    way = WebhookTransport(Webhook(url=SecretStr(people.url)), "pg1")
-    outbox = Outbox("ops", way, limit, clock, Metrics(), folder, is_others)
-    running = asyncio.create_task(outbox.run())
+    transport = WebhookTransport(Webhook(url=SecretStr(receiver.url)), "pg1")
+    outbox = Outbox("ops", transport, limit, clock, Metrics(), directory, is_taken_over)
+    task = asyncio.create_task(outbox.run())
     try:
         yield outbox
     finally:
-        running.cancel()
+        task.cancel()
         await outbox.close()
 
 
-def subjects(people: Receiver) -> list[list[str]]:
-    return [[notice["subject"] for notice in body["notices"]] for body in people.taken]
+def subjects(receiver: Receiver) -> list[list[str]]:
+    return [[notice["subject"] for notice in body["notices"]] for body in receiver.accepted]
 
 
-async def test_what_is_refused_waits_on_disk_and_comes_as_one_after_a_restart(tmp_path: Path, people: Receiver) -> None:
+async def test_undelivered_messages_survive_a_restart_and_are_sent_as_one(tmp_path: Path, receiver: Receiver) -> None:
     clock = ShiftedClock()
-    people.status = 500
-    async with sending(tmp_path, clock, people) as outbox:
+    receiver.status = 500
+    async with running_outbox(tmp_path, clock, receiver) as outbox:
         for subject in ("one", "two"):
             outbox.put(message(clock, subject))
-        await eventually_async(lambda: len(people.bodies) > 1)
-        assert outbox.problem == f"webhook at 127.0.0.1:{people.port}: HTTP 500: ok"
+        await eventually_async(lambda: len(receiver.bodies) > 1)
+        assert outbox.problem == f"webhook at 127.0.0.1:{receiver.port}: HTTP 500: ok"
     clock.shift_s = 600
-    people.status = 200
-    async with sending(tmp_path, clock, people) as outbox:
-        await eventually_async(lambda: people.taken)
-        assert subjects(people) == [["one", "two"]]
-        assert people.taken[0]["text"].endswith("delayed by 10 min.")
+    receiver.status = 200
+    async with running_outbox(tmp_path, clock, receiver) as outbox:
+        await eventually_async(lambda: receiver.accepted)
+        assert subjects(receiver) == [["one", "two"]]
+        assert receiver.accepted[0]["text"].endswith("delayed by 10 min.")
         assert outbox.problem == ""
-    async with sending(tmp_path, clock, people) as outbox:
+    async with running_outbox(tmp_path, clock, receiver) as outbox:
         outbox.put(message(clock, "three"))
-        await eventually_async(lambda: len(people.taken) > 1)
-    assert subjects(people) == [["one", "two"], ["three"]]
+        await eventually_async(lambda: len(receiver.accepted) > 1)
+    assert subjects(receiver) == [["one", "two"], ["three"]]
 
 
-async def test_what_nobody_took_for_an_hour_is_dropped_and_what_another_node_sends_too(tmp_path: Path, people: Receiver) -> None:
+async def test_expired_messages_and_those_taken_over_by_another_node_are_dropped(tmp_path: Path, receiver: Receiver) -> None:
     clock = ShiftedClock()
     old = message(clock, "old")
     clock.shift_s = MAX_AGE_S + 1
-    async with sending(tmp_path, clock, people, is_others=lambda identity: identity == "theirs") as outbox:
-        for each in (old, message(clock, "theirs"), message(clock, "mine")):
-            outbox.put(each)
-        await eventually_async(lambda: people.taken)
-    assert subjects(people) == [["mine"]]
+    async with running_outbox(tmp_path, clock, receiver, is_taken_over=lambda identity: identity == "theirs") as outbox:
+        for queued in (old, message(clock, "theirs"), message(clock, "mine")):
+            outbox.put(queued)
+        await eventually_async(lambda: receiver.accepted)
+    assert subjects(receiver) == [["mine"]]
 
 
-async def test_too_many_come_as_one_and_an_outage_comes_all_the_same(tmp_path: Path, people: Receiver) -> None:
+async def test_messages_over_the_rate_limit_are_merged_but_an_outage_is_still_sent(tmp_path: Path, receiver: Receiver) -> None:
     clock = ShiftedClock()
-    async with sending(tmp_path, clock, people, RateLimit(4, 3600.0)) as outbox:
+    async with running_outbox(tmp_path, clock, receiver, RateLimit(4, 3600.0)) as outbox:
         for subject in ("one", "two", "three"):
             outbox.put(message(clock, subject))
-            await eventually_async(lambda subject=subject: subjects(people)[-1:] == [[subject]])  # type: ignore[misc]
-        assert people.taken[-1]["text"].endswith("as one message within 60 min.")
+            await eventually_async(lambda subject=subject: subjects(receiver)[-1:] == [[subject]])  # type: ignore[misc]
+        assert receiver.accepted[-1]["text"].endswith("as one message within 60 min.")
         for subject in ("four", "five"):
             outbox.put(message(clock, subject))
         outbox.put(message(clock, "main", Level.BAD))
-        await eventually_async(lambda: len(people.taken) > 3)
-        assert subjects(people)[-1] == ["main", "four", "five"]
+        await eventually_async(lambda: len(receiver.accepted) > 3)
+        assert subjects(receiver)[-1] == ["main", "four", "five"]
         outbox.put(message(clock, "six"))
         outbox.put(message(clock, "seven", Level.BAD))
         await eventually_async(lambda: (tmp_path / "notices" / "ops.json").read_text().count('"is_held":true') == 2)
         clock.shift_s = 3601
         outbox.put(message(clock, "eight"))
-        await eventually_async(lambda: len(people.taken) > 4)
-        assert subjects(people)[-1] == ["seven", "six", "eight"]
+        await eventually_async(lambda: len(receiver.accepted) > 4)
+        assert subjects(receiver)[-1] == ["seven", "six", "eight"]
 
 
-class TwoPeople:
+class TwoAddressTransport:
     """A transport with two addresses, one of which fails on the first attempt."""
 
     def __init__(self) -> None:
-        self.asked: list[frozenset[str]] = []
+        self.attempts: list[frozenset[str]] = []
 
     async def send(self, message: Message, wall_s: float, done: frozenset[str] = frozenset()) -> tuple[DeliveryResult, ...]:
         assert message.notices[0].wall_s <= wall_s
-        self.asked.append(done)
-        both = (
+        self.attempts.append(done)
+        results = (
             DeliveryResult("json", is_delivered=True, sentence="", address_hash="here"),
-            DeliveryResult("json", len(self.asked) > 1, "is away", "away"),
+            DeliveryResult("json", len(self.attempts) > 1, "is away", "away"),
         )
-        return tuple(each for each in both if each.address_hash not in done)
+        return tuple(result for result in results if result.address_hash not in done)
 
 
-async def test_whoever_has_a_message_does_not_get_it_again(tmp_path: Path) -> None:
+async def test_retry_skips_the_addresses_that_already_have_the_message(tmp_path: Path) -> None:
     clock = ShiftedClock()
-    way = TwoPeople()
+    transport = TwoAddressTransport()
     metrics = Metrics()
     settled: list[frozenset[str]] = []
-    outbox = Outbox("ops", way, MANY, clock, metrics, tmp_path, on_settled=settled.append)
-    running = asyncio.create_task(outbox.run())
+    outbox = Outbox("ops", transport, HIGH_LIMIT, clock, metrics, tmp_path, on_settled=settled.append)
+    task = asyncio.create_task(outbox.run())
     outbox.put(message(clock, "one"))
-    await eventually_async(lambda: way.asked)
+    await eventually_async(lambda: transport.attempts)
     assert settled == [frozenset({"one"})], "one address has it, so no other node needs to send it"
     outbox.put(message(clock, "two"))  # a new message triggers an immediate retry
-    await eventually_async(lambda: len(way.asked) > 2)
-    running.cancel()
+    await eventually_async(lambda: len(transport.attempts) > 2)
+    task.cancel()
     await outbox.close()
-    assert way.asked == [frozenset(), frozenset({"here"}), frozenset()]
-    told = metrics.exposition(document())[0].decode()
+    assert transport.attempts == [frozenset(), frozenset({"here"}), frozenset()]
+    exposition = metrics.exposition(document())[0].decode()
     for line in ('sent_total{channel="ops"} 2.0', 'failed_total{channel="ops"} 1.0', 'waiting{channel="ops"} 0.0'):
-        assert f"quorate_notifications_{line}" in told
+        assert f"quorate_notifications_{line}" in exposition

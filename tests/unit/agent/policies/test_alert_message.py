@@ -13,13 +13,13 @@ FIRING = {"status": "firing", "labels": {"alertname": "DiskFull", "instance": "p
 
 
 def body(**changes: object) -> bytes:
-    said = {"version": "4", "status": "firing", "receiver": "quorate", "externalURL": "http://a:9093", "alerts": [FIRING], **changes}
-    return json.dumps(said).encode()
+    payload = {"version": "4", "status": "firing", "receiver": "quorate", "externalURL": "http://a:9093", "alerts": [FIRING], **changes}
+    return json.dumps(payload).encode()
 
 
-def test_each_alert_has_its_own_status_and_new_fields_are_passed_over() -> None:
-    over = {**FIRING, "status": "resolved", "new_in_0_40": [1]}
-    message = parse_message(body(alerts=[FIRING, over], routeLabels={"a": "b"}, truncatedAlerts=0))
+def test_each_alert_has_its_own_status_and_unknown_fields_are_ignored() -> None:
+    resolved = {**FIRING, "status": "resolved", "new_in_0_40": [1]}
+    message = parse_message(body(alerts=[FIRING, resolved], routeLabels={"a": "b"}, truncatedAlerts=0))
     assert [alert.is_firing for alert in message.alerts] == [True, False]
     assert message.alerts[0] == Alert({"alertname": "DiskFull", "instance": "pg1:9100"}, is_firing=True)
     assert (message.alerts[0].name, message.is_truncated) == ("DiskFull", False)
@@ -30,7 +30,7 @@ def test_grafanas_payload_is_read_like_alertmanagers() -> None:
     assert parse_message(grafana) == parse_message(body())
 
 
-def test_what_was_cut_is_known_to_be() -> None:
+def test_truncated_message_is_flagged() -> None:
     assert parse_message(body(truncatedAlerts=3)).is_truncated
 
 
@@ -55,7 +55,7 @@ def test_no_alert_and_no_label_is_truncated() -> None:
     ],
     ids=range(9),
 )
-def test_something_else_is_refused_in_one_sentence(text: bytes, sentence: str) -> None:
+def test_invalid_payload_is_rejected_with_the_reason(text: bytes, sentence: str) -> None:
     with pytest.raises(BadMessage, match=sentence):
         parse_message(text)
 
@@ -63,13 +63,13 @@ def test_something_else_is_refused_in_one_sentence(text: bytes, sentence: str) -
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.text(max_size=5),
-        lambda of: (
-            st.lists(of, max_size=3)
-            | st.dictionaries(st.sampled_from(["alerts", "labels", "status", "version", "truncatedAlerts"]), of, max_size=4)
+        lambda children: (
+            st.lists(children, max_size=3)
+            | st.dictionaries(st.sampled_from(["alerts", "labels", "status", "version", "truncatedAlerts"]), children, max_size=4)
         ),
         max_leaves=12,
     )
 )
-def test_any_json_is_a_message_or_refused(said: object) -> None:
+def test_any_json_is_either_parsed_or_rejected(payload: object) -> None:
     with suppress(BadMessage):
-        assert parse_message(json.dumps(said).encode()).alerts is not None
+        assert parse_message(json.dumps(payload).encode()).alerts is not None

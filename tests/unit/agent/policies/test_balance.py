@@ -9,18 +9,18 @@ def up(for_s=9999, nodes=1):
     return SideState(is_healthy=True, duration_s=for_s, capacity=nodes)
 
 
-def east_weights(*moments):
+def east_weights(*health_pairs):
     weights = {}
     recovering = frozenset()
-    found = []
-    for east, west in moments:
+    east_history = []
+    for east, west in health_pairs:
         weights, recovering = balanced_weights({"east": east, "west": west}, weights, recovering, 60)
         assert sum(weights.values()) == 100
-        found.append(weights["east"])
-    return found
+        east_history.append(weights["east"])
+    return east_history
 
 
-def test_a_side_leaves_at_once_and_returns_in_three_steps():
+def test_unhealthy_side_drops_to_0_at_once_and_returns_in_three_steps():
     assert east_weights(*((east, UP) for east in (up(1), DOWN, up(59), up(60), up(120), up(180), up(1)))) == [50, 0, 0, 25, 40, 50, 50]
 
 
@@ -28,7 +28,7 @@ def test_a_side_that_flaps_stays_at_0():
     assert east_weights(*((east, UP) for east in (DOWN, up(20)) * 5)) == [0] * 10
 
 
-def test_the_weights_stay_unless_one_side_is_healthy_and_the_other_is_known():
+def test_weights_change_only_if_one_side_is_healthy_and_the_other_is_known():
     assert east_weights((UP, DOWN), (DOWN, DOWN), (DOWN, UNKNOWN), (UNKNOWN, UP), (DOWN, up(1)), (up(1), up(2))) == [
         100,
         100,
@@ -39,6 +39,6 @@ def test_the_weights_stay_unless_one_side_is_healthy_and_the_other_is_known():
     ]
 
 
-def test_weights_follow_nodes_in_changes_of_at_least_10_points():
+def test_weights_follow_node_counts_in_steps_of_at_least_10_points():
     nodes = ((5, 5), (6, 5), (8, 2), (None, 2), (1, 300), (0, 300), (0, 0), (1, 30))
     assert east_weights(*((up(nodes=east), up(nodes=west)) for east, west in nodes)) == [50, 50, 80, 80, 1, 0, 0, 3]

@@ -7,12 +7,12 @@ from agent.policies.canary import Comparison, Counts, Margins, binomial_tail, is
 MARGINS = Margins(errors=0.01, slow=0.05)
 
 
-def compared(new, old):
+def comparison(new, old):
     return Comparison(Counts(*new), Counts(*old))
 
 
 @pytest.mark.parametrize(
-    ("new", "old", "found"),
+    ("new", "old", "expected"),
     [
         ((10, 1), (190, 0), ""),
         ((4, 4), (76, 0), ""),  # too few errors
@@ -27,26 +27,26 @@ def compared(new, old):
         ((20, 30), (400, 0), "errors"),  # Prometheus extrapolates each query by itself
     ],
 )
-def test_only_a_significant_excess_is_a_regression(new, old, found):
-    assert regression(compared(new, old), MARGINS) == found
+def test_only_a_significant_excess_is_a_regression(new, old, expected):
+    assert regression(comparison(new, old), MARGINS) == expected
 
 
 def test_latency_is_ignored_where_it_is_not_measured():
-    assert regression(compared((50, 0, 40), (950, 0, 10)), Margins(0.01, None)) == ""
+    assert regression(comparison((50, 0, 40), (950, 0, 10)), Margins(0.01, None)) == ""
 
 
-@pytest.mark.parametrize(("least", "trials", "probability"), [(5, 5, 0.05), (9, 11, 0.5), (61, 62, 0.504), (40, 400, 0.05)])
-def test_the_tail_equals_the_exact_sum(least, trials, probability):
-    exact = sum(math.comb(trials, k) * probability**k * (1 - probability) ** (trials - k) for k in range(least, trials + 1))
-    assert binomial_tail(least, trials, probability) == pytest.approx(exact, rel=1e-6)
+@pytest.mark.parametrize(("at_least", "trials", "probability"), [(5, 5, 0.05), (9, 11, 0.5), (61, 62, 0.504), (40, 400, 0.05)])
+def test_binomial_tail_equals_the_exact_sum(at_least, trials, probability):
+    exact = sum(math.comb(trials, k) * probability**k * (1 - probability) ** (trials - k) for k in range(at_least, trials + 1))
+    assert binomial_tail(at_least, trials, probability) == pytest.approx(exact, rel=1e-6)
 
 
-def test_268_clean_requests_are_proof_and_no_traffic_is_not():
-    assert [is_proven(compared((n, 0), (300, 0)), MARGINS) for n in (0, 267, 268)] == [False, False, True]
-    assert not is_proven(compared((5000, 0), (0, 0)), MARGINS)
-    assert [requests_for_proof(compared((n, 0), (n, 0)), MARGINS) for n in (0, 100)] == [268, 268]
-    assert requests_for_proof(compared((100, 3), (100, 0)), MARGINS) is None
+def test_268_clean_requests_prove_a_version_but_no_traffic_does_not():
+    assert [is_proven(comparison((n, 0), (300, 0)), MARGINS) for n in (0, 267, 268)] == [False, False, True]
+    assert not is_proven(comparison((5000, 0), (0, 0)), MARGINS)
+    assert [requests_for_proof(comparison((n, 0), (n, 0)), MARGINS) for n in (0, 100)] == [268, 268]
+    assert requests_for_proof(comparison((100, 3), (100, 0)), MARGINS) is None
 
 
-def test_a_reset_of_the_counters_counts_nothing():
+def test_counter_reset_counts_as_no_requests():
     assert (Counts(12, 3, 1).since(Counts(10, 1, 1)), Counts(4, 4, 0).since(Counts(10, 1, 1))) == (Counts(2, 2, 0), Counts())

@@ -12,7 +12,7 @@ LABELS = {"alertname": "DiskFull", "instance": "pg1:9100", "mountpoint": "/var/l
 
 
 @pytest.mark.parametrize(
-    ("text", "holds"),
+    ("text", "expected"),
     [
         ("alertname=DiskFull", True),
         ('alertname = "DiskFull"', True),
@@ -26,16 +26,16 @@ LABELS = {"alertname": "DiskFull", "instance": "pg1:9100", "mountpoint": "/var/l
         ("severity=~critical|", True),
     ],
 )
-def test_as_in_alertmanagers_routes(text: str, holds: bool) -> None:
-    assert parse_matcher(text).matches(LABELS) is holds
+def test_matcher_behaves_as_in_alertmanager_routes(text: str, expected: bool) -> None:
+    assert parse_matcher(text).matches(LABELS) is expected
 
 
-def test_quotes_and_escapes() -> None:
+def test_quotes_and_escapes_are_parsed() -> None:
     assert parse_matcher(r'"a b"="say \"x\"\n"') == Matcher("a b", "=", 'say "x"\n')
 
 
 @pytest.mark.parametrize("text", ["", "alertname", "=x", "a==~", 'a="x', "a=~(", "a b=c", "{a=b}", "a=" + "x" * MAX_LENGTH])
-def test_what_is_no_matcher(text: str) -> None:
+def test_invalid_matcher_is_rejected(text: str) -> None:
     if text == "a==~":
         assert parse_matcher(text) == Matcher("a", "=", "=~")
         return
@@ -43,7 +43,7 @@ def test_what_is_no_matcher(text: str) -> None:
         parse_matcher(text)
 
 
-def test_all_must_hold() -> None:
+def test_all_matchers_must_match() -> None:
     matchers = (parse_matcher("alertname=DiskFull"), parse_matcher("instance=~pg1.*"))
     assert match_all(matchers, LABELS)
     assert not match_all(matchers, {**LABELS, "instance": "pg2:9100"})
@@ -51,6 +51,6 @@ def test_all_must_hold() -> None:
 
 
 @given(st.text(max_size=60))
-def test_garbage_is_refused_or_a_matcher(text: str) -> None:
+def test_any_text_is_either_parsed_or_rejected(text: str) -> None:
     with suppress(BadMatcher):
         parse_matcher(text).matches(LABELS)

@@ -23,86 +23,86 @@ from agent.toolkit.instant import NANOSECONDS, Instant
 
 NOW = Instant(10**6 * NANOSECONDS, 10**6 * NANOSECONDS)
 SPEC = RemediationSpec("shop-hangs", (), 2, {"shop": 2}, ("spare",), Mode.ACT, settle_s=60, cooldown_s=900, budget=Budget(3, 86400))
-SEEN = Evidence(is_active=True, unhealthy={"shop": frozenset({"pg1", "pg2"})}, healthy=frozenset({"spare"}))
+EVIDENCE = Evidence(is_active=True, unhealthy={"shop": frozenset({"pg1", "pg2"})}, healthy=frozenset({"spare"}))
 RUN = Run("edge1", NOW.after(-5))
-CASE = RemediationInput(SPEC, Limits(), RUN, SEEN, NOW)
+CASE = RemediationInput(SPEC, Limits(), RUN, EVIDENCE, NOW)
 
 
-def past(ago_s: float, *, helped: bool | None = True, node: str = "edge1", name: str = "shop-hangs") -> PastRun:
+def past_run(ago_s: float, *, helped: bool | None = True, node: str = "edge1", name: str = "shop-hangs") -> PastRun:
     return PastRun(name, node, NOW.after(-ago_s), helped)
 
 
-def seen(**changes: object) -> RemediationInput:
-    return replace(CASE, evidence=replace(SEEN, **changes))  # type: ignore[arg-type]
+def with_evidence(**changes: object) -> RemediationInput:
+    return replace(CASE, evidence=replace(EVIDENCE, **changes))  # type: ignore[arg-type]
 
 
-def spec(**changes: object) -> RemediationInput:
+def with_spec(**changes: object) -> RemediationInput:
     return replace(CASE, spec=replace(SPEC, **changes))  # type: ignore[arg-type]
 
 
-def ran(**changes: object) -> RemediationInput:
+def with_run(**changes: object) -> RemediationInput:
     return replace(CASE, run=replace(RUN, **changes))  # type: ignore[arg-type]
 
 
-def test_when_everything_holds_it_begins() -> None:
+def test_remediation_starts_when_every_condition_is_met() -> None:
     assert evaluate(CASE)[0] is Verdict.BEGIN
 
 
 @pytest.mark.parametrize(
-    ("case", "verdict", "words"),
+    ("case", "verdict", "fragment"),
     [
-        (seen(is_active=False), Verdict.OVER, "resolved"),
-        (seen(is_suppressed=True), Verdict.OVER, "silenced"),
-        (seen(is_active=None), Verdict.WAIT, "no Alertmanager"),
-        (seen(unhealthy={"shop": frozenset({"pg1"})}), Verdict.WAIT, "to confirm that shop"),
-        (seen(healthy=frozenset()), Verdict.WAIT, "spare is not healthy"),
-        (seen(busy_reason="main is paused"), Verdict.WAIT, "main is paused"),
-        (seen(running_steps=1), Verdict.WAIT, "another run"),
-        (seen(alerting_nodes=2), Verdict.GIVE_UP, "2 nodes"),
-        (seen(past_runs=(past(100),)), Verdict.WAIT, "800 s"),
-        (seen(past_runs=(past(1000),)), Verdict.BEGIN, ""),
-        (seen(past_runs=(past(1000, helped=False),)), Verdict.WAIT, "800 s"),
-        (seen(past_runs=(past(100, node="pg1"),)), Verdict.BEGIN, ""),
-        (seen(past_runs=tuple(past(20000 + n) for n in range(3))), Verdict.GIVE_UP, "budget of 3 runs"),
-        (seen(past_runs=tuple(past(90000 + n) for n in range(9))), Verdict.BEGIN, ""),
-        (seen(past_runs=tuple(past(9000, name=f"r{n}") for n in range(6))), Verdict.GIVE_UP, "budget of 6 runs"),
-        (spec(mode=Mode.DRY_RUN), Verdict.DRY_RUN, "would start"),
-        (spec(mode=Mode.ASK), Verdict.ASK, "approval"),
-        (spec(confirm={"shop": TARGET_NODE}), Verdict.WAIT, "to confirm that shop"),
-        (ran(arrived_at=NOW.after(-601)), Verdict.GIVE_UP, "600 s"),
-        (replace(seen(unhealthy={}), run=replace(RUN, arrived_at=NOW.after(-601))), Verdict.OVER, "too few nodes"),
-        (ran(next_step=1, step_ended_at=NOW.after(-10)), Verdict.WAIT, "take effect"),
-        (ran(next_step=1, step_ended_at=NOW.after(-61), arrived_at=NOW.after(-900)), Verdict.BEGIN, ""),
-        (ran(next_step=2, step_ended_at=NOW.after(-61)), Verdict.GIVE_UP, "no step"),
+        (with_evidence(is_active=False), Verdict.OVER, "resolved"),
+        (with_evidence(is_suppressed=True), Verdict.OVER, "silenced"),
+        (with_evidence(is_active=None), Verdict.WAIT, "no Alertmanager"),
+        (with_evidence(unhealthy={"shop": frozenset({"pg1"})}), Verdict.WAIT, "to confirm that shop"),
+        (with_evidence(healthy=frozenset()), Verdict.WAIT, "spare is not healthy"),
+        (with_evidence(busy_reason="main is paused"), Verdict.WAIT, "main is paused"),
+        (with_evidence(running_steps=1), Verdict.WAIT, "another run"),
+        (with_evidence(alerting_nodes=2), Verdict.GIVE_UP, "2 nodes"),
+        (with_evidence(past_runs=(past_run(100),)), Verdict.WAIT, "800 s"),
+        (with_evidence(past_runs=(past_run(1000),)), Verdict.BEGIN, ""),
+        (with_evidence(past_runs=(past_run(1000, helped=False),)), Verdict.WAIT, "800 s"),
+        (with_evidence(past_runs=(past_run(100, node="pg1"),)), Verdict.BEGIN, ""),
+        (with_evidence(past_runs=tuple(past_run(20000 + n) for n in range(3))), Verdict.GIVE_UP, "budget of 3 runs"),
+        (with_evidence(past_runs=tuple(past_run(90000 + n) for n in range(9))), Verdict.BEGIN, ""),
+        (with_evidence(past_runs=tuple(past_run(9000, name=f"r{n}") for n in range(6))), Verdict.GIVE_UP, "budget of 6 runs"),
+        (with_spec(mode=Mode.DRY_RUN), Verdict.DRY_RUN, "would start"),
+        (with_spec(mode=Mode.ASK), Verdict.ASK, "approval"),
+        (with_spec(confirm={"shop": TARGET_NODE}), Verdict.WAIT, "to confirm that shop"),
+        (with_run(arrived_at=NOW.after(-601)), Verdict.GIVE_UP, "600 s"),
+        (replace(with_evidence(unhealthy={}), run=replace(RUN, arrived_at=NOW.after(-601))), Verdict.OVER, "too few nodes"),
+        (with_run(next_step=1, step_ended_at=NOW.after(-10)), Verdict.WAIT, "take effect"),
+        (with_run(next_step=1, step_ended_at=NOW.after(-61), arrived_at=NOW.after(-900)), Verdict.BEGIN, ""),
+        (with_run(next_step=2, step_ended_at=NOW.after(-61)), Verdict.GIVE_UP, "no step"),
     ],
 )
-def test_one_thing_that_is_not_so_decides(case: RemediationInput, verdict: Verdict, words: str) -> None:
-    said = evaluate(case)
-    assert said[0] is verdict
-    assert words in said[1]
+def test_each_unmet_condition_gives_its_verdict_and_reason(case: RemediationInput, verdict: Verdict, fragment: str) -> None:
+    result = evaluate(case)
+    assert result[0] is verdict
+    assert fragment in result[1]
 
 
-def test_after_a_step_a_check_that_is_well_again_means_that_it_helped() -> None:
-    after = ran(next_step=1, step_ended_at=NOW.after(-61))
-    well = {"shop": frozenset({"pg1"})}
-    assert evaluate(replace(after, evidence=replace(SEEN, unhealthy={}, passing=well))) == (Verdict.HELPED, "shop is healthy again")
-    assert evaluate(replace(after, evidence=replace(SEEN, is_active=False)))[0] is Verdict.HELPED
-    assert evaluate(replace(after, evidence=replace(SEEN, unhealthy={})))[0] is Verdict.WAIT, "no node reports it as healthy"
-    there = replace(SPEC, confirm={"shop": TARGET_NODE})
+def test_step_has_helped_if_the_check_is_healthy_again() -> None:
+    after = with_run(next_step=1, step_ended_at=NOW.after(-61))
+    healthy = {"shop": frozenset({"pg1"})}
+    assert evaluate(replace(after, evidence=replace(EVIDENCE, unhealthy={}, passing=healthy))) == (Verdict.HELPED, "shop is healthy again")
+    assert evaluate(replace(after, evidence=replace(EVIDENCE, is_active=False)))[0] is Verdict.HELPED
+    assert evaluate(replace(after, evidence=replace(EVIDENCE, unhealthy={})))[0] is Verdict.WAIT, "no node reports it as healthy"
+    on_target = replace(SPEC, confirm={"shop": TARGET_NODE})
     assert (
-        evaluate(replace(after, spec=there, evidence=replace(SEEN, unhealthy=well, passing={"shop": frozenset({"edge1"})})))[0]
+        evaluate(replace(after, spec=on_target, evidence=replace(EVIDENCE, unhealthy=healthy, passing={"shop": frozenset({"edge1"})})))[0]
         is Verdict.HELPED
     )
     late = replace(after, run=replace(after.run, step_ended_at=NOW.after(-661)))
-    assert evaluate(replace(late, evidence=replace(SEEN, unhealthy={}))) == (
+    assert evaluate(replace(late, evidence=replace(EVIDENCE, unhealthy={}))) == (
         Verdict.GIVE_UP,
         "cannot determine whether the last step fixed the problem",
     )
 
 
-def test_a_person_who_agreed_lets_it_begin() -> None:
-    asked = spec(mode=Mode.ASK)
-    assert evaluate(replace(asked, run=replace(RUN, is_approved=True)))[0] is Verdict.BEGIN
+def test_approved_remediation_starts() -> None:
+    needs_approval = with_spec(mode=Mode.ASK)
+    assert evaluate(replace(needs_approval, run=replace(RUN, is_approved=True)))[0] is Verdict.BEGIN
 
 
 @given(
@@ -114,7 +114,7 @@ def test_a_person_who_agreed_lets_it_begin() -> None:
     runs=st.lists(st.floats(0, 2e5), max_size=8),
     mode=st.sampled_from(Mode),
 )
-def test_nothing_begins_in_doubt(
+def test_remediation_never_starts_unless_every_condition_is_met(
     active: bool | None, nodes: set[str], spare: bool, others: int, under_way: int, runs: list[float], mode: Mode
 ) -> None:
     evidence = Evidence(
@@ -123,7 +123,7 @@ def test_nothing_begins_in_doubt(
         healthy=frozenset({"spare"} if spare else ()),
         alerting_nodes=others,
         running_steps=under_way,
-        past_runs=tuple(past(ago_s) for ago_s in runs),
+        past_runs=tuple(past_run(ago_s) for ago_s in runs),
     )
     verdict, sentence = evaluate(RemediationInput(replace(SPEC, mode=mode), Limits(), RUN, evidence, NOW))
     assert sentence

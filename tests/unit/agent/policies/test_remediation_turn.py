@@ -6,7 +6,7 @@ from agent.policies.remediation_turn import StepAssignment, StepKind, assign_ste
 
 
 @pytest.mark.parametrize(
-    ("way", "living", "turn"),
+    ("step_kind", "reachable", "expected"),
     [
         (StepKind.RESTART, {"edge1", "pg1"}, StepAssignment("edge1")),
         (StepKind.COMMAND, {"pg2", "pg1"}, StepAssignment("pg1", is_skipped=True)),
@@ -20,5 +20,7 @@ from agent.policies.remediation_turn import StepAssignment, StepKind, assign_ste
         (StepKind.RESTART, set(), StepAssignment(None, is_skipped=True)),
     ],
 )
-def test_whose_turn_it_is(way: StepKind | None, living: set[str], turn: StepAssignment) -> None:
-    assert assign_step(way, "edge1", living, {"edge1", "pg1", "pg2"}) == turn
+def test_node_that_runs_a_step_depends_on_its_kind_and_on_reachability(
+    step_kind: StepKind | None, reachable: set[str], expected: StepAssignment
+) -> None:
+    assert assign_step(step_kind, "edge1", reachable, {"edge1", "pg1", "pg2"}) == expected

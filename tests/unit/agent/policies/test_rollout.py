@@ -9,10 +9,10 @@ from agent.policies.rollout import Outcome, StepRules, StepView, evaluate_drain,
 
 RULES = StepRules("green", "blue", 25, hold_s=300, patience_s=3600, margins=Margins(0.01, None, 0.1))
 CLEAN = StepView(310, 300, counts=Comparison(Counts(100), Counts(300)))
-BAD = Comparison(Counts(100, 50), Counts(300))
-SHORT = Comparison(Counts(660, by_weight=660), Counts(3000, by_weight=3000))
-EVEN = Comparison(Counts(200, by_weight=200), Counts(600, by_weight=600))
-SILENT = {"edge2": "no report from its agent"}
+MANY_ERRORS = Comparison(Counts(100, 50), Counts(300))
+TOO_FEW_REQUESTS = Comparison(Counts(660, by_weight=660), Counts(3000, by_weight=3000))
+BALANCED = Comparison(Counts(200, by_weight=200), Counts(600, by_weight=600))
+UNCONFIRMED = {"edge2": "no report from its agent"}
 
 
 @pytest.mark.parametrize(
@@ -28,17 +28,17 @@ SILENT = {"edge2": "no report from its agent"}
         ({}, {"counts": None}, Outcome.WAIT),
         ({}, {"counts_problem": "edge2: no metrics"}, Outcome.WAIT),
         ({"margins": None}, {"counts": None}, Outcome.PASS),
-        ({}, {"counts": BAD, "held_s": 2}, Outcome.ROLL_BACK),
-        ({}, {"counts": BAD, "counts_problem": "edge2: no metrics"}, Outcome.ROLL_BACK),
-        ({}, {"counts": Comparison(Counts(9000, 50), Counts(27000)), "recent": BAD}, Outcome.ROLL_BACK),
+        ({}, {"counts": MANY_ERRORS, "held_s": 2}, Outcome.ROLL_BACK),
+        ({}, {"counts": MANY_ERRORS, "counts_problem": "edge2: no metrics"}, Outcome.ROLL_BACK),
+        ({}, {"counts": Comparison(Counts(9000, 50), Counts(27000)), "recent": MANY_ERRORS}, Outcome.ROLL_BACK),
         ({"margins": None}, {"is_new_healthy": False}, Outcome.ROLL_BACK),
         ({}, {"is_new_healthy": None}, Outcome.WAIT),
         ({}, {"is_old_healthy": False}, Outcome.WAIT),
         ({"percent": 100}, {"is_old_healthy": False}, Outcome.PASS),
         ({}, {"is_old_healthy": False, "is_new_healthy": False}, Outcome.WAIT),
-        ({}, {"is_old_healthy": False, "counts": BAD, "elapsed_s": 3600}, Outcome.ROLL_BACK),
-        ({}, {"unconfirmed": SILENT, "unconfirmed_s": 29}, Outcome.WAIT),
-        ({}, {"unconfirmed": SILENT, "unconfirmed_s": 30}, Outcome.ROLL_BACK),
+        ({}, {"is_old_healthy": False, "counts": MANY_ERRORS, "elapsed_s": 3600}, Outcome.ROLL_BACK),
+        ({}, {"unconfirmed": UNCONFIRMED, "unconfirmed_s": 29}, Outcome.WAIT),
+        ({}, {"unconfirmed": UNCONFIRMED, "unconfirmed_s": 30}, Outcome.ROLL_BACK),
         ({}, {"fallen_back": ("edge1",)}, Outcome.ROLL_BACK),
         ({}, {"new_down": "edge1: no server is up", "held_s": 0}, Outcome.ROLL_BACK),
         ({}, {"counts": Comparison(Counts(20, client_errors=20), Counts(60))}, Outcome.ROLL_BACK),
@@ -46,16 +46,16 @@ SILENT = {"edge2": "no report from its agent"}
         ({}, {"counts": Comparison(Counts(20, client_errors=7), Counts(60, client_errors=12))}, Outcome.PASS),
         ({}, {"counts": Comparison(Counts(900, 900), Counts(2700, 2700))}, Outcome.WAIT),
         ({}, {"counts": Comparison(Counts(900, client_errors=900), Counts(2700, client_errors=2700))}, Outcome.WAIT),
-        ({}, {"counts": SHORT}, Outcome.ROLL_BACK),
-        ({}, {"counts": SHORT, "recent": SHORT, "held_s": 120}, Outcome.ROLL_BACK),
-        ({}, {"counts": SHORT, "held_s": 30}, Outcome.WAIT),  # long polls have not returned yet
-        ({}, {"counts": SHORT, "recent": EVEN}, Outcome.PASS),
+        ({}, {"counts": TOO_FEW_REQUESTS}, Outcome.ROLL_BACK),
+        ({}, {"counts": TOO_FEW_REQUESTS, "recent": TOO_FEW_REQUESTS, "held_s": 120}, Outcome.ROLL_BACK),
+        ({}, {"counts": TOO_FEW_REQUESTS, "held_s": 30}, Outcome.WAIT),  # long polls have not returned yet
+        ({}, {"counts": TOO_FEW_REQUESTS, "recent": BALANCED}, Outcome.PASS),
         ({}, {"counts": Comparison(Counts(660), Counts(3000))}, Outcome.PASS),  # sticky clients
         ({"percent": 100}, {"silent_s": 100}, Outcome.WAIT),
         ({"percent": 100}, {"silent_s": 30}, Outcome.PASS),
     ],
 )
-def test_a_step_is_judged(rules, view, outcome):
+def test_step_passes_waits_or_rolls_back_as_expected(rules, view, outcome):
     assert evaluate_step(replace(RULES, **rules), replace(CLEAN, **view)).outcome is outcome
 
 
@@ -65,9 +65,9 @@ def test_a_step_is_judged(rules, view, outcome):
         ({"held_s": 29}, Outcome.WAIT),
         ({"held_s": 1, "open_requests": 0}, Outcome.PASS),
         ({"open_requests": 20}, Outcome.PASS),
-        ({"unconfirmed": SILENT}, Outcome.WAIT),
-        ({"counts": BAD}, Outcome.ROLL_BACK),
-        ({"counts": BAD, "is_old_healthy": False}, Outcome.WAIT),
+        ({"unconfirmed": UNCONFIRMED}, Outcome.WAIT),
+        ({"counts": MANY_ERRORS}, Outcome.ROLL_BACK),
+        ({"counts": MANY_ERRORS, "is_old_healthy": False}, Outcome.WAIT),
     ],
 )
 def test_the_drain_never_passes_while_the_new_side_fails(view, outcome):
@@ -88,7 +88,7 @@ def test_simulated_small_samples_of_a_good_version_are_rarely_rolled_back(percen
 
     def is_rolled_back():
         new = random.binomial(5, percent / 100, 100)
-        views = (StepView(300, 300, counts=each) for each in map(Comparison, counts(new), counts(5 - new)))
+        views = (StepView(300, 300, counts=comparison) for comparison in map(Comparison, counts(new), counts(5 - new)))
         return any(evaluate_step(rules, view).outcome is Outcome.ROLL_BACK for view in views)
 
     assert sum(is_rolled_back() for _ in range(1000)) <= 3
@@ -98,14 +98,14 @@ TICK_S = 2
 RUNS = 200
 
 
-def simulated_step(random, rules, rate, errors, outage, began_s):
+def simulated_step(random, rules, rate, errors, outage, started_s):
     """Return the outcome and the duration of one step. During `outage`, both sides fail every request."""
     times = np.arange(TICK_S, rules.patience_s + 1, TICK_S)
-    is_out = (outage[0] < began_s + times) & (began_s + times <= outage[1])
+    is_in_outage = (outage[0] < started_s + times) & (started_s + times <= outage[1])
     totals = []
     for share, error_rate in zip((rules.percent / 100, 1 - rules.percent / 100), errors, strict=True):
         requests = random.poisson(rate * share * TICK_S, len(times))
-        totals += [requests.cumsum().tolist(), random.binomial(requests, np.where(is_out, 1.0, error_rate)).cumsum().tolist()]
+        totals += [requests.cumsum().tolist(), random.binomial(requests, np.where(is_in_outage, 1.0, error_rate)).cumsum().tolist()]
     last_minute = deque(maxlen=60 // TICK_S)
     for elapsed_s, *numbers in zip(times.tolist(), *totals, strict=True):
         now = Comparison(Counts(*numbers[:2]), Counts(*numbers[2:]))
@@ -122,15 +122,15 @@ def simulated_step(random, rules, rate, errors, outage, began_s):
     raise AssertionError("the step has no outcome after its timeout")
 
 
-def passes(random, rate, errors, has_outage):
+def rollout_passes(random, rate, errors, has_outage):
     outage_s = random.uniform(0, 890)
-    began_s = 0
+    started_s = 0
     for percent in (5, 25, 50):
         rules = replace(RULES, percent=percent, needs_proof=percent == 50)
-        outcome, took_s = simulated_step(random, rules, rate, errors, (outage_s, outage_s + 10 * has_outage), began_s)
+        outcome, duration_s = simulated_step(random, rules, rate, errors, (outage_s, outage_s + 10 * has_outage), started_s)
         if outcome is not Outcome.PASS:
             return False
-        began_s += took_s
+        started_s += duration_s
     return True
 
 
@@ -148,6 +148,6 @@ def passes(random, rate, errors, has_outage):
 )
 def test_simulated_rollouts_pass_as_often_as_documented(errors, has_outage, expected):
     random = np.random.default_rng(34)
-    found = tuple(100 * sum(passes(random, rate, errors, has_outage) for _ in range(RUNS)) / RUNS for rate in (0.5, 5, 50))
-    print(found)  # noqa: T201 - with -s, for docs/measurements.md
-    assert found == pytest.approx(expected, abs=10)
+    pass_rates = tuple(100 * sum(rollout_passes(random, rate, errors, has_outage) for _ in range(RUNS)) / RUNS for rate in (0.5, 5, 50))
+    print(pass_rates)  # noqa: T201 - with -s, for docs/measurements.md
+    assert pass_rates == pytest.approx(expected, abs=10)

@@ -21,31 +21,31 @@ CANARY = CoordinatorState(TrafficRecord(4, "blue", QUARTER, "j1", is_provisional
 ON_GREEN = CoordinatorState(TrafficRecord(7, "green", GREEN), highest_serial=7)
 
 
-def following(shared, spec=SPEC):
+def state_after(shared, spec=SPEC):
     return next_state(spec, SplitState(), shared, HEALTHY, 0)
 
 
-def blue_is(health):
+def with_blue_health(health):
     return HEALTHY | {"blue": SideState(health)}
 
 
-def test_start_applies_only_once_the_coordinator_has_said_that_there_is_no_record():
-    assert (following(None).weights, following(CoordinatorState()).weights) == ({}, BLUE)
-    assert following(CoordinatorState(highest_serial=7)).weights == {}
+def test_initial_weights_apply_only_once_the_coordinator_shows_no_record():
+    assert (state_after(None).weights, state_after(CoordinatorState()).weights) == ({}, BLUE)
+    assert state_after(CoordinatorState(highest_serial=7)).weights == {}
 
 
 @pytest.mark.parametrize(
     "shared", [None, CoordinatorState(), CoordinatorState(TrafficRecord(3, "blue", BLUE))], ids=["down", "emptied", "restored"]
 )
 def test_the_weights_on_disk_outlast_the_coordinator(shared):
-    state = following(ON_GREEN)
+    state = state_after(ON_GREEN)
     assert next_state(SPEC, state, shared, HEALTHY, 1000) == state
     assert shared is None or record_problem(SPEC, state, shared)
 
 
 def test_weights_for_other_sides_are_not_applied():
     renamed = SplitSpec(("blue", "red"), "blue")
-    assert next_state(renamed, following(ON_GREEN), ON_GREEN, HEALTHY, 0).weights == {}
+    assert next_state(renamed, state_after(ON_GREEN), ON_GREEN, HEALTHY, 0).weights == {}
     assert record_problem(renamed, SplitState(), ON_GREEN)
 
 
@@ -54,14 +54,14 @@ def test_weights_for_other_sides_are_not_applied():
     [("blue", {"blue": 0, "green": 0}), ("blue", {"blue": 101, "green": -1}), ("blue", {"blue": 50, "green; x": 50}), ("red", BLUE)],
 )
 def test_invalid_stored_weights_are_reported_and_never_reach_a_proxy(active, weights):
-    state = following(ON_GREEN)
+    state = state_after(ON_GREEN)
     shared = CoordinatorState(TrafficRecord(8, active, weights))
     assert next_state(SPEC, state, shared, HEALTHY, 0) == state
     assert record_problem(SPEC, state, shared)
 
 
 def test_a_node_falls_back_after_30_s_and_never_follows_that_rollout_again():
-    state = following(CANARY)
+    state = state_after(CANARY)
     assert next_state(SPEC, state, CANARY, HEALTHY, 29.9).weights == QUARTER
     state = next_state(SPEC, state, CANARY, HEALTHY, 30)
     later = replace(CANARY, record=replace(CANARY.record, serial=5, weights=GREEN))
@@ -71,23 +71,23 @@ def test_a_node_falls_back_after_30_s_and_never_follows_that_rollout_again():
 
 
 def test_the_weights_of_a_rollout_that_has_ended_are_withdrawn_at_once():
-    assert following(replace(CANARY, open_job="")).weights == BLUE
+    assert state_after(replace(CANARY, open_job="")).weights == BLUE
 
 
 @pytest.mark.parametrize(("health", "silent_s", "weights"), [(False, 99, QUARTER), (None, 1, QUARTER), (None, 30, BLUE), (True, 1, BLUE)])
 def test_no_fallback_onto_a_side_that_is_or_may_soon_be_known_as_unhealthy(health, silent_s, weights):
-    assert next_state(SPEC, following(CANARY), replace(CANARY, open_job=""), blue_is(health), silent_s).weights == weights
+    assert next_state(SPEC, state_after(CANARY), replace(CANARY, open_job=""), with_blue_health(health), silent_s).weights == weights
 
 
 def test_an_override_replaces_balance_until_it_is_released():
     spec = replace(SPEC, balance_hold_s=60)
-    state = next_state(spec, following(None, spec), CoordinatorState(TrafficRecord(1, "blue", BLUE)), blue_is(health=False), 0)
+    state = next_state(spec, state_after(None, spec), CoordinatorState(TrafficRecord(1, "blue", BLUE)), with_blue_health(health=False), 0)
     released = CoordinatorState(TrafficRecord(2, "blue", {}))
-    assert (state.weights, next_state(spec, state, released, blue_is(health=False), 0).weights) == (BLUE, GREEN)
+    assert (state.weights, next_state(spec, state, released, with_blue_health(health=False), 0).weights) == (BLUE, GREEN)
 
 
 @pytest.mark.parametrize(
-    ("wanted", "actual", "missing", "given"),
+    ("wanted", "actual", "missing", "expected"),
     [
         (GREEN, QUARTER, ["blue"], GREEN),
         (QUARTER, BLUE, ["green"], BLUE),
@@ -96,8 +96,8 @@ def test_an_override_replaces_balance_until_it_is_released():
         (QUARTER, QUARTER, ["blue", "green"], {}),
     ],
 )
-def test_a_proxy_is_never_given_a_side_that_it_does_not_know(wanted, actual, missing, given):
-    assert routable_weights(wanted, actual, missing) == given
+def test_a_proxy_is_never_given_a_side_that_it_does_not_know(wanted, actual, missing, expected):
+    assert routable_weights(wanted, actual, missing) == expected
 
 
 def test_an_operators_weights_are_completed_or_refused():

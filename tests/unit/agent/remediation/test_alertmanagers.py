@@ -8,16 +8,16 @@ from agent.remediation.alertmanagers import MAX_QUERY_CHARACTERS, OpenAlerts, fe
 from tests.servers.misbehaving import answering
 
 
-def test_what_is_silenced_or_inhibited_is_apart() -> None:
-    said = (
+def test_suppressed_alerts_are_separated_from_active_ones() -> None:
+    body = (
         '[{"labels": {"alertname": "A"}, "status": {"state": "active"}}, {"labels": {"alertname": "B"}, "status": {"state": "suppressed"}}]'
     )
-    assert parse_alerts(said) == OpenAlerts(({"alertname": "A"},), ({"alertname": "B"},))
+    assert parse_alerts(body) == OpenAlerts(({"alertname": "A"},), ({"alertname": "B"},))
     assert parse_alerts("[]") == OpenAlerts(())
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[1]", '[{"labels": {}}]', '[{"status": {"state": "active"}, "labels": []}]', "[" * 9999])
-def test_nonsense_is_no_answer(text: str) -> None:
+def test_malformed_alertmanager_response_gives_none(text: str) -> None:
     assert parse_alerts(text) is None
 
 
@@ -33,5 +33,5 @@ def test_many_remediations_share_few_short_queries() -> None:
 )
 async def test_the_cause_of_a_failure_is_reported(status: int, body: bytes, cause: str) -> None:
     async with answering(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)) as port:
-        found, (failure,) = await fetch_open_alerts(Alerts(alertmanagers=(f"http://127.0.0.1:{port}",)), [[]])
-    assert (found, cause in failure, str(port) in failure) == (None, True, True)
+        alerts, (failure,) = await fetch_open_alerts(Alerts(alertmanagers=(f"http://127.0.0.1:{port}",)), [[]])
+    assert (alerts, cause in failure, str(port) in failure) == (None, True, True)

@@ -16,35 +16,35 @@ SLOW = RemediationSpec("shop-hangs", (parse_matcher("pod=~(a+)+b"),), 1, node="e
 PLAIN = RemediationSpec("disk-full", (parse_matcher("alertname=DiskFull"),), 1, node="edge1")
 
 
-async def test_a_label_on_which_a_pattern_takes_for_ever_costs_its_own_alert_alone() -> None:
+async def test_catastrophic_regex_backtracking_drops_only_the_affected_alert() -> None:
     """Without a time limit, matching the first alert would block the agent until its lease expired."""
     alerts = [{"alertname": "ShopDown", "pod": "a" * 1000}, {"alertname": "ShopDown", "pod": "aab"}, {"alertname": "DiskFull"}]
-    calls = await match_alerts_cooperatively(ShiftedClock(), (SLOW, PLAIN), {}, alerts)
-    assert calls.wanted == {("shop-hangs", "edge1"): "ShopDown", ("disk-full", "edge1"): "DiskFull"}
-    (ignored,) = calls.lost
+    matches = await match_alerts_cooperatively(ShiftedClock(), (SLOW, PLAIN), {}, alerts)
+    assert matches.wanted == {("shop-hangs", "edge1"): "ShopDown", ("disk-full", "edge1"): "DiskFull"}
+    (ignored,) = matches.lost
     assert "ShopDown" in ignored
     assert "`matchers` took too long" in ignored
 
 
-@pytest.mark.parametrize(("each_s", "expected"), [(0.02, 100), (0.0001, 2)], ids=["slow alerts", "quick alerts"])
-async def test_others_get_their_turn_by_the_time_that_alerts_take(each_s: float, expected: int) -> None:
+@pytest.mark.parametrize(("per_alert_s", "expected"), [(0.02, 100), (0.0001, 2)], ids=["slow alerts", "quick alerts"])
+async def test_matching_yields_to_the_event_loop_by_elapsed_time(per_alert_s: float, expected: int) -> None:
     """On a busy agent each loop iteration is slow. Yielding after every alert would make a large request time out."""
-    turns = 0
+    iterations = 0
     now = Instant(0, 0)
 
     def alerts() -> Iterator[dict[str, str]]:
         nonlocal now
         for _ in range(100):
-            now = now.after(each_s)
+            now = now.after(per_alert_s)
             yield {"alertname": "Other"}
 
-    async def renews() -> None:
-        nonlocal turns
+    async def count_iterations() -> None:
+        nonlocal iterations
         while True:
-            turns += 1
+            iterations += 1
             await asyncio.sleep(0)
 
-    task = asyncio.create_task(renews())
+    task = asyncio.create_task(count_iterations())
     await match_alerts_cooperatively(SimpleNamespace(now=lambda: now), (PLAIN,), {}, alerts())
     task.cancel()
-    assert turns == expected
+    assert iterations == expected

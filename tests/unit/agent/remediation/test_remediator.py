@@ -45,10 +45,10 @@ RUN = StoredRun("r1", "Down", 0.0)
 
 
 @dataclass
-class Acting:
+class RemediatingNode:
     """A single node whose check finds its job down, and whose Alertmanager reports the same."""
 
-    folder: Path
+    directory: Path
     clock: ShiftedClock
     store: LocalCoordinator
     audit: EventLog
@@ -67,105 +67,107 @@ class Acting:
     async def has_ended(self, name: str) -> bool:
         return (await self.run(name)).end is not None
 
-    def told(self, kind: EventKind) -> list[str]:
+    def logged(self, kind: EventKind) -> list[str]:
         return [event.sentence for event in self.audit.recent() if event.kind is kind]
 
 
 @asynccontextmanager
-async def acting(folder: Path, step: str, mode: str = "act", firing: str = "Down") -> AsyncIterator[Acting]:
+async def remediating_node(directory: Path, step: str, mode: str = "act", firing: str = "Down") -> AsyncIterator[RemediatingNode]:
     clock = ShiftedClock()
-    store = await LocalCoordinator.open(folder / "s.sqlite", clock)
+    store = await LocalCoordinator.open(directory / "s.sqlite", clock)
     scheduler = Scheduler(clock)
     audit = EventLog(clock, structlog.get_logger())
     gates = GateKeeper("n1", clock, store, scheduler, audit)
-    one = Acting(folder, clock, store, audit, Remediator("n1", clock, store, gates, audit, Groups(clock, store, audit, {}, {})))
+    agent = RemediatingNode(
+        directory, clock, store, audit, Remediator("n1", clock, store, gates, audit, Groups(clock, store, audit, {}, {}))
+    )
     check = ScriptedCheck()
     check.result = Result(Status.UNHEALTHY, "nobody answers")
     await scheduler.reload([scheduled("job", check)])
     scheduler.start()
-    says = json.dumps([{"labels": {"alertname": firing}, "status": {"state": "active"}}])
-    async with answering_http(200, says) as url:
+    alerts_json = json.dumps([{"labels": {"alertname": firing}, "status": {"state": "active"}}])
+    async with answering_http(200, alerts_json) as url:
         steps = f'{{command: {{run: [/bin/sh, -c, "{step}"]}}}}'
-        one.text = FILE.format(url=url.removesuffix("/healthz"), steps=steps, mode=mode)
-        configuration = parse(one.text, "f", {})
+        agent.text = FILE.format(url=url.removesuffix("/healthz"), steps=steps, mode=mode)
+        configuration = parse(agent.text, "f", {})
         await gates.reconfigure(configuration)
-        one.remediator.reconfigure(configuration)
+        agent.remediator.reconfigure(configuration)
         try:
-            yield one
+            yield agent
         finally:
-            await one.remediator.stop()
+            await agent.remediator.stop()
             await gates.stop()
             await scheduler.close()
             await store.close()
 
 
-async def test_two_runs_never_take_a_step_at_the_same_time(tmp_path: Path) -> None:
+async def test_two_runs_never_execute_a_step_concurrently(tmp_path: Path) -> None:
     step = f"mkdir {tmp_path}/turn || touch {tmp_path}/both; sleep 0.3; rmdir {tmp_path}/turn"
-    async with acting(tmp_path, step) as one:
-        await one.write("one", RUN)
-        await one.write("two", replace(RUN, identity="r2"))
-        await one.clock.advance_until(lambda: len(one.told(EventKind.REMEDIATION_STEP)) == 2)
+    async with remediating_node(tmp_path, step) as agent:
+        await agent.write("one", RUN)
+        await agent.write("two", replace(RUN, identity="r2"))
+        await agent.clock.advance_until(lambda: len(agent.logged(EventKind.REMEDIATION_STEP)) == 2)
         assert not (tmp_path / "both").exists()
 
 
-async def test_a_step_that_an_earlier_life_began_counts_and_is_not_repeated(tmp_path: Path) -> None:
-    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
-        await one.write("one", replace(RUN, taken_by="n1", past=(StoredPastRun("r1", 0.0),)))
-        await one.clock.advance_until(lambda: one.has_ended("one"))
-        run = await one.run("one")
+async def test_step_started_before_an_agent_restart_counts_and_is_not_repeated(tmp_path: Path) -> None:
+    async with remediating_node(tmp_path, f"touch {tmp_path}/done") as agent:
+        await agent.write("one", replace(RUN, taken_by="n1", past=(StoredPastRun("r1", 0.0),)))
+        await agent.clock.advance_until(lambda: agent.has_ended("one"))
+        run = await agent.run("one")
         assert (run.end, run.next_step, run.past[0].helped) == (Verdict.GIVE_UP, 1, False)
         assert not (tmp_path / "done").exists()
 
 
-async def test_a_person_is_asked_once_and_may_agree(tmp_path: Path) -> None:
-    async with acting(tmp_path, f"touch {tmp_path}/done", "ask") as one:
-        await one.write("one", RUN)
-        await one.clock.advance_until(lambda: one.told(EventKind.REMEDIATION_ASKS))
-        kept = parse_runs(await one.store.read(KEY_PREFIX, 5))["one", "n1"]
-        await one.store.transact((write_operation("one", "n1", replace(kept.run, approved_by="anna"), kept.index),), 5)
-        await one.clock.advance_until((tmp_path / "done").exists)
-        assert one.told(EventKind.REMEDIATION_ASKS) == ["approval needed to run /bin/sh for n1 (remediation one, alert Down)"]
+async def test_approval_is_requested_once_and_the_step_runs_after_it(tmp_path: Path) -> None:
+    async with remediating_node(tmp_path, f"touch {tmp_path}/done", "ask") as agent:
+        await agent.write("one", RUN)
+        await agent.clock.advance_until(lambda: agent.logged(EventKind.REMEDIATION_ASKS))
+        stored = parse_runs(await agent.store.read(KEY_PREFIX, 5))["one", "n1"]
+        await agent.store.transact((write_operation("one", "n1", replace(stored.run, approved_by="anna"), stored.index),), 5)
+        await agent.clock.advance_until((tmp_path / "done").exists)
+        assert agent.logged(EventKind.REMEDIATION_ASKS) == ["approval needed to run /bin/sh for n1 (remediation one, alert Down)"]
 
 
-async def test_nothing_begins_while_a_person_has_paused_them(tmp_path: Path) -> None:
-    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
+async def test_no_step_starts_while_remediations_are_paused(tmp_path: Path) -> None:
+    async with remediating_node(tmp_path, f"touch {tmp_path}/done") as agent:
         pause = encode(StoredPause("anna", "storage work", 0.0))
-        await one.store.transact((Operation(Verb.SET, PAUSE_KEY, value=pause),), 5)
-        await one.write("one", RUN)
-        await eventually_async(lambda: [run.identity for run in one.remediator.status.open] == ["r1"], 30)
-        one.clock.shift_s += 1.0
-        assert one.remediator.status.paused == "anna: storage work"
+        await agent.store.transact((Operation(Verb.SET, PAUSE_KEY, value=pause),), 5)
+        await agent.write("one", RUN)
+        await eventually_async(lambda: [run.identity for run in agent.remediator.status.open] == ["r1"], 30)
+        agent.clock.shift_s += 1.0
+        assert agent.remediator.status.paused == "anna: storage work"
         await holds_async(lambda: not (tmp_path / "done").exists(), 3.0, "no step runs during the pause")
-        entry = (await one.store.read(PAUSE_KEY, 5)).entries[PAUSE_KEY]
-        await one.store.transact((Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index),), 5)
-        await one.clock.advance_until((tmp_path / "done").exists)
+        entry = (await agent.store.read(PAUSE_KEY, 5)).entries[PAUSE_KEY]
+        await agent.store.transact((Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index),), 5)
+        await agent.clock.advance_until((tmp_path / "done").exists)
 
 
-async def test_what_no_budget_counts_any_more_is_forgotten(tmp_path: Path) -> None:
+async def test_past_runs_outside_every_budget_window_are_pruned(tmp_path: Path) -> None:
     """Otherwise a newly started agent would mistake last year's run for a recent one."""
-    async with acting(tmp_path, "true") as one:
-        await one.write("one", replace(RUN, end=Verdict.HELPED, past=(StoredPastRun("r0", 0.0, helped=True),)))
-        await one.write("two", replace(RUN, identity="r2", end=Verdict.HELPED))
-        await eventually_async(lambda: "r0" in one.remediator.first_seen, 30)
-        one.clock.shift_s += 86401
-        await one.write("three", RUN)  # the remediator polls after each change, and every few seconds
+    async with remediating_node(tmp_path, "true") as agent:
+        await agent.write("one", replace(RUN, end=Verdict.HELPED, past=(StoredPastRun("r0", 0.0, helped=True),)))
+        await agent.write("two", replace(RUN, identity="r2", end=Verdict.HELPED))
+        await eventually_async(lambda: "r0" in agent.remediator.first_seen, 30)
+        agent.clock.shift_s += 86401
+        await agent.write("three", RUN)  # the remediator polls after each change, and every few seconds
 
-        async def is_forgotten() -> bool:
-            return (await one.run("one")).past == ()
+        async def is_pruned() -> bool:
+            return (await agent.run("one")).past == ()
 
-        await eventually_async(is_forgotten, 30)
+        await eventually_async(is_pruned, 30)
 
 
 @pytest.mark.parametrize("firing", ["Down", "Other"])
 async def test_leaving_dry_run_acts_on_an_alert_that_is_still_firing(tmp_path: Path, firing: str) -> None:
-    async with acting(tmp_path, f"touch {tmp_path}/done", "dry_run", firing) as one:
-        one.reload("ask")
-        await one.write("one", replace(RUN, end=Verdict.DRY_RUN))
-        await one.write("two", replace(RUN, identity="r2"))
-        await one.clock.advance_until(
-            lambda: len(one.told(EventKind.REMEDIATION_ASKS)) == 2 if firing == "Down" else one.told(EventKind.REMEDIATION_ENDED)
+    async with remediating_node(tmp_path, f"touch {tmp_path}/done", "dry_run", firing) as agent:
+        agent.reload("ask")
+        await agent.write("one", replace(RUN, end=Verdict.DRY_RUN))
+        await agent.write("two", replace(RUN, identity="r2"))
+        await agent.clock.advance_until(
+            lambda: len(agent.logged(EventKind.REMEDIATION_ASKS)) == 2 if firing == "Down" else agent.logged(EventKind.REMEDIATION_ENDED)
         )
-        run = await one.run("one")
+        run = await agent.run("one")
         expected = (None, "waiting for approval to run /bin/sh") if firing == "Down" else (Verdict.DRY_RUN, "")
         assert (run.end, run.sentence) == expected
         assert not (tmp_path / "done").exists()
@@ -182,40 +184,40 @@ groups:
 @pytest.mark.parametrize(
     ("step", "is_skipped"), [("{switchover: all}", False), ("{switchover: there}", True), ('{webhook: {url: "http://127.0.0.1:1"}}', True)]
 )
-async def test_a_run_reaches_its_end_whichever_nodes_can_take_a_step(tmp_path: Path, step: str, is_skipped: bool) -> None:
-    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
-        one.text = one.text.replace("nodes: {n1: {}}\n", SEPARATE_GROUPS).replace("steps: [", f"steps: [{step}, ")
-        one.reload("act")
-        await one.write("one", RUN)
-        await one.clock.advance_until(lambda: one.has_ended("one"))
+async def test_run_finishes_even_if_some_steps_cannot_be_executed_here(tmp_path: Path, step: str, is_skipped: bool) -> None:
+    async with remediating_node(tmp_path, f"touch {tmp_path}/done") as agent:
+        agent.text = agent.text.replace("nodes: {n1: {}}\n", SEPARATE_GROUPS).replace("steps: [", f"steps: [{step}, ")
+        agent.reload("act")
+        await agent.write("one", RUN)
+        await agent.clock.advance_until(lambda: agent.has_ended("one"))
         assert (tmp_path / "done").exists()
-        assert one.told(EventKind.REMEDIATION_STEP)[0].startswith("did not") is is_skipped
+        assert agent.logged(EventKind.REMEDIATION_STEP)[0].startswith("did not") is is_skipped
 
 
 async def test_an_unexpected_exception_is_logged_and_remediations_continue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
+    async with remediating_node(tmp_path, f"touch {tmp_path}/done") as agent:
         with capture_logs() as logs, monkeypatch.context() as broken:
             broken.setattr(Groups, "busy_reason", lambda *_: 1 / 0)
-            await one.write("one", RUN)
-            await one.clock.advance_until(lambda: any(entry.get("task") == "remediations" for entry in logs))
-        await one.clock.advance_until((tmp_path / "done").exists)
+            await agent.write("one", RUN)
+            await agent.clock.advance_until(lambda: any(entry.get("task") == "remediations" for entry in logs))
+        await agent.clock.advance_until((tmp_path / "done").exists)
 
 
 @pytest.mark.parametrize(("node", "next_step"), [("../other?x=", 0), ("n1", -1), ("n1", -9)])
 async def test_a_stored_run_with_an_unknown_node_or_step_ends_without_acting(tmp_path: Path, node: str, next_step: int) -> None:
-    async with acting(tmp_path, "true") as one:
-        one.text = one.text.replace("steps: [", 'steps: [{webhook: {url: "http://127.0.0.1:1/{node}"}}, ')
-        one.reload("act")
-        await one.store.transact((write_operation("one", node, replace(RUN, next_step=next_step), 0),), 5)
-        await one.clock.advance_until(lambda: one.told(EventKind.REMEDIATION_ENDED))
-        assert one.told(EventKind.REMEDIATION_STEP) == []
+    async with remediating_node(tmp_path, "true") as agent:
+        agent.text = agent.text.replace("steps: [", 'steps: [{webhook: {url: "http://127.0.0.1:1/{node}"}}, ')
+        agent.reload("act")
+        await agent.store.transact((write_operation("one", node, replace(RUN, next_step=next_step), 0),), 5)
+        await agent.clock.advance_until(lambda: agent.logged(EventKind.REMEDIATION_ENDED))
+        assert agent.logged(EventKind.REMEDIATION_STEP) == []
 
 
 async def test_a_pause_stops_a_step_that_was_about_to_start(tmp_path: Path) -> None:
-    async with acting(tmp_path, "true") as one:
-        await one.remediator.stop()
-        await one.write("one", RUN)
-        before = await one.store.read(KEY_PREFIX, 5)
-        await Remediations("n1", one.clock, one.store, one.remediator._gates, one.audit, {}, {}).pause("anna", "", is_paused=True)
-        await one.remediator._start_step(("one", "n1"), parse_runs(before)["one", "n1"], before, "")
-        assert await one.run("one") == RUN
+    async with remediating_node(tmp_path, "true") as agent:
+        await agent.remediator.stop()
+        await agent.write("one", RUN)
+        before = await agent.store.read(KEY_PREFIX, 5)
+        await Remediations("n1", agent.clock, agent.store, agent.remediator._gates, agent.audit, {}, {}).pause("anna", "", is_paused=True)
+        await agent.remediator._start_step(("one", "n1"), parse_runs(before)["one", "n1"], before, "")
+        assert await agent.run("one") == RUN

@@ -24,7 +24,7 @@ WALL_S = 1_800_000_000.0
 TERMS = Terms(ttl_s=5.0, fence_budget_s=0.5)
 
 
-class StillClock:
+class ManualClock:
     """A clock that advances only when a test sets `instant`."""
 
     def __init__(self) -> None:
@@ -92,9 +92,9 @@ def member(name: str, state: ServiceState, lsn: int, upstream: str | None = None
     return MemberView(name, NOW.after(-0.4), f"{name}-life", state, position, upstream=upstream, receiving=upstream is not None)
 
 
-def lease(held: LeaseRecord) -> LeaseView:
-    observed_lease = ObservedLease(held.epoch, held.sequence, 7, NOW.after(-0.3), 5.6, 5.6)
-    return LeaseView(exists=True, record=held, entry=Entry(b"{}", 7, "s1"), observed_lease=observed_lease)
+def lease(lease_record: LeaseRecord) -> LeaseView:
+    observed_lease = ObservedLease(lease_record.epoch, lease_record.sequence, 7, NOW.after(-0.3), 5.6, 5.6)
+    return LeaseView(exists=True, record=lease_record, entry=Entry(b"{}", 7, "s1"), observed_lease=observed_lease)
 
 
 def leading_view() -> View:

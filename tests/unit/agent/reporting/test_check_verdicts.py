@@ -18,8 +18,8 @@ def verdicts(*checks, others=(), gates=()):
     return check_verdicts(replace(document(), groups=(), checks=checks, others=others, gates=gates))
 
 
-def levels(*checks, **more):
-    return [verdict.level for verdict in verdicts(*checks, **more)]
+def levels(*checks, **kwargs):
+    return [verdict.level for verdict in verdicts(*checks, **kwargs)]
 
 
 @pytest.mark.parametrize(
@@ -35,10 +35,10 @@ def test_the_level_follows_status_and_severity(severity, expected) -> None:
     assert tuple(verdicts(check(status=status, severity=severity))[0].level for status in ("unhealthy", "degraded", "unknown")) == expected
 
 
-def test_problems_are_listed_the_most_urgent_first() -> None:
+def test_problems_are_listed_most_urgent_first() -> None:
     skipped = check("d", "unknown", causes=(SKIPPED,))
-    found = verdicts(check("a", "degraded"), check("b"), check("c", "unhealthy"), skipped, gates=(gate_closed(),))
-    assert [(each.level, each.step.command) for each in found] == [
+    result = verdicts(check("a", "degraded"), check("b"), check("c", "unhealthy"), skipped, gates=(gate_closed(),))
+    assert [(verdict.level, verdict.step.command) for verdict in result] == [
         (Level.BAD, "quorate check c"),
         (Level.FAIR, "quorate check a"),
         (Level.FAIR, f"quorate gate {gate_closed().name}"),
@@ -47,14 +47,14 @@ def test_problems_are_listed_the_most_urgent_first() -> None:
 
 def test_a_check_has_its_worst_status_on_any_node_that_still_reports() -> None:
     other = OtherNode("pg2", 1.0, checks=(OtherCheck("web", "unhealthy", 9.0, "refused", "critical"),), configured_checks=1)
-    (found,) = verdicts(check(status="degraded"), others=(other,))
-    assert (found.level, found.why) == (Level.BAD, "refused")
-    (found,) = verdicts(check(), others=(replace(other, silent_s=20.0),))
-    assert (found.level, found.step.command) == (Level.FAIR, "systemctl start quorate-agent")
+    (result,) = verdicts(check(status="degraded"), others=(other,))
+    assert (result.level, result.why) == (Level.BAD, "refused")
+    (result,) = verdicts(check(), others=(replace(other, silent_s=20.0),))
+    assert (result.level, result.step.command) == (Level.FAIR, "systemctl start quorate-agent")
     assert levels(check(), others=(replace(other, silent_s=20.0, configured_checks=0),)) == [Level.GOOD]
 
 
-def test_checks_that_have_not_run_are_not_called_healthy() -> None:
+def test_checks_that_have_not_run_are_not_reported_as_healthy() -> None:
     new = check("new", "unknown", last_run_wall_s=None)
     assert (levels(), levels(new), levels(new, check())) == ([], [Level.UNKNOWN], [Level.GOOD])
 

@@ -9,7 +9,7 @@ from agent.reporting.explanation import build_explanation
 from tests.unit.agent.reporting.samples import NOW, leading_view
 
 
-def test_it_tells_what_the_core_decided() -> None:
+def test_explanation_reflects_the_decision() -> None:
     decision = decide(Memory(), leading_view(), NOW)
     explanation = build_explanation("pg-main", "pg1", decision)
     assert (explanation.group, explanation.node, explanation.situation) == ("pg-main", "pg1", decision.situation.value)
@@ -20,7 +20,7 @@ def test_it_tells_what_the_core_decided() -> None:
     assert explanation.waiting == ""
 
 
-def test_it_tells_for_whom_commits_wait() -> None:
+def test_explanation_names_the_standby_that_commits_wait_for() -> None:
     wait = SyncWait(("pg2",), NOW.after(-2.0), NOW.after(1.0))
     explanation = build_explanation("pg-main", "pg1", replace(decide(Memory(), leading_view(), NOW), sync_wait=wait))
     assert "standby pg2" in explanation.waiting

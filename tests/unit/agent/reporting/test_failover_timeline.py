@@ -8,30 +8,30 @@ from agent.reporting.failover_timeline import FailoverTimeline
 from tests.unit.agent.reporting.samples import at, lease, record
 
 
-def lost() -> FailoverTimeline:
+def former_leader_timeline() -> FailoverTimeline:
     """Return the timeline of the node that led epoch 3, lost its service, and released the lease."""
-    passage = FailoverTimeline()
-    passage.observe(lease(record()), at(10), writes_resumed=False)
-    passage.note_command(FenceService(3, "gone"), at(11))
-    passage.note_command(VacateLease(3, record()), at(12))
-    return passage
+    timeline = FailoverTimeline()
+    timeline.observe(lease(record()), at(10), writes_resumed=False)
+    timeline.note_command(FenceService(3, "gone"), at(11))
+    timeline.note_command(VacateLease(3, record()), at(12))
+    return timeline
 
 
-def test_it_is_told_once_when_the_next_one_leads() -> None:
-    passage = lost()
-    held = lease(replace(record(), epoch=4, holder="pg2"))
-    assert passage.pop_handover(lease(replace(record(), state=LeaseState.VACATED))) is None
-    found = passage.pop_handover(held)
-    assert found is not None
-    assert (found[0], [(step.name, step.at_s) for step in found[1]]) == (4, [("detected", -2), ("fenced", -1), ("vacated", 0)])
-    assert passage.pop_handover(held) is None
+def test_timeline_is_handed_over_once_when_the_next_leader_appears() -> None:
+    timeline = former_leader_timeline()
+    next_lease = lease(replace(record(), epoch=4, holder="pg2"))
+    assert timeline.pop_handover(lease(replace(record(), state=LeaseState.VACATED))) is None
+    handover = timeline.pop_handover(next_lease)
+    assert handover is not None
+    assert (handover[0], [(step.name, step.at_s) for step in handover[1]]) == (4, [("detected", -2), ("fenced", -1), ("vacated", 0)])
+    assert timeline.pop_handover(next_lease) is None
 
 
-def test_who_missed_an_epoch_says_nothing() -> None:
-    assert lost().pop_handover(lease(replace(record(), epoch=5, holder="pg2"))) is None
+def test_timeline_is_not_handed_over_after_a_missed_epoch() -> None:
+    assert former_leader_timeline().pop_handover(lease(replace(record(), epoch=5, holder="pg2"))) is None
 
 
-def test_once_somebody_takes_writes_it_begins_anew() -> None:
-    passage = lost()
-    passage.observe(lease(record()), at(13), writes_resumed=True)
-    assert passage.steps(at(0)) == ()
+def test_timeline_is_reset_once_a_primary_accepts_writes() -> None:
+    timeline = former_leader_timeline()
+    timeline.observe(lease(record()), at(13), writes_resumed=True)
+    assert timeline.steps(at(0)) == ()

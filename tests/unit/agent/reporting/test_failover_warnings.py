@@ -26,16 +26,16 @@ def warnings(**standby: object) -> list[str]:
     ],
     ids=["the same", "an older agent", "unreachable"],
 )
-def test_no_warning(standby: dict[str, object]) -> None:
+def test_no_warning_for_a_matching_older_or_unreachable_standby(standby: dict[str, object]) -> None:
     assert warnings(**standby) == []
 
 
-def test_rules_that_only_the_standby_has_and_a_different_order_count() -> None:
+def test_extra_or_reordered_pg_hba_rules_on_the_standby_are_warnings() -> None:
     extra = ((1, "x"), (2, "y"), (3, "a"), (4, "b"))
     swapped = ((1, "b"), (2, "a"))
     assert warnings(inventory=replace(PRIMARY, access_rules=extra)) == ["pg_hba.conf differs between pg1 and pg2 (only on pg2: lines 1, 2)"]
     assert "different order" in warnings(inventory=replace(PRIMARY, access_rules=swapped))[0]
 
 
-def test_a_replay_backlog() -> None:
+def test_large_replay_backlog_is_a_warning() -> None:
     assert warnings(replay_lag_bytes=62 << 20) == ["pg2 has 62.0 MiB of WAL to replay before it could accept writes"]

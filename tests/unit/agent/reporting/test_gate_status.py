@@ -11,21 +11,22 @@ from tests.unit.agent.reporting.samples import NOW, WALL_S
 
 NODES = ("n1", "n2", "n3")
 GATE = GateSpec("ha", Requirement(2, (Component("east", ("n1",)), Component("west/main", NODES))), 60.0)
-WELL = ReportedCheck(Status.HEALTHY, 90, "it is ready")
+HEALTHY = ReportedCheck(Status.HEALTHY, 90, "it is ready")
 DOWN = ReportedCheck(Status.UNHEALTHY, 30, "nobody answers")
-JUDGED = {Status.HEALTHY: True, Status.UNHEALTHY: False}
+IS_HEALTHY = {Status.HEALTHY: True, Status.UNHEALTHY: False}
 
 
 def status(**west: ReportedCheck) -> GateStatus:
-    checks = {"east": {"n1": WELL}, "west/main": west}
-    said = {
-        need: {node: ComponentHealth(JUDGED.get(check.status), check.for_s) for node, check in of.items()} for need, of in checks.items()
+    checks = {"east": {"n1": HEALTHY}, "west/main": west}
+    health = {
+        need: {node: ComponentHealth(IS_HEALTHY.get(check.status), check.for_s) for node, check in reports.items()}
+        for need, reports in checks.items()
     }
-    return gate_status(GATE, decide_gate(GATE, said, None, NOW), checks, NOW, WALL_S)
+    return gate_status(GATE, decide_gate(GATE, health, None, NOW), checks, NOW, WALL_S)
 
 
-def test_what_blocks_stands_first_with_since_when_and_what_to_do() -> None:
-    closed = status(n1=DOWN, n2=DOWN, n3=WELL)
+def test_blocking_need_is_listed_first_with_its_age_and_next_step() -> None:
+    closed = status(n1=DOWN, n2=DOWN, n3=HEALTHY)
     assert (closed.state, closed.since_wall_s, closed.sentence) == ("closed", WALL_S - 30, "west/main is unhealthy")
     assert closed.needs == (
         NeedStatus(
@@ -41,24 +42,24 @@ def test_what_blocks_stands_first_with_since_when_and_what_to_do() -> None:
     )
 
 
-def test_who_is_silent_is_named() -> None:
-    unknown = status(n2=WELL)
+def test_unreachable_nodes_are_named_in_an_unknown_gate() -> None:
+    unknown = status(n2=HEALTHY)
     assert (unknown.state, unknown.is_open, unknown.needs[0].sentence) == ("unknown", False, "n1 is unreachable; n3 is unreachable")
     assert "n1 and n3" in unknown.needs[0].todo
 
 
-def test_the_hold_is_told() -> None:
-    young = ReportedCheck(Status.HEALTHY, 18, "")
-    holds = status(n1=WELL, n2=young)
-    assert (holds.state, holds.opens_in_s) == ("closed", 42)
-    assert "opens in 42 s" in holds.sentence
-    opened = status(n1=WELL, n2=WELL)
+def test_gate_reports_the_remaining_hold_time() -> None:
+    recently_healthy = ReportedCheck(Status.HEALTHY, 18, "")
+    holding = status(n1=HEALTHY, n2=recently_healthy)
+    assert (holding.state, holding.opens_in_s) == ("closed", 42)
+    assert "opens in 42 s" in holding.sentence
+    opened = status(n1=HEALTHY, n2=HEALTHY)
     assert (opened.is_open, opened.since_wall_s, opened.sentence) == (True, WALL_S - 30, "all required checks are healthy")
 
 
-@pytest.mark.parametrize(("seconds", "said"), [(0.4, "0 s"), (119, "119 s"), (120, "2 min"), (7199, "120 min"), (7200, "2 h")])
-def test_a_time_as_people_say_it(seconds: float, said: str) -> None:
-    assert format_elapsed(seconds) == said
+@pytest.mark.parametrize(("seconds", "expected"), [(0.4, "0 s"), (119, "119 s"), (120, "2 min"), (7199, "120 min"), (7200, "2 h")])
+def test_elapsed_time_is_formatted_in_a_suitable_unit(seconds: float, expected: str) -> None:
+    assert format_elapsed(seconds) == expected
 
 
 # ---------------------------------------------------------------------------------------------------- ha
@@ -80,7 +81,9 @@ EAST = ReportedCloudspace("runners", "dfw-1", 7, (ReportedPool("spare"), Reporte
         (None, None, ()),
     ],
 )
-def test_two_cloudspaces_beside_each_other(secondary: ReportedCloudspace | None, nodes: int | None, differences: tuple[str, ...]) -> None:
+def test_ha_status_compares_the_two_cloudspaces(
+    secondary: ReportedCloudspace | None, nodes: int | None, differences: tuple[str, ...]
+) -> None:
     ha = ha_status(EAST, secondary, ("main", "second"), enabled=True, gate_passed=True)
     assert (ha.effective_nodes_per_cloudspace, ha.differences) == (nodes, differences)
     assert ha.primary == CloudspacePlace("runners", "dfw-1", "main")
@@ -88,7 +91,7 @@ def test_two_cloudspaces_beside_each_other(secondary: ReportedCloudspace | None,
     assert ha.secondary == (CloudspacePlace() if secondary is None else CloudspacePlace("r2", "ord-1", pool))
 
 
-def test_without_ha_there_is_one() -> None:
+def test_disabled_ha_shows_only_the_primary_cloudspace() -> None:
     ha = ha_status(EAST, EAST, (), enabled=False, gate_passed=True)
     assert (ha.secondary, ha.effective_nodes_per_cloudspace, ha.differences) == (None, 7, ())
     assert ha.summary == {"enabled": False, "primary": CloudspacePlace("runners", "dfw-1", "spare"), "secondary": None, "gate_passed": True}

@@ -22,16 +22,16 @@ def member_of(view: View, name: str) -> MemberStatus:
     return next(m for m in build(view).members if m.name == name)
 
 
-def with_member(seen: MemberView) -> View:
+def with_member(member_view: MemberView) -> View:
     view = leading_view()
-    return replace(view, members={**view.members, seen.name: seen})
+    return replace(view, members={**view.members, member_view.name: member_view})
 
 
-def test_position_is_written_as_postgres_writes_it() -> None:
+def test_position_is_formatted_as_timeline_and_lsn() -> None:
     assert position_text(Position(12, 0x1_0300_0148)) == "12/1/3000148"
 
 
-def test_leader_and_lease() -> None:
+def test_status_shows_the_leader_and_remaining_lease_time() -> None:
     status = build(leading_view())
     assert (status.leader, status.epoch, status.lease_moved_s) == ("pg1", 3, 0.3)
     assert status.lease_remaining_s == 3.5, "the watchdog's deadline is earlier than the agent's (4 s)"
@@ -40,7 +40,7 @@ def test_leader_and_lease() -> None:
 
 
 @pytest.mark.parametrize("change", ["another epoch", "no watchdog asked for"])
-def test_a_deadline_that_does_not_bind_is_not_shown(change: str) -> None:
+def test_watchdog_deadline_is_ignored_if_it_does_not_apply(change: str) -> None:
     view = leading_view()
     if change == "another epoch":
         view = replace(view, fences=replace(view.fences, armed_epoch=2))
@@ -49,7 +49,7 @@ def test_a_deadline_that_does_not_bind_is_not_shown(change: str) -> None:
     assert build(view).lease_remaining_s == 4.0
 
 
-def test_in_a_pause_the_leader_goes_on_leading() -> None:
+def test_leader_is_still_reported_as_leader_during_a_pause() -> None:
     """The watchdog's last deadline is irrelevant during a pause.
 
     Regression: load balancers dropped a healthy primary, and an alert reported that the group had no leader.
@@ -65,22 +65,22 @@ def test_in_a_pause_the_leader_goes_on_leading() -> None:
     assert not build(replace(view, fences=fences)).lease_remaining_s, "the watchdog is not suspended yet: it would fence"
 
 
-def test_only_the_holder_knows_what_is_left() -> None:
+def test_only_the_lease_holder_reports_the_remaining_lease_time() -> None:
     assert build(replace(leading_view(), node="pg2", held_lease=None)).lease_remaining_s is None
 
 
-def test_a_vacated_lease_has_no_leader_and_a_missing_one_nothing() -> None:
+def test_released_or_missing_lease_has_no_leader() -> None:
     vacated = replace(leading_view(), lease=lease(replace(record(), state=LeaseState.VACATED)), held_lease=None)
     assert build(vacated).leader is None
     missing = build(replace(leading_view(), lease=LeaseView(), held_lease=None))
     assert (missing.leader, missing.epoch, missing.votes_needed, missing.lease_moved_s, missing.paused) == (None, None, None, None, False)
 
 
-def with_vip(seen: MemberView, *, present: bool, rival: str = "", sentence: str = "") -> MemberView:
-    return replace(seen, vips=(VipView("vip 192.0.2.100", present, rival, sentence=sentence),))
+def with_vip(member_view: MemberView, *, present: bool, rival: str = "", sentence: str = "") -> MemberView:
+    return replace(member_view, vips=(VipView("vip 192.0.2.100", present, rival, sentence=sentence),))
 
 
-def test_members_then_witnesses_with_their_roles() -> None:
+def test_members_are_listed_before_witnesses_with_their_roles() -> None:
     members = build(leading_view()).members
     assert [(m.name, m.role) for m in members] == [("pg1", Role.LEADER), ("pg2", Role.STANDBY), ("edge1", Role.WITNESS)]
     assert all(m.healthy for m in members)
@@ -88,7 +88,7 @@ def test_members_then_witnesses_with_their_roles() -> None:
 
 
 @pytest.mark.parametrize(
-    ("seen", "problem"),
+    ("member_view", "problem"),
     [
         (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), heartbeat_at=NOW.after(-60)), "agent is unreachable"),
         (member("pg2", ServiceState.DOWN, 1), "PostgreSQL is down"),
@@ -104,8 +104,8 @@ def test_members_then_witnesses_with_their_roles() -> None:
         (replace(member("edge1", ServiceState.UNKNOWN, 1), heartbeat_at=NOW.after(-60)), "agent is unreachable"),
     ],
 )
-def test_a_problem_is_said(seen: MemberView, problem: str) -> None:
-    status = member_of(with_member(seen), seen.name)
+def test_member_problem_is_described(member_view: MemberView, problem: str) -> None:
+    status = member_of(with_member(member_view), member_view.name)
     assert (status.healthy, status.problem) == (not problem, problem)
 
 
@@ -114,7 +114,7 @@ def test_a_standby_of_a_service_needs_no_upstream() -> None:
     assert member_of(replace(view, group=replace(view.group, engine="service")), "pg2").healthy
 
 
-def test_a_member_with_other_terms_than_the_leader_is_named() -> None:
+def test_member_whose_shared_settings_differ_from_the_leaders_has_a_problem() -> None:
     def problem_of(*shared: str) -> str:
         view = with_member(replace(leading_view().members["pg2"], shared_settings=shared))
         return member_of(replace(view, lease=lease(replace(record(), shared="ours"))), "pg2").problem
@@ -124,16 +124,16 @@ def test_a_member_with_other_terms_than_the_leader_is_named() -> None:
     assert "Upgrade" in problem_of()
 
 
-def test_an_address_is_well_where_the_leader_is_and_nowhere_else() -> None:
-    one = member("pg1", ServiceState.PRIMARY, 1)
-    two = member("pg2", ServiceState.STANDBY, 1, "pg1")
-    seen = {"pg1": with_vip(one, present=True), "pg2": with_vip(two, present=False)}
-    members = build(replace(leading_view(), members=seen)).members[:2]
+def test_vip_is_healthy_when_present_only_on_the_leader() -> None:
+    primary = member("pg1", ServiceState.PRIMARY, 1)
+    standby = member("pg2", ServiceState.STANDBY, 1, "pg1")
+    member_views = {"pg1": with_vip(primary, present=True), "pg2": with_vip(standby, present=False)}
+    members = build(replace(leading_view(), members=member_views)).members[:2]
     assert [m.problem for m in members] == ["", ""]
-    assert [[route.state for route in m.routes] for m in members] == [[VipState.PRESENT], [VipState.ABSENT]]
+    assert [[vip.state for vip in m.routes] for m in members] == [[VipState.PRESENT], [VipState.ABSENT]]
 
 
-def test_a_member_that_was_never_heard_of_is_listed() -> None:
+def test_member_that_was_never_seen_is_listed() -> None:
     view = leading_view()
     status = member_of(replace(view, members={"pg1": view.members["pg1"]}), "pg2")
     assert (status.state, status.problem, status.position_text, status.heartbeat_age_s) == (
@@ -152,7 +152,7 @@ def test_lag_is_unknown_across_timelines_and_never_negative() -> None:
     assert lag_bytes(with_member(ahead), "pg2", "pg1") == 0
 
 
-def test_only_votes_of_this_epoch_by_the_living_count() -> None:
+def test_only_votes_of_this_epoch_from_reachable_voters_count() -> None:
     votes = {
         "edge1": VoteView("edge1", 1, 3, down=True, evidence="refused"),
         "pg2": VoteView("pg2", 2, 2, down=True),
@@ -164,14 +164,14 @@ def test_only_votes_of_this_epoch_by_the_living_count() -> None:
     assert not any(v.counts for v in build(after_a_gap).votes), "no heartbeat since the gap, so a takeover ignores them too"
 
 
-def test_how_long_commits_wait_and_for_whom() -> None:
+def test_sync_wait_status_has_the_standbys_and_the_elapsed_and_remaining_time() -> None:
     wait = SyncWait(("pg2",), NOW.after(-2.0), NOW.after(1.0))
     assert sync_wait_status(wait, NOW) == SyncWaitStatus(("pg2",), 2.0, 1.0)
     assert sync_wait_status(wait, NOW.after(5.0)) == SyncWaitStatus(("pg2",), 7.0, 0.0)
     assert sync_wait_status(None, NOW) is None
 
 
-def test_fences_are_sorted_and_whole() -> None:
+def test_fence_status_is_sorted_and_complete() -> None:
     fences = build(leading_view()).fences
     assert fences.standing == fences.required == (FenceLayer.SEAL, FenceLayer.WATCHDOG)
     assert (fences.watchdog_alive, fences.armed_epoch, fences.refused) == (True, 3, "")
@@ -185,12 +185,14 @@ def test_the_last_error_is_shown_only_while_its_agent_is_reachable() -> None:
     assert member_of(with_member(replace(down, heartbeat_at=NOW.after(-60))), "pg2").last_error == ""
 
 
-def test_nothing_is_shown_to_point_to_an_unreachable_member() -> None:
+def test_vips_and_endpoints_of_an_unreachable_member_are_unknown() -> None:
     """Its last heartbeat claims the VIP and the DNS record, which may have moved since."""
-    seen = replace(with_vip(member("pg2", ServiceState.PRIMARY, 1), present=True), endpoints=(EndpointView("dns db", 3, here=True),))
-    reachable, unreachable = (member_of(with_member(each), "pg2") for each in (seen, replace(seen, heartbeat_at=NOW.after(-60))))
+    member_view = replace(with_vip(member("pg2", ServiceState.PRIMARY, 1), present=True), endpoints=(EndpointView("dns db", 3, here=True),))
+    reachable, unreachable = (
+        member_of(with_member(candidate), "pg2") for candidate in (member_view, replace(member_view, heartbeat_at=NOW.after(-60)))
+    )
     assert (reachable.routes[0].present, reachable.signposts[0].here) == (True, True)
-    assert [(route.name, route.state, route.present) for route in unreachable.routes] == [("vip 192.0.2.100", VipState.UNKNOWN, None)]
+    assert [(vip.name, vip.state, vip.present) for vip in unreachable.routes] == [("vip 192.0.2.100", VipState.UNKNOWN, None)]
     assert unreachable.signposts == (EndpointView("dns db"),)
 
 
@@ -198,4 +200,4 @@ def test_nothing_is_shown_to_point_to_an_unreachable_member() -> None:
 def test_a_node_that_cannot_write_its_heartbeat_still_knows_its_own_vip(*, present: bool) -> None:
     outdated = replace(with_vip(member("pg1", ServiceState.PRIMARY, 1), present=True), heartbeat_at=NOW.after(-60))
     view = replace(with_member(outdated), vips=(VipView("vip 192.0.2.100", present),))
-    assert [route.present for route in member_of(view, "pg1").routes] == [present]
+    assert [vip.present for vip in member_of(view, "pg1").routes] == [present]

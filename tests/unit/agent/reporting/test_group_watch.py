@@ -22,7 +22,7 @@ def led_by(holder: str, epoch: int) -> View:
     return replace(leading_view(), lease=lease(replace(record(), holder=holder, epoch=epoch)))
 
 
-def test_another_leader_is_a_change_and_the_first_one_that_is_seen_is_none() -> None:
+def test_leader_change_time_is_set_only_when_a_different_node_takes_over() -> None:
     watch = GroupWatch()
     for view, wall_s, changed in (
         (led_by("pg1", 3), WALL_S, None),
@@ -44,7 +44,7 @@ def test_another_leader_is_a_change_and_the_first_one_that_is_seen_is_none() -> 
         (HighWaterMark(3, 7), ServiceState.PRIMARY, 0.0),
     ],
 )
-def test_an_agent_that_was_away_counts_from_the_last_renewal_that_it_saw_if_there_was_none_after(
+def test_restarted_agent_counts_downtime_from_the_last_renewal_that_it_saw(
     mark: HighWaterMark, state: ServiceState, since_s: float
 ) -> None:
     """After a power cut on all hosts, no other node knows how long the outage lasted."""
@@ -62,7 +62,7 @@ def test_an_agent_that_was_away_counts_from_the_last_renewal_that_it_saw_if_ther
     )
 
 
-def test_the_status_has_its_verdict_and_how_late_each_standby_is() -> None:
+def test_status_includes_the_verdict_and_each_standbys_lag_in_seconds() -> None:
     watch = GroupWatch()
     view = leading_view()
     watch.lag.note(view.members["pg2"].position, NOW.after(-9.0))
@@ -71,17 +71,17 @@ def test_the_status_has_its_verdict_and_how_late_each_standby_is() -> None:
     assert group.verdict is not None
     assert "primary: pg1" in group.verdict.sentence
     assert {member.name: member.lag_s for member in group.members} == {"pg1": None, "pg2": 0.4, "edge1": None}
-    level = {**view.members, "pg2": replace(view.members["pg2"], position=Position(2, 0x3000148), state=ServiceState.STANDBY)}
-    assert [member.lag_s for member in watch.complete_status(group, replace(view, members=level), (), NOW).members] == [None, 0.0, None]
+    caught_up = {**view.members, "pg2": replace(view.members["pg2"], position=Position(2, 0x3000148), state=ServiceState.STANDBY)}
+    assert [member.lag_s for member in watch.complete_status(group, replace(view, members=caught_up), (), NOW).members] == [None, 0.0, None]
 
 
-def test_a_heartbeat_of_unknown_age_does_not_date_the_lag() -> None:
+def test_heartbeat_of_unknown_age_is_not_used_for_the_lag() -> None:
     """A new agent treats existing heartbeats as an hour old. Regression: it showed the standbys as an hour behind."""
     watch = GroupWatch()
     view = leading_view()
-    found = replace(view.members["pg1"], heartbeat_at=NOW.after(-LONG_AGO_S))
+    old_heartbeat = replace(view.members["pg1"], heartbeat_at=NOW.after(-LONG_AGO_S))
     for second in range(MAX_SAMPLES):  # enough samples for the oldest to count as a lower bound
-        moved = replace(found, heartbeat_at=found.heartbeat_at.after(second), position=Position(2, 0x3000148 + second))
+        moved = replace(old_heartbeat, heartbeat_at=old_heartbeat.heartbeat_at.after(second), position=Position(2, 0x3000148 + second))
         watch.observe(replace(view, members={**view.members, "pg1": moved}), None, NOW, WALL_S)
     assert [member.lag_s for member in watch.complete_status(document().groups[0], view, (), NOW).members] == [None, None, None]
 

@@ -5,7 +5,7 @@ from agent.reporting.lag import MAX_SAMPLES, LagWatch
 from tests.unit.agent.reporting.samples import at
 
 
-def test_a_standby_is_as_late_as_what_it_lacks_is_old() -> None:
+def test_lag_is_the_age_of_the_oldest_position_that_the_standby_lacks() -> None:
     watch = LagWatch()
     for second in range(10):
         watch.note(Position(1, second * 100), at(second))
@@ -29,7 +29,7 @@ def test_a_lag_that_began_before_the_first_sample_is_unknown() -> None:
     assert (watch.lag_s(Position(1, 99), at(5)), watch.lag_s(Position(1, 100), at(5))) == (None, 0.0)
 
 
-def test_what_is_kept_is_bounded_and_who_is_behind_all_of_it_is_at_least_so_late() -> None:
+def test_samples_are_bounded_and_give_a_lower_bound_for_a_larger_lag() -> None:
     watch = LagWatch()
     for second in range(3 * MAX_SAMPLES):
         watch.note(Position(1, second + 1), at(second))

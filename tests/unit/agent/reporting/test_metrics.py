@@ -41,7 +41,7 @@ GATEWAY = CheckKey("gateway", "tcp", "liveness")
 Series = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
 
-def read(metrics: Metrics, status: StatusDocument | None = None) -> Series:
+def scrape(metrics: Metrics, status: StatusDocument | None = None) -> Series:
     text = metrics.exposition(status or document())[0].decode()
     return {(s.name, frozenset(s.labels.items())): s.value for family in text_string_to_metric_families(text) for s in family.samples}
 
@@ -52,12 +52,12 @@ def value(series: Series, name: str, **labels: str) -> float | None:
 
 @pytest.fixture
 def metrics() -> Metrics:
-    made = Metrics()
-    made.set_subjects([ALIVE, GATEWAY], ["pg-main"])
-    return made
+    created = Metrics()
+    created.set_subjects([ALIVE, GATEWAY], ["pg-main"])
+    return created
 
 
-def everything(metrics: Metrics) -> None:
+def record_all_metrics(metrics: Metrics) -> None:
     """Record a sample for every counter and histogram, so that each has a series."""
     metrics.check_ran(ALIVE, Status.HEALTHY, 0.002, WALL_S)
     metrics.failover_ended("pg-main", HistoryReason.CRASHED, FailoverOutcome.DONE, 0.4)
@@ -67,20 +67,20 @@ def everything(metrics: Metrics) -> None:
     metrics.coordination_request_ended(Request.TRANSACT, RequestOutcome.ANSWERED, 0.002)
 
 
-def test_every_metric_of_the_table_is_there(metrics: Metrics) -> None:
-    everything(metrics)
+def test_every_metric_in_the_table_is_exposed(metrics: Metrics) -> None:
+    record_all_metrics(metrics)
     text = metrics.exposition(document())[0].decode()
     assert {line.split()[2] for line in text.splitlines() if line.startswith("# TYPE")} == {row.name for row in TABLE}
     assert len({row.name for row in TABLE}) == len(TABLE)
 
 
-def test_no_label_has_a_name_that_collides() -> None:
+def test_no_label_collides_with_common_target_labels() -> None:
     assert not {label for row in TABLE for label in row.labels} & {"type", "cluster", "service", "env", "zone", "instance", "job"}
 
 
-def test_check_states_are_a_set(metrics: Metrics) -> None:
+def test_check_status_has_one_series_per_state(metrics: Metrics) -> None:
     labels = {"check": "pg-alive", "kind": "postgres", "level": "liveness"}
-    series = read(metrics, replace(document(), checks=(check_status(status="degraded"),)))
+    series = scrape(metrics, replace(document(), checks=(check_status(status="degraded"),)))
     assert {s.value: value(series, "quorate_check_status", **labels, state=s.value) for s in Status} == {
         "healthy": 0,
         "degraded": 1,
@@ -90,8 +90,8 @@ def test_check_states_are_a_set(metrics: Metrics) -> None:
     assert value(series, "quorate_check_last_run_timestamp_seconds", **labels) == WALL_S - 1
 
 
-def test_group_numbers_come_out_of_the_document(metrics: Metrics) -> None:
-    series = read(metrics)
+def test_group_metrics_come_from_the_status_document(metrics: Metrics) -> None:
+    series = scrape(metrics)
     group = {"group": "pg-main"}
     assert value(series, "quorate_group_is_leader", **group) == 1
     assert value(series, "quorate_group_epoch", **group) == 3
@@ -107,60 +107,60 @@ def test_group_numbers_come_out_of_the_document(metrics: Metrics) -> None:
     assert value(series, "quorate_build_info", version="0.1.0") == 1
 
 
-def test_what_follows_the_leader_is_read_of_this_very_node(metrics: Metrics) -> None:
+def test_vip_metrics_describe_only_the_local_node(metrics: Metrics) -> None:
     def members(group: GroupStatus) -> tuple[MemberStatus, ...]:
         return tuple(
             replace(m, routes=(VipStatus("vip a", VipState.CONFLICT, m.name == "pg1", "x" if m.name == "pg1" else "", ""),))
             for m in group.members
         )
 
-    well = document()
-    series = read(metrics, replace(well, groups=tuple(replace(group, members=members(group)) for group in well.groups)))
+    healthy = document()
+    series = scrape(metrics, replace(healthy, groups=tuple(replace(group, members=members(group)) for group in healthy.groups)))
     assert value(series, "quorate_route_present", group="pg-main", route="vip a") == 1
     assert value(series, "quorate_route_conflict", group="pg-main", route="vip a") == 1
-    assert value(read(metrics), "quorate_route_present", group="pg-main", route="vip a") is None
+    assert value(scrape(metrics), "quorate_route_present", group="pg-main", route="vip a") is None
 
 
-def test_signposts_are_told_by_who_turns_them(metrics: Metrics) -> None:
-    turned = (
+def test_endpoint_metrics_are_exposed_by_the_node_that_updates_them(metrics: Metrics) -> None:
+    endpoint_views = (
         EndpointView("dns a", 3, here=True),
         EndpointView("dns b", 3, here=None, circuit=CircuitState.OPEN, sentence="it is away"),
         EndpointView("dns c"),
     )
-    well = document()
-    members = tuple(replace(m, signposts=turned) for m in well.groups[0].members)
-    series = read(metrics, replace(well, groups=(replace(well.groups[0], members=members),)))
+    healthy = document()
+    members = tuple(replace(m, signposts=endpoint_views) for m in healthy.groups[0].members)
+    series = scrape(metrics, replace(healthy, groups=(replace(healthy.groups[0], members=members),)))
     points = [value(series, "quorate_signpost_points_here", group="pg-main", signpost=f"dns {name}") for name in "abc"]
     assert points == [1, 0, None]
     states = [(s, t) for s in CircuitState for t in "ab" if value(series, "quorate_circuit_state", target=f"dns {t}", state=s.value)]
     assert states == [(CircuitState.CLOSED, "a"), (CircuitState.OPEN, "b")]
 
 
-def test_commits_that_wait_are_the_leaders_to_tell(metrics: Metrics) -> None:
+def test_only_the_leader_exposes_the_sync_wait(metrics: Metrics) -> None:
     status = document()
-    assert value(read(metrics), "quorate_sync_wait_seconds", group="pg-main") == 0
-    waits = replace(status, groups=(replace(status.groups[0], sync_wait=SyncWaitStatus(("pg2",), 1.4, 1.6)),))
-    assert value(read(metrics, waits), "quorate_sync_wait_seconds", group="pg-main") == 1.4
-    assert value(read(metrics, replace(status, node="pg2")), "quorate_sync_wait_seconds", group="pg-main") is None
+    assert value(scrape(metrics), "quorate_sync_wait_seconds", group="pg-main") == 0
+    waiting = replace(status, groups=(replace(status.groups[0], sync_wait=SyncWaitStatus(("pg2",), 1.4, 1.6)),))
+    assert value(scrape(metrics, waiting), "quorate_sync_wait_seconds", group="pg-main") == 1.4
+    assert value(scrape(metrics, replace(status, node="pg2")), "quorate_sync_wait_seconds", group="pg-main") is None
 
 
-def test_a_lease_that_is_over_makes_no_leader(metrics: Metrics) -> None:
+def test_is_leader_is_0_without_a_valid_lease(metrics: Metrics) -> None:
     status = document()
-    over = replace(status, groups=(replace(status.groups[0], lease_remaining_s=0.0),))
-    assert value(read(metrics, over), "quorate_group_is_leader", group="pg-main") == 0
+    expired = replace(status, groups=(replace(status.groups[0], lease_remaining_s=0.0),))
+    assert value(scrape(metrics, expired), "quorate_group_is_leader", group="pg-main") == 0
     other = replace(status, node="pg2", groups=(replace(status.groups[0], lease_remaining_s=None),))
-    assert value(read(metrics, other), "quorate_group_is_leader", group="pg-main") == 0
-    assert value(read(metrics, other), "quorate_lease_remaining_seconds", group="pg-main") is None
+    assert value(scrape(metrics, other), "quorate_group_is_leader", group="pg-main") == 0
+    assert value(scrape(metrics, other), "quorate_lease_remaining_seconds", group="pg-main") is None
 
 
-def test_what_happened_is_counted(metrics: Metrics) -> None:
-    everything(metrics)
+def test_recorded_events_increment_their_metrics(metrics: Metrics) -> None:
+    record_all_metrics(metrics)
     metrics.check_ran(ALIVE, Status.UNHEALTHY, 2.0, WALL_S + 5)
     metrics.check_ran(ALIVE, Status.UNKNOWN, 2.0, WALL_S + 6)
     metrics.check_ran(ALIVE, Status.DEGRADED, 2.0, WALL_S + 7)
     metrics.failover_ended("pg-main", HistoryReason.CRASHED, FailoverOutcome.FAILED, None)
     labels = {"check": "pg-alive", "kind": "postgres", "level": "liveness"}
-    series = read(metrics)
+    series = scrape(metrics)
     assert value(series, "quorate_check_runs_total", **labels) == 4
     assert value(series, "quorate_check_failures_total", **labels) == 2
     assert value(series, "quorate_check_last_success_timestamp_seconds", **labels) == WALL_S
@@ -174,64 +174,64 @@ def test_what_happened_is_counted(metrics: Metrics) -> None:
 
 
 def test_counters_begin_at_zero(metrics: Metrics) -> None:
-    series = read(metrics)
+    series = scrape(metrics)
     assert value(series, "quorate_check_runs_total", check="gateway", kind="tcp", level="liveness") == 0
     assert value(series, "quorate_fences_total", group="pg-main", layer="seal") == 0
 
 
-def test_what_was_removed_leaves_no_series(metrics: Metrics) -> None:
-    everything(metrics)
+def test_removed_checks_and_groups_leave_no_series(metrics: Metrics) -> None:
+    record_all_metrics(metrics)
     metrics.check_ran(GATEWAY, Status.HEALTHY, 0.1, WALL_S)
     metrics.set_subjects([GATEWAY], [])
     metrics.check_ran(ALIVE, Status.HEALTHY, 0.1, WALL_S)
     metrics.lease_renewed("pg-main", 0.1)
     metrics.service_fenced("pg-main", FenceLayer.SEAL)
     metrics.failover_ended("pg-main", HistoryReason.EXPIRED, FailoverOutcome.DONE, 1.0)
-    series = read(metrics, replace(document(), checks=(check_status("gateway", "tcp"),), groups=()))
-    left = {dict(labels).get("check") or dict(labels).get("group") for _, labels in series}
-    assert left == {"gateway", None}
+    series = scrape(metrics, replace(document(), checks=(check_status("gateway", "tcp"),), groups=()))
+    remaining = {dict(labels).get("check") or dict(labels).get("group") for _, labels in series}
+    assert remaining == {"gateway", None}
     assert value(series, "quorate_check_runs_total", check="gateway", kind="tcp", level="liveness") == 1, "the other series are kept"
 
 
-def test_a_check_that_changed_its_kind_starts_anew(metrics: Metrics) -> None:
+def test_check_whose_type_changed_loses_its_old_series(metrics: Metrics) -> None:
     metrics.check_ran(ALIVE, Status.HEALTHY, 0.1, WALL_S)
     metrics.set_subjects([CheckKey("pg-alive", "tcp", "liveness")], [])
-    kinds = {dict(labels)["kind"] for name, labels in read(metrics) if name == "quorate_check_runs_total"}
+    kinds = {dict(labels)["kind"] for name, labels in scrape(metrics) if name == "quorate_check_runs_total"}
     assert kinds == {"tcp"}
 
 
-def test_open_metrics_when_asked_for(metrics: Metrics) -> None:
-    everything(metrics)
+def test_openmetrics_format_is_used_when_requested(metrics: Metrics) -> None:
+    record_all_metrics(metrics)
     text, content_type = metrics.exposition(document(), "application/openmetrics-text;version=1.0.0")
     assert content_type.startswith("application/openmetrics-text")
     assert text.endswith(b"# EOF\n")
     assert metrics.exposition(document())[1].startswith("text/plain; version=0.0.4")
 
 
-def test_promtool_has_nothing_to_say(metrics: Metrics) -> None:
+def test_promtool_accepts_the_metrics(metrics: Metrics) -> None:
     promtool = require_part("promtool")
-    everything(metrics)
+    record_all_metrics(metrics)
     text = metrics.exposition(document())[0]
-    said = subprocess.run([promtool, "check", "metrics"], input=text, capture_output=True, timeout=240, check=False)
-    assert (said.returncode, said.stdout, said.stderr) == (0, b"", b""), f"{said.stderr.decode()}\n{text.decode()}"
+    process = subprocess.run([promtool, "check", "metrics"], input=text, capture_output=True, timeout=240, check=False)
+    assert (process.returncode, process.stdout, process.stderr) == (0, b"", b""), f"{process.stderr.decode()}\n{text.decode()}"
 
 
 def test_promtool_accepts_the_measurements_of_every_check_type(metrics: Metrics) -> None:
-    declared = [(describe(kind, each), each) for kind in known_kinds() for each in (HEADROOM, *load_kind(kind).measurements)]
-    unique = {description.metric: (description, each.labels) for description, each in declared}
+    declared = [(describe(kind, item), item) for kind in known_kinds() for item in (HEADROOM, *load_kind(kind).measurements)]
+    unique = {description.metric: (description, item.labels) for description, item in declared}
     samples = tuple(Sample(metric, 1.0, dict.fromkeys(labels, "x")) for metric, (_, labels) in unique.items())
     checks = (replace(document().checks[0], measurements=samples),)
-    text = metrics.exposition(replace(document(), checks=checks, measurements=tuple(each for each, _ in unique.values())))[0]
+    text = metrics.exposition(replace(document(), checks=checks, measurements=tuple(item for item, _ in unique.values())))[0]
     assert [metric for metric in unique if text.count(f"# TYPE {metric} ".encode()) != 1] == []
-    said = subprocess.run([require_part("promtool"), "check", "metrics"], input=text, capture_output=True, timeout=240, check=False)
-    assert (said.returncode, said.stdout, said.stderr) == (0, b"", b"")
+    process = subprocess.run([require_part("promtool"), "check", "metrics"], input=text, capture_output=True, timeout=240, check=False)
+    assert (process.returncode, process.stdout, process.stderr) == (0, b"", b"")
 
 
-def test_promtool_would_say_something() -> None:
+def test_promtool_rejects_invalid_metrics() -> None:
     promtool = require_part("promtool")
     bad = b"# TYPE quorate_bad_total gauge\nquorate_bad_total 1\n"
-    said = subprocess.run([promtool, "check", "metrics"], input=bad, capture_output=True, timeout=240, check=False)
-    assert said.returncode != 0
+    process = subprocess.run([promtool, "check", "metrics"], input=bad, capture_output=True, timeout=240, check=False)
+    assert process.returncode != 0
 
 
 # ------------------------------------------------------------------ alerts/ and grafana/
@@ -239,9 +239,9 @@ def test_promtool_would_say_something() -> None:
 
 def run_promtool(*arguments: str | Path) -> str:
     """Run promtool, assert that it succeeds, and return its output."""
-    done = subprocess.run([require_part("promtool"), *arguments], capture_output=True, text=True, timeout=240, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+    process = subprocess.run([require_part("promtool"), *arguments], capture_output=True, text=True, timeout=240, check=False)
+    assert process.returncode == 0, process.stdout + process.stderr
+    return process.stdout
 
 
 def alert_names() -> list[str]:
@@ -250,7 +250,7 @@ def alert_names() -> list[str]:
 
 
 @pytest.mark.slow
-def test_the_alert_rules_are_valid_and_do_what_they_say() -> None:
+def test_alert_rules_are_valid_and_pass_their_tests() -> None:
     run_promtool("check", "rules", ALERTS / "quorate.rules.yml")
     run_promtool("test", "rules", *sorted((ALERTS / "tests").glob("*.test.yml")))
 
@@ -263,16 +263,18 @@ def test_every_alert_has_a_runbook_heading_and_a_test() -> None:
     assert {h for h in headings if h.startswith("Quorate")} == set(alert_names())
 
 
-def test_the_runbook_speaks_of_situations_that_exist_only() -> None:
-    told = (ALERTS / "README.md").read_text().partition("## States")[2]
-    assert set(re.findall(r"^### (\w+)$", told, re.MULTILINE)) == {situation.value for situation in (*Situation, *SentinelSituation)}
+def test_runbook_documents_exactly_the_existing_states() -> None:
+    states_section = (ALERTS / "README.md").read_text().partition("## States")[2]
+    assert set(re.findall(r"^### (\w+)$", states_section, re.MULTILINE)) == {
+        situation.value for situation in (*Situation, *SentinelSituation)
+    }
 
 
-def test_every_panel_asks_a_valid_question(tmp_path: Path) -> None:
+def test_every_dashboard_panel_has_a_valid_query(tmp_path: Path) -> None:
     dashboard = json.loads((GRAFANA / "dashboards" / "quorate.json").read_text())
-    asked = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
-    assert len(asked) > 20
-    known = [expression.replace("$__rate_interval", "1m").replace("$group", ".*") for expression in asked]
-    rules = {"groups": [{"name": "panels", "rules": [{"record": f"panel:{n}", "expr": e} for n, e in enumerate(known)]}]}
+    expressions = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
+    assert len(expressions) > 20
+    substituted = [expression.replace("$__rate_interval", "1m").replace("$group", ".*") for expression in expressions]
+    rules = {"groups": [{"name": "panels", "rules": [{"record": f"panel:{n}", "expr": e} for n, e in enumerate(substituted)]}]}
     (tmp_path / "panels.yml").write_text(yaml.safe_dump(rules))
     run_promtool("check", "rules", tmp_path / "panels.yml")

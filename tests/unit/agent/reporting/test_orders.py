@@ -13,26 +13,26 @@ from agent.reporting.serving import usable_roles
 from agent.reporting.status import Level
 from tests.snapshots.outputs import (
     as_standby,
-    current,
     emptied_coordinator,
     healthy,
     lost_primary,
     paused,
     status_of,
     unreachable,
+    with_current_agents,
     with_member,
 )
 from tests.unit.agent.reporting.samples import NOW
 
-DIVERGED = with_member(current(healthy()), "pg3", diverged=Divergence("it has more"), receiving=False)
-ORPHANED = unreachable(as_standby(current(paused())), "pg1")
+DIVERGED = with_member(with_current_agents(healthy()), "pg3", diverged=Divergence("it has more"), receiving=False)
+ORPHANED = unreachable(as_standby(with_current_agents(paused())), "pg1")
 RECOVER = "quorate recover pg-main --to pg2 --assume-down pg1"
 
 
 @pytest.mark.parametrize(
     ("view", "level", "command"),
     [
-        (current(healthy()), Level.GOOD, ""),
+        (with_current_agents(healthy()), Level.GOOD, ""),
         (lost_primary(sync_set=("pg2",)), Level.BAD, ""),
         (lost_primary(sync_set=()), Level.BAD, "quorate failover pg-main --to pg2"),
         (ORPHANED, Level.UNKNOWN, RECOVER),
@@ -42,20 +42,20 @@ RECOVER = "quorate recover pg-main --to pg2 --assume-down pg1"
     ],
     ids=["healthy", "election", "no candidate", "orphaned pause", "refused", "emptied coordinator", "diverged"],
 )
-def test_the_verdict_names_the_command(view: View, level: Level, command: str) -> None:
+def test_verdict_suggests_the_matching_override_command(view: View, level: Level, command: str) -> None:
     verdict = status_of(view).verdict
     assert verdict is not None
     assert (verdict.level, verdict.step.command) == (level, command)
 
 
-def test_a_command_that_is_only_too_early_is_shown_with_the_wait() -> None:
+def test_override_that_is_not_allowed_yet_is_shown_with_the_wait() -> None:
     verdict = status_of(with_member(ORPHANED, "pg1", heartbeat_at=NOW.after(-20.0))).verdict
     assert verdict is not None
     assert (verdict.step.command, verdict.step.note.endswith(" s"), verdict.step.loss) == (RECOVER, True, None)
 
 
 def test_repairing_a_leader_that_does_not_start_comes_before_the_override() -> None:
-    view = as_standby(current(healthy()))
+    view = as_standby(with_current_agents(healthy()))
     assert view.lease.record is not None
     view = replace(view, lease=replace(view.lease, record=replace(view.lease.record, sync_set=())))
     verdict = status_of(with_member(view, "pg1", state=ServiceState.DOWN, problem="it does not start", last_error="FATAL")).verdict
@@ -67,7 +67,7 @@ def test_an_open_order_is_shown_and_nothing_else_is_suggested() -> None:
     order = Order(OrderRequest(OrderKind.FAILOVER, "pg3"), 3, identity="o1", who="anna")
     status = status_of(replace(lost_primary(sync_set=()), orders=(OpenOrder(order, 9, NOW),)))
     assert status.verdict is not None
-    assert ([(each.command, each.who) for each in status.orders], status.verdict.step.command) == (
+    assert ([(entry.command, entry.who) for entry in status.orders], status.verdict.step.command) == (
         [("quorate failover pg-main --to pg3", "anna")],
         "",
     )
@@ -76,19 +76,19 @@ def test_an_open_order_is_shown_and_nothing_else_is_suggested() -> None:
 def test_members_keep_their_roles_while_the_coordinator_is_empty() -> None:
     view = emptied_coordinator()
     status = status_of(view)
-    assert (status.leader, status.epoch, [each.name for each in status.members if not each.healthy]) == ("pg1", 3, [])
+    assert (status.leader, status.epoch, [member.name for member in status.members if not member.healthy]) == ("pg1", 3, [])
     assert usable_roles(view, NOW).replica
 
 
 def test_a_diverged_member_gets_no_readers() -> None:
-    view = as_standby(current(healthy()))
+    view = as_standby(with_current_agents(healthy()))
     assert (usable_roles(view, NOW).replica, usable_roles(with_member(view, "pg2", diverged=Divergence("")), NOW).replica) == (True, False)
 
 
 @pytest.mark.parametrize(
     ("done", "total", "text"), [(0, 0, "copying"), (512, 0, "copying, 512 B"), (600, 500, "copying, 600 B of 500 B (100%)")]
 )
-def test_progress_without_a_usable_total(done: int, total: int, text: str) -> None:
+def test_rebuild_progress_is_formatted_without_a_usable_total(done: int, total: int, text: str) -> None:
     assert progress_text(RebuildProgress("copying", done, total)) == text
 
 

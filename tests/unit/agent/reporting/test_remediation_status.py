@@ -9,7 +9,7 @@ from agent.reporting.remediation_status import remediation_statuses
 RUN = StoredRun("r1", "ShopDown", 10.0)
 
 
-def test_what_is_open_comes_first_then_the_newest() -> None:
+def test_open_runs_are_listed_first_then_the_newest() -> None:
     runs = {
         "a": replace(RUN, end=Verdict.HELPED),
         "b": replace(RUN, end=Verdict.DRY_RUN, arrived_wall_s=20.0),
@@ -17,8 +17,8 @@ def test_what_is_open_comes_first_then_the_newest() -> None:
         "d": replace(RUN, taken_by="n1", arrived_wall_s=5.0),
         "e": replace(RUN, arrived_wall_s=1.0),
     }
-    told = remediation_statuses({(name, "n1"): IndexedRun(run, 1) for name, run in runs.items()})
-    assert [(each.remediation, each.state) for each in told] == [
+    statuses = remediation_statuses({(name, "n1"): IndexedRun(run, 1) for name, run in runs.items()})
+    assert [(status.remediation, status.state) for status in statuses] == [
         ("c", "asks"),
         ("d", "acting on n1"),
         ("e", "open"),

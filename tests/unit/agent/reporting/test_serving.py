@@ -16,13 +16,13 @@ def standby_view() -> View:
     return replace(leading_view(), node="pg2", held_lease=None, service=service)
 
 
-def test_a_leader_takes_writes_under_a_lease() -> None:
+def test_primary_with_a_valid_lease_serves_as_leader() -> None:
     serves = usable_roles(leading_view(), NOW)
     assert (serves.leader, serves.replica, serves.sync) == (True, False, False)
 
 
 @pytest.mark.parametrize("late_s", [3.5, 4.0, 100.0])
-def test_a_leader_whose_lease_is_over_is_nothing(late_s: float) -> None:
+def test_primary_with_an_expired_lease_does_not_serve_as_leader(late_s: float) -> None:
     view = leading_view()
     fresh = replace(view, service=replace(view.service, polled_at=NOW.after(late_s)))
     serves = usable_roles(fresh, NOW.after(late_s))
@@ -30,11 +30,11 @@ def test_a_leader_whose_lease_is_over_is_nothing(late_s: float) -> None:
     assert "no valid lease" in serves.sentence
 
 
-def test_a_primary_without_a_lease_is_nothing() -> None:
+def test_primary_without_a_lease_does_not_serve_as_leader() -> None:
     assert not usable_roles(replace(leading_view(), held_lease=None), NOW).leader
 
 
-def test_old_facts_are_no_facts() -> None:
+def test_server_that_was_not_checked_recently_serves_no_role() -> None:
     view = leading_view()
     for service in (replace(view.service, polled_at=NOW.after(-3.1)), replace(view.service, polled_at=None)):
         assert "checked recently" in usable_roles(replace(view, service=service), NOW).sentence
@@ -43,8 +43,8 @@ def test_old_facts_are_no_facts() -> None:
 def test_a_streaming_standby_is_a_replica_and_sync_when_in_the_set() -> None:
     serves = usable_roles(standby_view(), NOW)
     assert (serves.leader, serves.replica, serves.sync, serves.lag_bytes) == (False, True, True, 0x48)
-    alone = replace(standby_view(), lease=lease(replace(record(), sync_set=None)))
-    assert (usable_roles(alone, NOW).replica, usable_roles(alone, NOW).sync) == (True, False)
+    without_sync_set = replace(standby_view(), lease=lease(replace(record(), sync_set=None)))
+    assert (usable_roles(without_sync_set, NOW).replica, usable_roles(without_sync_set, NOW).sync) == (True, False)
 
 
 @pytest.mark.parametrize(("is_delayed", "noloadbalance"), [(True, False), (False, True)])
@@ -62,13 +62,13 @@ def test_wal_that_is_not_replayed_yet_counts_as_lag() -> None:
 
 
 @pytest.mark.parametrize("state", [s for s in ServiceState if s not in (ServiceState.PRIMARY, ServiceState.STANDBY)])
-def test_any_other_state_is_nothing(state: ServiceState) -> None:
+def test_server_that_is_neither_primary_nor_standby_serves_no_role(state: ServiceState) -> None:
     view = standby_view()
     serves = usable_roles(replace(view, service=replace(view.service, state=state)), NOW)
     assert (serves.leader, serves.replica, serves.sync) == (False, False, False)
 
 
-def test_a_standby_that_does_not_receive_from_the_leader_is_nothing() -> None:
+def test_standby_that_does_not_stream_from_the_leader_is_not_a_replica() -> None:
     view = standby_view()
     for service in (replace(view.service, receiving=False), replace(view.service, upstream="pg3")):
         assert not usable_roles(replace(view, service=service), NOW).replica

@@ -17,13 +17,13 @@ from tests.unit.agent.reporting.samples import NOW, WALL_S
 COMMAND = "quorate recover --site west --assume-down east"
 
 
-def west_after(watch: GroupWatch, seconds: float, written: int, received: int | None, *, streams: bool = True) -> SiteStatus:
+def west_after(watch: GroupWatch, seconds: float, written_lsn: int, received_lsn: int | None, *, streams: bool = True) -> SiteStatus:
     """Return the status of site west as the primary sees it. If `received_lsn` is None, its agent has sent nothing since the start."""
     now = NOW.after(seconds)
     view = replace(in_two_sites(), node="pg1")
-    view = with_member(view, "pg1", heartbeat_at=now, position=Position(2, written))
-    if received is not None:
-        view = with_member(view, "pg3", heartbeat_at=now, position=Position(2, received), receiving=streams)
+    view = with_member(view, "pg1", heartbeat_at=now, position=Position(2, written_lsn))
+    if received_lsn is not None:
+        view = with_member(view, "pg3", heartbeat_at=now, position=Position(2, received_lsn), receiving=streams)
     watch.observe(view, None, now, WALL_S)
     return watch.complete_status(build_group_status(view, "leading", "", "", (), now), view, (), now).sites[1]
 
@@ -45,7 +45,7 @@ def test_a_group_without_sites_has_none() -> None:
     assert (group.sites, {member.site for member in group.members}) == ((), {""})
 
 
-def _without_own_coordinator(view: View) -> View:
+def _without_local_coordinator(view: View) -> View:
     assert view.standby_site is not None
     return replace(view, standby_site=replace(view.standby_site, coordination=view.coordination))
 
@@ -66,18 +66,18 @@ def _just_started(view: View) -> View:
         replace(without_active_site(), seen_writing={"pg1": NOW}),
         replace(without_active_site(), highest_epoch=0),
         replace(without_active_site(), node="pg2"),
-        _without_own_coordinator(without_active_site()),
+        _without_local_coordinator(without_active_site()),
         _just_started(without_active_site()),
     ],
 )
-def test_a_site_is_lost_only_after_a_silence_that_the_other_one_has_observed(view: View) -> None:
+def test_site_is_not_reported_lost_without_sufficient_evidence(view: View) -> None:
     assert status_of(view).lost_site is None
 
 
 @pytest.mark.parametrize(
     "view", [without_active_site(), without_active_site(8.0), with_member(without_active_site(8.0), "pg3", receiving=True)]
 )
-def test_a_lost_site_pages_once_with_the_command_even_before_that_is_accepted(view: View) -> None:
+def test_lost_site_pages_once_with_the_recovery_command_even_before_it_is_allowed(view: View) -> None:
     failed = Observation("pg1", 3, writable=False, since=NOW.after(-8.0), probed_at=NOW, sentence="timed out")
     document = replace(document_of(replace(view, observation=failed)), checks=())
     (condition,) = alert_conditions(document, {})

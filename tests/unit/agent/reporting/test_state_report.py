@@ -7,25 +7,25 @@ from agent.decision.rules import TABLE
 from agent.engines.rules import decide
 from agent.reporting.state_report import is_routine, state_report
 from tests.scenarios.building import scene
-from tests.scenarios.reading import CASES, load, load_all, play
+from tests.scenarios.reading import CASES, load, load_all, run_scenario
 
 
 def reports(name: str) -> list[tuple[str, bool]]:
-    steps = play(load(CASES / f"{name}.yaml"))
+    steps = run_scenario(load(CASES / f"{name}.yaml"))
     return [(state_report(step.scene.view, decision), is_routine(step.scene.view, decision)) for step, decision in steps]
 
 
-def test_no_report_quotes_a_rule_or_leaves_a_name_out() -> None:
+def test_state_report_never_quotes_a_rule_or_has_an_empty_placeholder() -> None:
     rules = [rule.sentence.removesuffix(".") for rule in TABLE]
     for scenario in load_all():
-        for step, decision in play(scenario):
+        for step, decision in run_scenario(scenario):
             report = state_report(step.scene.view, decision)
             assert not any(rule in report for rule in rules), scenario.name
             assert report.split(" ") == report.split(), scenario.name
 
 
 @pytest.mark.parametrize(
-    ("scenario", "step", "words", "routine"),
+    ("scenario", "step", "fragment", "expects_routine"),
     [
         ("crashed_remains_are_fenced", 0, "crashed; fencing", False),
         ("crashed_holder_gives_up", 1, "releasing the lease", False),
@@ -34,9 +34,9 @@ def test_no_report_quotes_a_rule_or_leaves_a_name_out() -> None:
         ("rejoin_ahead_of_the_switch_point", 0, "rewinding", True),
     ],
 )
-def test_the_report_names_the_fact_and_the_action(scenario: str, step: int, words: str, routine: bool) -> None:
-    report, is_usual = reports(scenario)[step]
-    assert (words in report, is_usual) == (True, routine), report
+def test_state_report_names_what_happened_and_the_action_taken(scenario: str, step: int, fragment: str, expects_routine: bool) -> None:
+    report, actual_routine = reports(scenario)[step]
+    assert (fragment in report, actual_routine) == (True, expects_routine), report
 
 
 def test_a_switchover_is_not_reported_as_a_crash() -> None:

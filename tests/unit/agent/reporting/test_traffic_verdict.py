@@ -13,13 +13,13 @@ from tests.unit.agent.reporting.samples import document
 SHOP = TrafficStatus("shop", (SideStatus("blue", 100, is_healthy=True), SideStatus("green", 0, is_healthy=True)), ())
 
 
-def test_weights_that_the_coordinator_lost_are_to_be_set_again() -> None:
+def test_lost_weights_suggest_the_command_to_set_them_again() -> None:
     verdict = traffic_verdict(replace(SHOP, problem="the coordinator has lost the weights"))
     assert verdict is not None
     assert verdict.step.command == "quorate traffic shop --set blue=100,green=0"
 
 
-def test_setting_the_weights_is_no_advice_for_a_full_disk() -> None:
+def test_full_disk_does_not_suggest_setting_the_weights() -> None:
     verdict = traffic_verdict(replace(SHOP, disk_problem="cannot write shop.json: No space left on device"))
     assert verdict is not None
     assert verdict.line == "traffic shop: this node cannot save the weights; cannot write shop.json: No space left on device"
@@ -37,6 +37,6 @@ def test_setting_the_weights_is_no_advice_for_a_full_disk() -> None:
 )
 def test_an_outage_pages_once(split: TrafficStatus) -> None:
     conditions = alert_conditions(replace(document(), traffic=(split,)), {})
-    (found,) = (each for each in conditions if each.subject == "shop" and each.is_failing)
-    assert (found.event, found.level, found.is_urgent) == ("traffic.outage", Level.BAD, True)
-    assert found.is_selected_by(("traffic.at_risk",))
+    (outage,) = (condition for condition in conditions if condition.subject == "shop" and condition.is_failing)
+    assert (outage.event, outage.level, outage.is_urgent) == ("traffic.outage", Level.BAD, True)
+    assert outage.is_selected_by(("traffic.at_risk",))

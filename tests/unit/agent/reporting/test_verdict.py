@@ -8,18 +8,20 @@ from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict
 from agent.reporting.verdict import STEPS, WAIT_FOR_FAILOVER, with_verdict
 from tests.unit.agent.reporting.samples import group_status
 
-WELL = replace(group_status(), name="main", writes=WritesStatus(taken=True, node="pg1", for_s=900.0))
-DEAD = replace(WELL, writes=WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service is crashed"))
+HEALTHY = replace(group_status(), name="main", writes=WritesStatus(taken=True, node="pg1", for_s=900.0))
+OUTAGE = replace(HEALTHY, writes=WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service is crashed"))
 
 
-def verdict_of(group: GroupStatus, asked: str) -> Verdict:
-    verdict = with_verdict(group, asked).verdict
+def verdict_of(group: GroupStatus, reporting_node: str) -> Verdict:
+    verdict = with_verdict(group, reporting_node).verdict
     assert verdict is not None
     return verdict
 
 
 def with_unreachable(group, *names):
-    members = (replace(each, healthy=False, problem="down", is_reachable=False) if each.name in names else each for each in group.members)
+    members = (
+        replace(member, healthy=False, problem="down", is_reachable=False) if member.name in names else member for member in group.members
+    )
     return replace(group, members=tuple(members))
 
 
@@ -28,43 +30,47 @@ def with_problems(group: GroupStatus, **problems: str) -> GroupStatus:
     return replace(group, members=members)
 
 
-def test_one_that_is_well_needs_nothing() -> None:
-    verdict = verdict_of(WELL, "pg2")
+def test_healthy_group_has_no_next_step() -> None:
+    verdict = verdict_of(HEALTHY, "pg2")
     assert (verdict.level, verdict.sentence, verdict.step) == (Level.GOOD, "main: healthy (primary: pg1)", Step())
-    assert "active instance: pg1" in verdict_of(replace(WELL, engine="service"), "pg2").sentence
+    assert "active instance: pg1" in verdict_of(replace(HEALTHY, engine="service"), "pg2").sentence
 
 
-def test_one_that_would_not_outlive_its_leader_needs_a_look_by_day() -> None:
-    paused = verdict_of(replace(WELL, blocking=("the group is paused",), blockers=(Blocker.PAUSED,)), "pg2")
+def test_group_that_cannot_fail_over_or_has_an_unhealthy_member_is_a_warning() -> None:
+    paused = verdict_of(replace(HEALTHY, blocking=("the group is paused",), blockers=(Blocker.PAUSED,)), "pg2")
     assert (paused.level, paused.step.command) == (Level.FAIR, "quorate resume main")
-    lone = verdict_of(replace(WELL, blocking=("no member could take over",), blockers=(Blocker.NO_HEIR,)), "pg2")
-    assert (lone.level, lone.why) == (Level.FAIR, "no member could take over")
-    assert lone.step.command == "quorate explain main"
-    ill = verdict_of(with_problems(WELL, pg2="it stands still", edge1="so does it"), "pg2")
-    assert (ill.level, ill.why, ill.step.command) == (Level.FAIR, "pg2: it stands still (and 1 more)", "quorate explain main")
-    assert verdict_of(with_unreachable(WELL, "pg2"), "pg1").step.command == "systemctl start quorate-agent"
+    no_candidate = verdict_of(replace(HEALTHY, blocking=("no member could take over",), blockers=(Blocker.NO_HEIR,)), "pg2")
+    assert (no_candidate.level, no_candidate.why) == (Level.FAIR, "no member could take over")
+    assert no_candidate.step.command == "quorate explain main"
+    unhealthy = verdict_of(with_problems(HEALTHY, pg2="it stands still", edge1="so does it"), "pg2")
+    assert (unhealthy.level, unhealthy.why, unhealthy.step.command) == (
+        Level.FAIR,
+        "pg2: it stands still (and 1 more)",
+        "quorate explain main",
+    )
+    assert verdict_of(with_unreachable(HEALTHY, "pg2"), "pg1").step.command == "systemctl start quorate-agent"
 
 
-def test_without_writes_it_says_for_how_long_why_and_who_is_next() -> None:
-    passing = verdict_of(DEAD, "pg2")
-    assert passing.level is Level.BAD
-    assert all(part in passing.line for part in ("42 s", "pg1: its service is crashed", "candidate is pg2"))
-    assert passing.step == WAIT_FOR_FAILOVER
-    few = replace(DEAD, blocking=("only 1 voter besides the leader is heard",), blockers=(Blocker.TOO_FEW_VOTERS,))
-    step = verdict_of(with_unreachable(few, "pg2", "edge1"), "pg2").step
+def test_outage_verdict_has_duration_cause_and_failover_candidate() -> None:
+    failing_over = verdict_of(OUTAGE, "pg2")
+    assert failing_over.level is Level.BAD
+    assert all(part in failing_over.line for part in ("42 s", "pg1: its service is crashed", "candidate is pg2"))
+    assert failing_over.step == WAIT_FOR_FAILOVER
+    no_quorum = replace(OUTAGE, blocking=("only 1 voter besides the leader is heard",), blockers=(Blocker.TOO_FEW_VOTERS,))
+    step = verdict_of(with_unreachable(no_quorum, "pg2", "edge1"), "pg2").step
     assert ("pg2 and edge1 " in step.words, step.command) == (True, "systemctl start quorate-agent")
-    assert verdict_of(few, "pg2").step.command == "quorate explain main", "the missing voter is not in this node's configuration"
-    assert verdict_of(replace(DEAD, engine="service"), "pg2").sentence == "main: OUTAGE for 42 s"
+    assert verdict_of(no_quorum, "pg2").step.command == "quorate explain main", "the missing voter is not in this node's configuration"
+    assert verdict_of(replace(OUTAGE, engine="service"), "pg2").sentence == "main: OUTAGE for 42 s"
 
 
-def test_who_cannot_tell_says_so() -> None:
-    silent = WritesStatus(taken=None, node="pg1", for_s=900.0, sentence="its agent is not heard")
-    verdict = verdict_of(replace(WELL, writes=silent, blockers=(Blocker.BLIND,)), "pg2")
+def test_verdict_is_unknown_if_the_leader_cannot_be_observed() -> None:
+    unknown_writes = WritesStatus(taken=None, node="pg1", for_s=900.0, sentence="its agent is not heard")
+    verdict = verdict_of(replace(HEALTHY, writes=unknown_writes, blockers=(Blocker.BLIND,)), "pg2")
     assert (verdict.level, verdict.why) == (Level.UNKNOWN, "pg1: its agent is not heard")
     assert verdict.step.command == "quorate config check --node pg2"
 
 
-def test_the_worst_of_several_decides_the_exit_code() -> None:
+def test_worst_verdict_decides_the_exit_code() -> None:
     assert [EXIT_CODES[worst_of(levels)] for levels in ((), (Level.GOOD, Level.FAIR), (Level.UNKNOWN, Level.BAD))] == [0, 1, 2]
 
 
@@ -75,10 +81,10 @@ def test_every_step_names_a_blocker_and_a_command() -> None:
 
 def test_the_reason_ends_with_the_error_of_the_member_that_is_unhealthy() -> None:
     errors = {"pg1": "a hook failed", "pg2": "FATAL: no such directory"}
-    group = replace(WELL, members=tuple(replace(m, last_error=errors.get(m.name, "")) for m in WELL.members))
+    group = replace(HEALTHY, members=tuple(replace(m, last_error=errors.get(m.name, "")) for m in HEALTHY.members))
     assert verdict_of(group, "pg1").why == ""
-    ill = verdict_of(with_problems(group, pg2="its service is down"), "pg1")
-    assert ill.why == "pg2: its service is down; last error on pg2: FATAL: no such directory"
+    unhealthy = verdict_of(with_problems(group, pg2="its service is down"), "pg1")
+    assert unhealthy.why == "pg2: its service is down; last error on pg2: FATAL: no such directory"
 
 
 def test_a_server_that_fails_to_start_is_named_in_the_next_step() -> None:
@@ -86,7 +92,7 @@ def test_a_server_that_fails_to_start_is_named_in_the_next_step() -> None:
         down = {"state": ServiceState.DOWN, "healthy": False, "problem": "PostgreSQL is down", "last_error": "FATAL: no such library"}
         return replace(group, members=tuple(replace(m, **down) if m.name == name else m for m in group.members))
 
-    outage = replace(DEAD, blocking=("no failover candidate",), blockers=(Blocker.NO_HEIR,))
-    for group, name in ((WELL, "pg2"), (outage, "pg1")):
+    outage = replace(OUTAGE, blocking=("no failover candidate",), blockers=(Blocker.NO_HEIR,))
+    for group, name in ((HEALTHY, "pg2"), (outage, "pg1")):
         step = verdict_of(failing(group, name), "edge1").step
         assert (name in step.words, step.command) == (True, "journalctl -u quorate-agent")

@@ -10,75 +10,81 @@ from agent.toolkit.instant import Instant
 from tests.unit.agent.reporting.samples import NOW, leading_view, member
 
 
-def follower(**changes: object) -> View:
+def standby_view(**changes: object) -> View:
     """Return the same group as seen by pg2, a standby of pg1."""
     standby = ServiceView(ServiceState.STANDBY, polled_at=NOW.after(-0.1))
-    view = replace(leading_view(), node="pg2", service=standby, held_lease=None, observation=look(writable=True))
+    view = replace(leading_view(), node="pg2", service=standby, held_lease=None, observation=observation_of_leader(writable=True))
     return replace(view, **changes)  # type: ignore[arg-type]
 
 
-def look(*, writable: bool | None, since_s: float = 0.2) -> Observation:
+def observation_of_leader(*, writable: bool | None, since_s: float = 0.2) -> Observation:
     return Observation("pg1", 3, writable, NOW.after(-0.1), NOW.after(-since_s), "pg1 does not answer")
 
 
-def leader_says(state: ServiceState, refuses: str = "", age_s: float = 0.05) -> dict[str, MemberView]:
-    told = replace(member("pg1", state, 1), heartbeat_at=NOW.after(-age_s), write_refusal=refuses)
-    return {**leading_view().members, "pg1": told}
+def leader_heartbeat(state: ServiceState, refuses: str = "", age_s: float = 0.05) -> dict[str, MemberView]:
+    leader = replace(member("pg1", state, 1), heartbeat_at=NOW.after(-age_s), write_refusal=refuses)
+    return {**leading_view().members, "pg1": leader}
 
 
-def seen(view: View, wait: SyncWait | None = None) -> tuple[bool | None, str | None, str]:
-    found = observe_writes(view, wait, NOW)
-    return found.accepts_writes, found.node, found.sentence
+def observed_writes(view: View, wait: SyncWait | None = None) -> tuple[bool | None, str | None, str]:
+    result = observe_writes(view, wait, NOW)
+    return result.accepts_writes, result.node, result.sentence
 
 
-def test_the_leader_knows_it_of_its_own_service() -> None:
+def test_leader_determines_writability_from_its_own_server() -> None:
     view = leading_view()
-    assert seen(view) == (True, "pg1", "")
+    assert observed_writes(view) == (True, "pg1", "")
     full = replace(view, service=replace(view.service, write_refusal="the disk of /data is full"))
-    assert seen(full) == (False, "pg1", "the disk of /data is full")
-    taken, _, why = seen(view, SyncWait(("pg2",), NOW.after(-1.0), NOW.after(2.0)))
-    assert (taken, "standby pg2" in why) == (False, True)
-    assert seen(replace(view, service=ServiceView(ServiceState.CRASHED)))[:2] == (False, "pg1")
+    assert observed_writes(full) == (False, "pg1", "the disk of /data is full")
+    is_writable, _, reason = observed_writes(view, SyncWait(("pg2",), NOW.after(-1.0), NOW.after(2.0)))
+    assert (is_writable, "standby pg2" in reason) == (False, True)
+    assert observed_writes(replace(view, service=ServiceView(ServiceState.CRASHED)))[:2] == (False, "pg1")
 
 
-def test_others_believe_their_own_look_and_what_its_agent_tells_of_it() -> None:
-    assert seen(follower()) == (True, "pg1", "")
-    assert seen(follower(members=leader_says(ServiceState.CRASHED))) == (False, "pg1", "PostgreSQL has crashed")
-    assert seen(follower(members=leader_says(ServiceState.PRIMARY, "its disk is full"))) == (False, "pg1", "its disk is full")
-    assert seen(follower(observation=look(writable=False))) == (False, "pg1", "pg1 does not answer")
+def test_standby_uses_its_own_probe_and_the_leaders_heartbeat() -> None:
+    assert observed_writes(standby_view()) == (True, "pg1", "")
+    assert observed_writes(standby_view(members=leader_heartbeat(ServiceState.CRASHED))) == (False, "pg1", "PostgreSQL has crashed")
+    assert observed_writes(standby_view(members=leader_heartbeat(ServiceState.PRIMARY, "its disk is full"))) == (
+        False,
+        "pg1",
+        "its disk is full",
+    )
+    assert observed_writes(standby_view(observation=observation_of_leader(writable=False))) == (False, "pg1", "pg1 does not answer")
 
 
-def test_who_alone_is_cut_off_from_the_leader_takes_its_agents_word() -> None:
-    cut_off = follower(observation=look(writable=False, since_s=3.0), members=leader_says(ServiceState.PRIMARY))
-    assert seen(cut_off) == (True, "pg1", "")
+def test_node_that_alone_cannot_reach_the_primary_trusts_the_leaders_heartbeat() -> None:
+    partitioned = standby_view(
+        observation=observation_of_leader(writable=False, since_s=3.0), members=leader_heartbeat(ServiceState.PRIMARY)
+    )
+    assert observed_writes(partitioned) == (True, "pg1", "")
     votes = {name: VoteView(name, 1, 3, down=True) for name in ("pg2", "edge1")}
-    assert seen(replace(cut_off, votes=votes))[0] is False, "a majority cannot use the primary"
+    assert observed_writes(replace(partitioned, votes=votes))[0] is False, "a majority cannot use the primary"
 
 
-def test_a_dead_leaders_last_words_count_for_nothing() -> None:
-    last = leader_says(ServiceState.PRIMARY, age_s=0.4)
-    assert seen(follower(observation=look(writable=False, since_s=0.3), members=last))[0] is False
+def test_heartbeat_older_than_the_failed_probe_is_ignored() -> None:
+    last_heartbeat = leader_heartbeat(ServiceState.PRIMARY, age_s=0.4)
+    assert observed_writes(standby_view(observation=observation_of_leader(writable=False, since_s=0.3), members=last_heartbeat))[0] is False
 
 
-def test_without_a_leader_nobody_takes_them_unless_somebody_says_so() -> None:
+def test_group_without_a_leader_is_not_writable_unless_a_member_reports_primary() -> None:
     lease = leading_view().lease
     assert lease.record is not None
     vacated = replace(lease, record=replace(lease.record, state=LeaseState.VACATED))
-    gone = follower(lease=vacated, members={}, observation=None)
-    assert seen(gone) == (False, None, "no member holds the lease")
-    assert seen(replace(gone, members=leader_says(ServiceState.PRIMARY)))[:2] == (True, "pg1")
+    no_leader = standby_view(lease=vacated, members={}, observation=None)
+    assert observed_writes(no_leader) == (False, None, "no member holds the lease")
+    assert observed_writes(replace(no_leader, members=leader_heartbeat(ServiceState.PRIMARY)))[:2] == (True, "pg1")
 
 
-def test_before_the_first_lease_a_silent_member_may_serve_its_clients() -> None:
-    unformed = follower(lease=replace(leading_view().lease, record=None), members={}, observation=None)
-    assert seen(unformed) == (None, "pg1", "agent is unreachable")
+def test_writability_is_unknown_before_bootstrap_if_a_member_is_unreachable() -> None:
+    not_bootstrapped = standby_view(lease=replace(leading_view().lease, record=None), members={}, observation=None)
+    assert observed_writes(not_bootstrapped) == (None, "pg1", "agent is unreachable")
 
 
 def at(second: float) -> Instant:
     return NOW.after(second)
 
 
-def test_a_gap_lasts_from_the_last_write_to_the_next_one() -> None:
+def test_write_outage_lasts_from_the_last_write_to_the_next() -> None:
     writes = None
     for second, taken, node in ((0, True, "pg1"), (1, True, "pg1"), (2, False, "pg1"), (3, None, "pg1"), (4, False, None)):
         writes = next_availability(writes, WriteObservation(node, at(second), accepts_writes=taken))
@@ -89,12 +95,12 @@ def test_a_gap_lasts_from_the_last_write_to_the_next_one() -> None:
     assert next_availability(writes, WriteObservation("pg2", at(10), accepts_writes=True)).since == at(9)
 
 
-def test_one_that_never_saw_anybody_counts_from_its_first_look() -> None:
+def test_outage_counts_from_the_first_observation_if_no_write_was_seen() -> None:
     writes = next_availability(None, WriteObservation("pg1", at(5), accepts_writes=False))
     assert next_availability(writes, WriteObservation("pg1", at(8), accepts_writes=False)).since == at(5)
 
 
-def test_an_agent_that_saw_its_service_die_says_when_that_was() -> None:
+def test_outage_starts_at_the_crash_time_that_the_agent_reports() -> None:
     writes = next_availability(None, WriteObservation("pg1", at(1), accepts_writes=True))
     writes = next_availability(writes, WriteObservation("pg1", at(4), "PostgreSQL has crashed", at(3), accepts_writes=False))
     assert writes.since == at(3)

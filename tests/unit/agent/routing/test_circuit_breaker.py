@@ -14,17 +14,17 @@ from agent.routing.circuit_breaker import (
 )
 
 
-def test_it_asks_ever_more_seldom_then_leaves_it_alone() -> None:
+def test_backoff_doubles_until_the_circuit_opens() -> None:
     circuit = Circuit()
-    pauses = [circuit.record_failure() for _ in range(FAILURES_TO_OPEN - 1)]
+    delays = [circuit.record_failure() for _ in range(FAILURES_TO_OPEN - 1)]
     assert circuit.state is CircuitState.CLOSED
-    assert pauses[0] == FIRST_BACKOFF_S
-    assert all(after == 2 * before for before, after in pairwise(pauses))
+    assert delays[0] == FIRST_BACKOFF_S
+    assert all(after == 2 * before for before, after in pairwise(delays))
     assert circuit.record_failure() == OPEN_DURATION_S
     assert circuit.state is CircuitState.OPEN
 
 
-def test_one_question_decides_whether_it_is_asked_on() -> None:
+def test_one_trial_request_reopens_or_closes_a_half_open_circuit() -> None:
     circuit = Circuit(CircuitState.OPEN, FAILURES_TO_OPEN)
     circuit.before_request()
     assert circuit.state is CircuitState.HALF_OPEN
@@ -36,7 +36,7 @@ def test_one_question_decides_whether_it_is_asked_on() -> None:
     assert circuit.record_failure() == FIRST_BACKOFF_S
 
 
-def test_a_pause_has_its_limits_and_its_jitter() -> None:
+def test_backoff_is_bounded_and_jitter_adds_up_to_a_quarter() -> None:
     assert backoff_s(1) == FIRST_BACKOFF_S
     assert backoff_s(100) == MAX_BACKOFF_S
     assert [with_jitter(8.0, fraction) for fraction in (0.0, 0.5, 1.0)] == [8.0, 9.0, 10.0]

@@ -119,11 +119,11 @@ class Imported:
     @property
     def remarks(self) -> set[str]:
         """Return the settings that any remark names."""
-        return {place for _, remark in self.draft.remarks for place in remark.setting.split(", ")}
+        return {setting for _, remark in self.draft.remarks for setting in remark.setting.split(", ")}
 
     @property
     def warnings(self) -> set[str]:
-        return {place for _, remark in self.draft.remarks if remark.is_warning for place in remark.setting.split(", ")}
+        return {setting for _, remark in self.draft.remarks if remark.is_warning for setting in remark.setting.split(", ")}
 
     def password(self, login: Any) -> str:
         return self.draft.secrets[Path(login["password_file"]).name]
@@ -134,9 +134,9 @@ def imported(directory: Path, *contents: str | bytes, **options: Any) -> Importe
     paths = [directory / f"file{number}" for number in range(len(contents))]
     for path, content in zip(paths, contents, strict=True):
         path.write_bytes(content if isinstance(content, bytes) else content.encode())
-    wishes = assembly.InitOptions(**{"node": "here", "sources": tuple(paths), **options})
-    draft, _ = assembly.discover(wishes)
-    assembly.complete(draft, wishes, directory)
+    init_options = assembly.InitOptions(**{"node": "here", "sources": tuple(paths), **options})
+    draft, _ = assembly.discover(init_options)
+    assembly.complete(draft, init_options, directory)
     text = render_configuration(draft.keys)
     try:
         parse(text, "quorate.yaml", {})

@@ -24,11 +24,11 @@ def checks_of(directory: Path, engine: str, members: list[str], **section: objec
 
 @pytest.mark.parametrize(("engine", "key"), [("postgres", "min_standbys"), ("redis", "min_replicas")])
 @pytest.mark.parametrize(("members", "severity", "standbys"), [(["a"], "critical", 0), (["a", "b"], "warning", 1)])
-def test_only_a_lone_server_and_a_disk_page(
+def test_only_disk_checks_and_checks_of_a_single_server_are_critical(
     engine: str, key: str, members: list[str], severity: str, standbys: int, tmp_path: Path
 ) -> None:
     checks = checks_of(tmp_path, engine, members, data_dir="/srv/data", config_file="/srv/conf")
-    expected = {f"{name}-g-{what}": ((name,), severity) for name in members for what in ("alive", "deep")}
+    expected = {f"{name}-g-{suffix}": ((name,), severity) for name in members for suffix in ("alive", "deep")}
     expected |= {f"{name}-g-disk": ((name,), "critical") for name in members}
     assert {name: (check.on, check.severity) for name, check in checks.items()} == expected | {"consul": (None, "warning")}
     assert (getattr(checks["a-g-deep"].options, key), checks["a-g-deep"].requires) == (standbys, ("a-g-alive",))
@@ -38,8 +38,8 @@ def test_wal_on_another_file_system_is_checked_too(tmp_path: Path) -> None:
     with tempfile.TemporaryDirectory(dir="/dev/shm") as data_dir:
         Path(data_dir, "pg_wal").symlink_to("/proc")
         checks = checks_of(tmp_path, "postgres", ["a", "b"], data_dir=data_dir)
-    found = {name: check.options.path for name, check in checks.items() if name.endswith("-wal")}
-    assert found == dict.fromkeys(("a-g-wal", "b-g-wal"), Path(data_dir, "pg_wal"))
+    wal_paths = {name: check.options.path for name, check in checks.items() if name.endswith("-wal")}
+    assert wal_paths == dict.fromkeys(("a-g-wal", "b-g-wal"), Path(data_dir, "pg_wal"))
 
 
 @pytest.mark.parametrize(("data_dir", "expected"), [("/proc", [True, False]), ("/proc/1", [False, False])])
@@ -48,7 +48,7 @@ def test_only_a_known_mount_point_must_stay_mounted(data_dir: str, expected: lis
     assert [check.options.mounted for check in checks.values() if check.type == "storage"] == expected
 
 
-def test_long_names_that_begin_alike_keep_their_own_checks(tmp_path: Path) -> None:
+def test_long_node_names_with_a_common_prefix_get_distinct_checks(tmp_path: Path) -> None:
     checks = checks_of(tmp_path, "postgres", ["n" * 62 + end for end in "ab"], data_dir="/srv/data")
     assert len(checks) == 7
     assert all(checks[name].on == check.on for check in checks.values() for name in check.requires)

@@ -9,13 +9,13 @@ from agent.toolkit.errors import UsageError
 HOSTS = {f"pg{number}": f"192.0.2.{number}" for number in range(1, 9)}
 
 
-def first(count: int) -> dict[str, str]:
+def first_hosts(count: int) -> dict[str, str]:
     return dict([*HOSTS.items()][:count])
 
 
 @pytest.mark.parametrize(("hosts", "servers"), [(3, 3), (4, 3), (5, 5), (6, 5), (8, 5)])
-def test_an_odd_number_of_hosts_has_a_server(hosts: int, servers: int) -> None:
-    text = consul_configuration(first(hosts))
+def test_consul_server_count_is_odd_and_at_most_five(hosts: int, servers: int) -> None:
+    text = consul_configuration(first_hosts(hosts))
     assert f"bootstrap_expect = {servers}\n" in text
     joined = re.search(r"^retry_join\s*= (.*)$", text, re.MULTILINE)
     assert joined is not None
@@ -25,8 +25,8 @@ def test_an_odd_number_of_hosts_has_a_server(hosts: int, servers: int) -> None:
 
 @pytest.mark.parametrize(
     ("hosts", "sentence"),
-    [(first(2), "three hosts"), ({**first(2), "pg3": "pg3.example.com"}, "pg3 has the host name pg3.example.com")],
+    [(first_hosts(2), "three hosts"), ({**first_hosts(2), "pg3": "pg3.example.com"}, "pg3 has the host name pg3.example.com")],
 )
-def test_what_makes_no_quorum_is_refused(hosts: dict[str, str], sentence: str) -> None:
+def test_too_few_hosts_or_a_host_name_is_rejected(hosts: dict[str, str], sentence: str) -> None:
     with pytest.raises(UsageError, match=sentence):
         consul_configuration(hosts)

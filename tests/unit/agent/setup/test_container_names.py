@@ -22,7 +22,7 @@ SHOP=1
 REDIS = "REDIS_SENTINEL_HOSTS=192.0.2.1\n"
 
 
-def test_a_complete_file(tmp_path: Path) -> None:
+def test_complete_environment_file_is_imported(tmp_path: Path) -> None:
     result = imported(tmp_path, STACK)
     assert result.addresses == {"node-1": "192.0.2.1", "node-2": "192.0.2.2", "node-3": "192.0.2.3", "node-192-0-2-4": "192.0.2.4"}
     postgres = result.keys["groups"]["postgres"]
@@ -35,9 +35,9 @@ def test_a_complete_file(tmp_path: Path) -> None:
     assert "SHOP" in result.remarks
 
 
-@pytest.mark.parametrize(("written", "ttl"), [("30", "30s"), ("2500ms", "2500ms"), ("1m", "1m")])
-def test_a_time_with_or_without_its_unit(tmp_path: Path, written: str, ttl: str) -> None:
-    assert imported(tmp_path, f"{STACK}LEADER_ELECTION_TIMEOUT={written}").keys["groups"]["postgres"]["lease"]["ttl"] == ttl
+@pytest.mark.parametrize(("value", "ttl"), [("30", "30s"), ("2500ms", "2500ms"), ("1m", "1m")])
+def test_election_timeout_is_read_with_or_without_a_unit(tmp_path: Path, value: str, ttl: str) -> None:
+    assert imported(tmp_path, f"{STACK}LEADER_ELECTION_TIMEOUT={value}").keys["groups"]["postgres"]["lease"]["ttl"] == ttl
 
 
 def test_a_stack_without_postgres_has_no_lease(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_verified_tls_is_kept_without_the_applications_certificate(tmp_path: Pat
 
 
 @pytest.mark.parametrize(
-    ("text", "start"),
+    ("text", "prefix"),
     [
         ("HA_NODE_ID=a", "found no service to import"),
         ("DATABASE_PRIMARY_URL=mysql://a", "DATABASE_PRIMARY_URL: expected postgresql://"),
@@ -74,7 +74,7 @@ def test_verified_tls_is_kept_without_the_applications_certificate(tmp_path: Pat
         (REDIS + "LEADER_ELECTION_TIMEOUT=soon", "LEADER_ELECTION_TIMEOUT: expected a duration"),
     ],
 )
-def test_an_unusable_file_is_refused_without_its_password(tmp_path: Path, text: str, start: str) -> None:
+def test_an_unusable_file_is_refused_without_its_password(tmp_path: Path, text: str, prefix: str) -> None:
     problem = refusal(tmp_path, text)
-    assert problem.startswith(f"file0: {start}")
+    assert problem.startswith(f"file0: {prefix}")
     assert "hunter2" not in problem

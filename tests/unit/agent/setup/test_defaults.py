@@ -22,7 +22,7 @@ def draft_of(engine: str, **section: object) -> Draft:
     return draft
 
 
-def test_a_postgres_group_is_whole_with_them(tmp_path: Path) -> None:
+def test_defaults_make_a_postgres_group_complete(tmp_path: Path) -> None:
     draft = draft_of("postgres", data_dir="/srv/pg")
     defaults.add_defaults(draft, tmp_path)
     configuration = parse(render_configuration(draft.keys), "quorate.yaml", {})
@@ -39,7 +39,7 @@ def test_a_second_run_changes_no_secret(tmp_path: Path) -> None:
     assert draft.secrets["monitor.password"] == "earlier"
 
 
-def test_who_only_follows_sentinel_needs_no_consul(tmp_path: Path) -> None:
+def test_sentinel_only_configuration_needs_no_consul(tmp_path: Path) -> None:
     draft = draft_of("sentinel", sentinels=["192.0.2.1:26379"])
     defaults.add_defaults(draft, tmp_path)
     assert parse(render_configuration(draft.keys), "quorate.yaml", {}).coordination.local is not None

@@ -9,18 +9,18 @@ from agent.setup.reading import ImportResult, Keys
 from agent.toolkit.errors import ConfigurationError
 
 
-def member(name: str, **own: object) -> ImportResult:
+def member(name: str, **overrides: object) -> ImportResult:
     reading = ImportResult()
     reading.put(("nodes", name), {"address": f"192.0.2.{name[-1]}"})
     reading.put(("groups", "pg", "engine"), "postgres")
-    reading.put(("groups", "pg", "members", name), {"port": 5432, "data_dir": "/srv/pg", **own})  # type: ignore[dict-item]
+    reading.put(("groups", "pg", "members", name), {"port": 5432, "data_dir": "/srv/pg", **overrides})  # type: ignore[dict-item]
     return reading
 
 
-def test_the_files_of_all_members_make_one_group_that_says_each_thing_once() -> None:
+def test_member_files_merge_into_one_group_with_shared_keys_factored_out() -> None:
     draft = Draft()
-    for name, own in (("pg1", {"priority": 100}), ("pg2", {"priority": 100, "port": 5433})):
-        draft.merge(member(name, **own), f"{name}.yml")
+    for name, overrides in (("pg1", {"priority": 100}), ("pg2", {"priority": 100, "port": 5433})):
+        draft.merge(member(name, **overrides), f"{name}.yml")
     draft.hoist_shared_keys()
     assert draft.groups()["pg"] == {
         "engine": "postgres",
@@ -29,21 +29,21 @@ def test_the_files_of_all_members_make_one_group_that_says_each_thing_once() -> 
     }
 
 
-def test_a_usual_port_is_not_said() -> None:
+def test_default_port_is_omitted() -> None:
     draft = Draft()
     draft.merge(member("pg1"), "a")
     draft.hoist_shared_keys()
     assert draft.groups()["pg"]["postgres"] == {"data_dir": "/srv/pg"}
 
 
-def test_a_contradiction_names_both_files() -> None:
+def test_conflict_error_names_both_files() -> None:
     draft = Draft()
     draft.merge(ImportResult({"groups": {"pg": {"lease": {"ttl": "30s"}}}}), "a.yml")
     with pytest.raises(ConfigurationError, match=r"groups\.pg\.lease\.ttl: .*30s in a\.yml and 20s in b\.yml"):
         draft.merge(ImportResult({"groups": {"pg": {"lease": {"ttl": "20s"}}}}), "b.yml")
 
 
-def test_two_passwords_for_one_login_are_a_contradiction_without_them() -> None:
+def test_conflicting_passwords_are_reported_without_revealing_them() -> None:
     draft = Draft()
     draft.merge(ImportResult(secrets={"admin.password": "one"}), "a.yml")
     with pytest.raises(ConfigurationError, match=r"admin\.password: a\.yml and b\.yml have different passwords") as caught:
@@ -51,14 +51,14 @@ def test_two_passwords_for_one_login_are_a_contradiction_without_them() -> None:
     assert "two" not in str(caught.value)
 
 
-def test_lists_of_which_each_knows_a_part_add_up() -> None:
+def test_partial_lists_from_several_files_are_combined() -> None:
     draft = Draft()
-    for own in ("a", "b"):
-        draft.merge(ImportResult({"sentinel": {"sentinels": [own, "c"]}}), own)
+    for name in ("a", "b"):
+        draft.merge(ImportResult({"sentinel": {"sentinels": [name, "c"]}}), name)
     assert draft.keys == {"sentinel": {"sentinels": ["a", "c", "b"]}}
 
 
-def test_an_address_that_moved_beside_one_database_moves_with_it() -> None:
+def test_keepalived_vip_is_attached_to_the_only_database_group() -> None:
     vip: Keys = {"vip": {"address": "192.0.2.100/24"}}
     address = ImportResult({"nodes": {"lb": {}}, "groups": {"vi": {"engine": "service", "members": {"lb": {}}, "follows_leader": [vip]}}})
     draft = Draft()
@@ -70,7 +70,7 @@ def test_an_address_that_moved_beside_one_database_moves_with_it() -> None:
     assert [*draft.nodes()] == ["pg1"]
 
 
-def test_a_person_may_call_a_node_otherwise() -> None:
+def test_renaming_a_node_updates_members_and_witnesses() -> None:
     draft = Draft()
     draft.merge(member("node-1"), "here")
     draft.groups()["pg"]["witnesses"] = ["node-1", "w"]
@@ -79,7 +79,7 @@ def test_a_person_may_call_a_node_otherwise() -> None:
     assert draft.groups()["pg"]["witnesses"] == ["pg1", "w"]
 
 
-def test_the_address_may_be_called_as_its_database_and_its_script_goes() -> None:
+def test_vip_group_named_like_the_database_is_merged_and_its_check_dropped() -> None:
     group: Keys = {"engine": "service", "service": {"health": ["is-primary"]}, "follows_leader": ["vip"]}
     draft = Draft()
     draft.merge(ImportResult({"checks": {"is-primary": {}}, "groups": {"pg": group}}), "keepalived.conf")

@@ -11,7 +11,7 @@ from agent.setup import here
 from agent.setup.here import RunningPostgres, ServerUnavailable, local_address_towards, running_postgres, session
 
 
-def test_a_postgres_is_known_by_the_folder_that_its_first_process_stands_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_postgres_is_detected_by_the_working_directory_of_its_postmaster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     data = tmp_path / "data"
     proc = tmp_path / "proc"
     data.mkdir()
@@ -25,7 +25,7 @@ def test_a_postgres_is_known_by_the_folder_that_its_first_process_stands_in(tmp_
     assert running_postgres() == (expected,)
 
 
-def test_one_that_lets_nobody_in_is_one_line(tmp_path: Path) -> None:
+def test_refused_connection_gives_a_one_line_error(tmp_path: Path) -> None:
     server = RunningPostgres(tmp_path, None, 5432, str(tmp_path), os.geteuid())
     with (
         pytest.raises(ServerUnavailable, match=f"Postgres in {tmp_path} refused the connection via {tmp_path}: ") as caught,
@@ -35,5 +35,5 @@ def test_one_that_lets_nobody_in_is_one_line(tmp_path: Path) -> None:
     assert "\n" not in str(caught.value)
 
 
-def test_the_own_address_is_the_one_by_which_another_host_is_reached() -> None:
+def test_local_address_is_the_source_address_towards_another_host() -> None:
     assert local_address_towards("127.0.0.1") == "127.0.0.1"

@@ -43,36 +43,36 @@ def instance(*lines: str) -> str:
     return "\n".join(("vrrp_instance front {", "virtual_ipaddress { 192.0.2.100/24 }", *lines, "}\n"))
 
 
-def test_a_complete_file(tmp_path: Path) -> None:
+def test_complete_keepalived_conf_is_imported(tmp_path: Path) -> None:
     result = imported(tmp_path, FILE)
-    one = result.keys["groups"]["vi_1"]
-    two = result.keys["groups"]["vi_2"]
-    assert one["members"] == {"here": {"priority": 150}, "node-192-0-2-12": {}}
-    assert one["lease"] == {"ttl": "6s", "renew": "2s"}
-    assert one["service"] == {"runs": "everywhere", "preempt": True, "preempt_after": "1s", "health": ["chk"]}
-    assert one["follows_leader"] == [
+    first_group = result.keys["groups"]["vi_1"]
+    second_group = result.keys["groups"]["vi_2"]
+    assert first_group["members"] == {"here": {"priority": 150}, "node-192-0-2-12": {}}
+    assert first_group["lease"] == {"ttl": "6s", "renew": "2s"}
+    assert first_group["service"] == {"runs": "everywhere", "preempt": True, "preempt_after": "1s", "health": ["chk"]}
+    assert first_group["follows_leader"] == [
         {"vip": {"address": "192.0.2.100/24", "interface": "eth0", "label": "eth0:db"}},
         {"vip": {"address": "192.0.2.101/32", "interface": "eth0"}},
         {"vip": {"address": "2001:db8::64/128", "interface": "eth1"}},
         {"hook": {"on_elected": ["/usr/local/bin/tell", "now master"]}},
     ]
-    assert (two["service"], result.problems) == ({"runs": "everywhere"}, ())
+    assert (second_group["service"], result.problems) == ({"runs": "everywhere"}, ())
     assert {"weight of chk", "virtual_server 192.0.2.100 53", "no_track of 2001:db8::64/128"} <= result.remarks
     assert "notify_master of vi_1" in result.warnings
 
 
-def test_a_sync_group_has_the_addresses_and_scripts_of_all_its_parts(tmp_path: Path) -> None:
+def test_sync_group_has_the_addresses_and_scripts_of_all_its_instances(tmp_path: Path) -> None:
     result = imported(tmp_path, 'vrrp_sync_group BOTH { group { VI_1 VI_2 }; notify_master "logger 5 true" }\n' + FILE)
-    followers = parse(render_configuration(result.draft.keys), "quorate.yaml", {}).groups["both"].follows_leader
-    hooks = [each.hook.on_elected for each in followers if each.hook is not None]
+    routing = parse(render_configuration(result.draft.keys), "quorate.yaml", {}).groups["both"].follows_leader
+    hooks = [entry.hook.on_elected for entry in routing if entry.hook is not None]
     assert hooks == [("/usr/local/bin/tell", "now master"), ("/usr/local/bin/second",), ("/usr/bin/env", "logger", "5", "true")]
-    assert len(followers) - len(hooks) == 4
+    assert len(routing) - len(hooks) == 4
 
 
 @pytest.mark.parametrize(
     ("lines", "expected"), [("interval 10; timeout 8; fall 2; rise 6", ["10s", "8s", 2, 6]), ("interval 0.5", ["500ms", "500ms", 1, 1])]
 )
-def test_a_script_keeps_its_times_and_keepaliveds_defaults(tmp_path: Path, lines: str, expected: list[object]) -> None:
+def test_script_timing_is_imported_with_keepalived_defaults(tmp_path: Path, lines: str, expected: list[object]) -> None:
     check = imported(tmp_path, f"vrrp_script a {{ script /bin/a; {lines} }}\n" + instance("track_script { a }")).keys["checks"]["a"]
     assert [check[key] for key in ("every", "timeout", "fall", "rise")] == expected
 
@@ -86,7 +86,7 @@ def test_a_script_keeps_its_times_and_keepaliveds_defaults(tmp_path: Path, lines
         ("script false", "a weight 0 reverse", 0),
     ],
 )
-def test_the_check_is_healthy_when_keepalived_found_it_so(tmp_path: Path, script: str, tracked: str, code: int) -> None:
+def test_imported_check_gives_the_same_result_as_in_keepalived(tmp_path: Path, script: str, tracked: str, code: int) -> None:
     result = imported(tmp_path, f"vrrp_script a {{ {script} }}\n" + instance(f"track_script {{ {tracked} }}"))
     assert not result.problems
     assert subprocess.run(result.keys["checks"]["a"]["command"], check=False, timeout=60).returncode == code
@@ -94,9 +94,9 @@ def test_the_check_is_healthy_when_keepalived_found_it_so(tmp_path: Path, script
 
 @pytest.mark.parametrize(("address", "names"), [(None, ("here", "node-192-0-2-12")), ("192.0.2.12", ("node-192-0-2-11", "here"))])
 def test_the_files_of_two_hosts_make_two_members(tmp_path: Path, address: str | None, names: tuple[str, str]) -> None:
-    one = instance("priority 150", "nopreempt", "interface eth0", "unicast_src_ip 192.0.2.11", "unicast_peer { 192.0.2.12 }")
-    two = instance("priority 90", "interface ens3", "unicast_src_ip 192.0.2.12", "unicast_peer { 192.0.2.11 }")
-    result = imported(tmp_path, one, two, address=address)
+    first_file = instance("priority 150", "nopreempt", "interface eth0", "unicast_src_ip 192.0.2.11", "unicast_peer { 192.0.2.12 }")
+    second_file = instance("priority 90", "interface ens3", "unicast_src_ip 192.0.2.12", "unicast_peer { 192.0.2.11 }")
+    result = imported(tmp_path, first_file, second_file, address=address)
     assert result.group["members"] == {names[0]: {"priority": 150}, names[1]: {"priority": 90}}
     assert result.group["service"] == {"runs": "everywhere"}, "the preferred host does not preempt"
     assert (result.group["follows_leader"], result.problems) == ([{"vip": {"address": "192.0.2.100/24"}}], ())
@@ -121,14 +121,14 @@ def test_a_vip_beside_a_database_of_the_same_name_follows_its_leader(tmp_path: P
     assert result.warnings == {"bootstrap.dcs"}
 
 
-def test_what_no_longer_protects_the_address_is_a_warning(tmp_path: Path) -> None:
+def test_tracking_that_cannot_be_imported_is_a_warning(tmp_path: Path) -> None:
     text = "include more.conf\n" + instance("track_process { nginx }", "track_script { gone }", "notify_stop /bin/x")
     expected = {"include more.conf", "track_process of front", "track_script gone", "notify_stop of front"}
     assert imported(tmp_path, text, address="192.0.2.11").warnings == expected
 
 
 @pytest.mark.parametrize(
-    ("text", "start"),
+    ("text", "prefix"),
     [
         ("vrrp_instance A {\n", "line 1: the closing brace of this block is missing"),
         ("vrrp_instance A { }\n}", "line 2: unmatched closing brace"),
@@ -143,5 +143,5 @@ def test_what_no_longer_protects_the_address_is_a_warning(tmp_path: Path) -> Non
     ],
     ids=lambda value: value[-30:],
 )
-def test_an_unusable_file_is_refused_with_its_place(tmp_path: Path, text: str, start: str) -> None:
-    assert refusal(tmp_path, text).startswith(f"file0: {start}")
+def test_unusable_keepalived_conf_is_rejected_with_its_line(tmp_path: Path, text: str, prefix: str) -> None:
+    assert refusal(tmp_path, text).startswith(f"file0: {prefix}")

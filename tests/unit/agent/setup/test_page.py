@@ -20,7 +20,7 @@ KEYS: Keys = {
 }
 
 
-def test_what_is_written_is_read_again() -> None:
+def test_rendered_file_parses_back_to_the_same_values() -> None:
     document = read_document(render_configuration(KEYS), {"PW": "secret"})
     assert not document.problems
     groups = document.values["groups"]
@@ -30,7 +30,7 @@ def test_what_is_written_is_read_again() -> None:
     assert document.values == expected
 
 
-def test_each_line_says_what_it_is_for_and_fits() -> None:
+def test_rendered_keys_have_comments_and_fit_the_line_width() -> None:
     lines = render_configuration(KEYS).splitlines()
     assert any("data_dir" in line and "# Data directory" in line for line in lines)
     assert any("command" in line and "# The program and its arguments" in line for line in lines)

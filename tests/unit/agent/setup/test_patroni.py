@@ -34,14 +34,14 @@ tags: {nofailover: false, failover_priority: 3, nosync: true}
 """
 
 
-def member(number: int = 1, more: str = "{}", dcs: str | None = None) -> str:
+def patroni_file(number: int = 1, overrides: str = "{}", dcs: str | None = None) -> str:
     """Return a minimal patroni.yml, overlaid with `overrides` and with `dcs` as bootstrap.dcs."""
     keys: Any = {"scope": "shop", "name": f"pg{number}", "postgresql": {"listen": f"192.0.2.1{number}", "data_dir": "/nonexistent"}}
-    overlay(keys, yaml.safe_load(more) | ({} if dcs is None else {"bootstrap": {"dcs": yaml.safe_load(dcs)}}))
+    overlay(keys, yaml.safe_load(overrides) | ({} if dcs is None else {"bootstrap": {"dcs": yaml.safe_load(dcs)}}))
     return yaml.safe_dump(keys)
 
 
-def test_a_complete_file(tmp_path: Path) -> None:
+def test_complete_patroni_file_is_imported(tmp_path: Path) -> None:
     result = imported(tmp_path, FILE)
     assert result.keys["nodes"] == {"pg-a": {"address": "192.0.2.11", "api": "192.0.2.11:8008", "watchdog": {"device": "/dev/watchdog"}}}
     assert result.keys["coordination"] == {"consul": {"url": "https://192.0.2.9:8500", "token_file": f"{tmp_path}/consul.token"}}
@@ -60,17 +60,19 @@ def test_a_complete_file(tmp_path: Path) -> None:
 
 def test_the_current_cluster_settings_override_every_members_bootstrap_section(tmp_path: Path) -> None:
     (tmp_path / "patroni.dynamic.json").write_text('{"ttl": 40, "loop_wait": 5, "synchronous_mode": true, "standby_cluster": null}')
-    local = member(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 30, standby_cluster: {host: 198.51.100.5}}")
-    result = imported(tmp_path, member(2, dcs="ttl: 30"), local)
+    local = patroni_file(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 30, standby_cluster: {host: 198.51.100.5}}")
+    result = imported(tmp_path, patroni_file(2, dcs="ttl: 30"), local)
     assert (result.group["durability"], result.group["lease"]) == ("sync", {"ttl": "40s", "renew": "5s"})
     assert not result.warnings
 
 
 @pytest.mark.parametrize("content", [None, "{", "[]"])
-def test_without_them_the_bootstrap_section_counts_with_a_warning(tmp_path: Path, content: str | None) -> None:
+def test_bootstrap_section_is_used_with_a_warning_if_cluster_settings_are_unreadable(tmp_path: Path, content: str | None) -> None:
     if content is not None:
         (tmp_path / "patroni.dynamic.json").write_text(content)
-    result = imported(tmp_path, member(2), member(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 40, synchronous_mode: true}"))
+    result = imported(
+        tmp_path, patroni_file(2), patroni_file(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 40, synchronous_mode: true}")
+    )
     assert (result.group["durability"], result.group["lease"]["ttl"]) == ("sync", "40s")
     (warning,) = (remark for _, remark in result.draft.remarks if remark.is_warning)
     assert "patronictl show-config" in warning.sentence
@@ -79,15 +81,15 @@ def test_without_them_the_bootstrap_section_counts_with_a_warning(tmp_path: Path
 @pytest.mark.parametrize(
     ("text", "key", "expected"),
     [
-        (member(dcs="postgresql: {parameters: {synchronous_standby_names: '*'}}"), "durability", "sync"),
-        (member(more="postgresql: {parameters: {synchronous_standby_names: pg2}}"), "durability", "sync"),
-        (member(dcs="postgresql: {parameters: {synchronous_standby_names: ''}}"), "durability", "async"),
-        (member(dcs="synchronous_mode: quorum"), "durability", "sync"),
-        (member(dcs="synchronous_mode: 0"), "durability", "async"),
-        (member(dcs="primary_start_timeout: 45"), "restart_timeout", "45s"),
-        (member(dcs="master_start_timeout: 45"), "on_crash", "restart"),
-        (member(dcs="{ttl: 20, failsafe_mode: false}"), "lease", {"ttl": "20s", "renew": "6700ms", "failsafe": False}),
-        (member(dcs="{ttl: 90, loop_wait: 20}"), "lease", {"ttl": "90s", "renew": "10s"}),
+        (patroni_file(dcs="postgresql: {parameters: {synchronous_standby_names: '*'}}"), "durability", "sync"),
+        (patroni_file(overrides="postgresql: {parameters: {synchronous_standby_names: pg2}}"), "durability", "sync"),
+        (patroni_file(dcs="postgresql: {parameters: {synchronous_standby_names: ''}}"), "durability", "async"),
+        (patroni_file(dcs="synchronous_mode: quorum"), "durability", "sync"),
+        (patroni_file(dcs="synchronous_mode: 0"), "durability", "async"),
+        (patroni_file(dcs="primary_start_timeout: 45"), "restart_timeout", "45s"),
+        (patroni_file(dcs="master_start_timeout: 45"), "on_crash", "restart"),
+        (patroni_file(dcs="{ttl: 20, failsafe_mode: false}"), "lease", {"ttl": "20s", "renew": "6700ms", "failsafe": False}),
+        (patroni_file(dcs="{ttl: 90, loop_wait: 20}"), "lease", {"ttl": "90s", "renew": "10s"}),
     ],
     ids=lambda value: "file" if "scope" in str(value) else str(value),
 )
@@ -97,7 +99,7 @@ def test_group_settings_keep_their_meaning(tmp_path: Path, text: str, key: str, 
 
 
 @pytest.mark.parametrize(
-    ("more", "dcs", "place"),
+    ("overrides", "dcs", "setting"),
     [
         ("{}", "pause: true", "bootstrap.dcs.pause"),
         ("{}", "{synchronous_mode: on, synchronous_node_count: 2}", "bootstrap.dcs.synchronous_node_count"),
@@ -111,53 +113,53 @@ def test_group_settings_keep_their_meaning(tmp_path: Path, text: str, key: str, 
         ("watchdog: {mode: required}", "{}", "watchdog.mode"),
     ],
 )
-def test_a_safety_property_that_is_lost_is_a_warning(tmp_path: Path, more: str, dcs: str, place: str) -> None:
-    assert imported(tmp_path, member(1, more, dcs)).warnings == {"bootstrap.dcs", place}
+def test_a_safety_property_that_is_lost_is_a_warning(tmp_path: Path, overrides: str, dcs: str, setting: str) -> None:
+    assert imported(tmp_path, patroni_file(1, overrides, dcs)).warnings == {"bootstrap.dcs", setting}
 
 
 @pytest.mark.parametrize(("mode", "sync_timeout"), [("on", "never"), ("off", None)])
 def test_strict_mode_and_the_tags_of_standbys_are_carried_over(tmp_path: Path, mode: str, sync_timeout: str | None) -> None:
     dcs = f"{{synchronous_mode: {mode}, synchronous_mode_strict: on}}"
     tags = ("noloadbalance: true", "noloadbalance: true", "noloadbalance: true, nosync: true", "noloadbalance: true, sync_priority: 0")
-    result = imported(tmp_path, *(member(number, f"tags: {{{each}}}", dcs) for number, each in enumerate(tags, start=1)))
+    result = imported(tmp_path, *(patroni_file(number, f"tags: {{{entry}}}", dcs) for number, entry in enumerate(tags, start=1)))
     plain = {"noloadbalance": True}
     nosync = {"noloadbalance": True, "nosync": True}
     assert result.group["members"] == {"pg1": plain, "pg2": plain, "pg3": nosync, "pg4": nosync}
     assert (result.group.get("sync_timeout"), result.problems, result.warnings) == (sync_timeout, (), {"bootstrap.dcs"})
 
 
-def test_what_is_switched_off_is_no_warning(tmp_path: Path) -> None:
-    text = member(1, "tags: {nosync: false}", "{pause: false, synchronous_mode_strict: false}")
+def test_disabled_setting_causes_no_warning(tmp_path: Path) -> None:
+    text = patroni_file(1, "tags: {nosync: false}", "{pause: false, synchronous_mode_strict: false}")
     assert imported(tmp_path, text).warnings == {"bootstrap.dcs"}
 
 
 def test_permanent_slots_are_kept_except_those_of_members(tmp_path: Path) -> None:
-    text = member(dcs="slots: {dr_site: {type: physical}, barman: , pg1: , pg_2: {type: physical}}")
+    text = patroni_file(dcs="slots: {dr_site: {type: physical}, barman: , pg1: , pg_2: {type: physical}}")
     assert imported(tmp_path, text, members=("pg-2=192.0.2.12",)).group["postgres"]["keep_slots"] == ["barman", "dr_site"]
 
 
 def test_the_strictest_tls_applies_between_members_and_to_the_checks(tmp_path: Path) -> None:
     logins = "{replication: {username: r, sslmode: require}, rewind: {username: w, sslmode: verify-full, sslrootcert: /my ca.pem}}"
-    result = imported(tmp_path, member(more=f"postgresql: {{authentication: {logins}}}"))
+    result = imported(tmp_path, patroni_file(overrides=f"postgresql: {{authentication: {logins}}}"))
     assert (result.group["postgres"]["tls"], result.problems) == ({"mode": "verify-full", "ca": "/my ca.pem"}, ())
     assert result.keys["checks"]["pg1-shop-alive"]["dsn"].endswith(" sslmode=verify-full sslrootcert='/my ca.pem'")
 
 
 def test_priorities_keep_their_order(tmp_path: Path) -> None:
-    files = [member(number, f"tags: {{failover_priority: {priority}}}") for number, priority in enumerate((-1, 1, 2, 10, 30, 5000))]
+    files = [patroni_file(number, f"tags: {{failover_priority: {priority}}}") for number, priority in enumerate((-1, 1, 2, 10, 30, 5000))]
     result = imported(tmp_path, *files)
-    never, *others = result.group["members"].values()
-    priorities = [each.get("priority", 100) for each in others]
-    assert (never, priorities, result.problems) == ({"nofailover": True}, sorted(set(priorities)), ())
+    ineligible, *others = result.group["members"].values()
+    priorities = [entry.get("priority", 100) for entry in others]
+    assert (ineligible, priorities, result.problems) == ({"nofailover": True}, sorted(set(priorities)), ())
 
 
 def test_an_added_member_does_not_inherit_tags(tmp_path: Path) -> None:
-    result = imported(tmp_path, member(more="tags: {nofailover: true}"), members=("pg2=192.0.2.12",))
+    result = imported(tmp_path, patroni_file(overrides="tags: {nofailover: true}"), members=("pg2=192.0.2.12",))
     assert (result.group["members"], result.problems) == ({"pg1": {"nofailover": True}, "pg2": {}}, ())
 
 
 def test_members_may_have_their_own_paths_and_consul_agents(tmp_path: Path) -> None:
-    files = [member(n, f"{{postgresql: {{data_dir: /data/{n}}}, consul: {{host: 192.0.2.1{n}}}}}") for n in (1, 2)]
+    files = [patroni_file(n, f"{{postgresql: {{data_dir: /data/{n}}}, consul: {{host: 192.0.2.1{n}}}}}") for n in (1, 2)]
     result = imported(tmp_path, *files)
     assert result.group["members"] == {"pg1": {"data_dir": "/data/1"}, "pg2": {"data_dir": "/data/2"}}
     assert (result.keys["coordination"]["consul"]["url"], result.problems) == (["http://192.0.2.11:8500", "http://192.0.2.12:8500"], ())
@@ -166,34 +168,34 @@ def test_members_may_have_their_own_paths_and_consul_agents(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("listen", "address"), [("0.0.0.0:5433", "192.0.2.21"), ("*:5433", "192.0.2.21"), ("192.0.2.31,127.0.0.1:5433", "192.0.2.31")]
 )
-def test_the_options_give_the_name_and_the_address_that_the_file_lacks(tmp_path: Path, listen: str, address: str) -> None:
-    result = imported(tmp_path, member(more=f"{{name: , postgresql: {{listen: '{listen}'}}}}"), address="192.0.2.21")
+def test_options_supply_the_name_and_address_that_the_file_lacks(tmp_path: Path, listen: str, address: str) -> None:
+    result = imported(tmp_path, patroni_file(overrides=f"{{name: , postgresql: {{listen: '{listen}'}}}}"), address="192.0.2.21")
     assert (result.addresses, result.group["postgres"]["port"]) == ({"here": address}, 5433)
 
 
-def test_they_apply_only_to_the_first_file(tmp_path: Path) -> None:
-    files = [member(number, "postgresql: {listen: 0.0.0.0}") for number in (1, 2)]
+def test_name_and_address_options_apply_only_to_the_first_file(tmp_path: Path) -> None:
+    files = [patroni_file(number, "postgresql: {listen: 0.0.0.0}") for number in (1, 2)]
     result = imported(tmp_path, *files, address="192.0.2.21")
     assert (result.addresses, len(result.draft.problems)) == ({"pg1": "192.0.2.21", "pg2": None}, 1)
-    assert refusal(tmp_path, files[0], member(more="name:")).startswith("file1: `name` is missing")
+    assert refusal(tmp_path, files[0], patroni_file(overrides="name:")).startswith("file1: `name` is missing")
 
 
 @pytest.mark.parametrize(
-    ("text", "start"),
+    ("text", "prefix"),
     [
         ("restapi: {}\nname: a", "`scope` is missing"),
         ("scope: a\nname: b\npostgresql: {listen: x}", "`postgresql.data_dir` is missing"),
         ("scope: [", "line "),
         ("scope: " + "[" * 5000, "line 1: the file is nested deeper"),
         ("scope: &a0 x\n" + "".join(f"k{n}: &a{n + 1} [{f'*a{n},' * 9}]\n" for n in range(10)) + "tags: {x: *a10}", "line "),
-        (member(dcs="standby_cluster: {host: 198.51.100.5}"), "bootstrap.dcs.standby_cluster: "),
-        (member(dcs="standby_cluster: {restore_command: cp}"), "bootstrap.dcs.standby_cluster: "),
-        (member(more="citus: {group: 0}"), "citus: "),
-        (member(dcs="synchronous_mode: ture"), "bootstrap.dcs.synchronous_mode: expected true or false"),
-        (member(dcs="ttl: soon"), "bootstrap.dcs.ttl: expected an integer"),
-        (member(more="tags: {nofailover: [true]}"), "tags.nofailover: expected a single value"),
+        (patroni_file(dcs="standby_cluster: {host: 198.51.100.5}"), "bootstrap.dcs.standby_cluster: "),
+        (patroni_file(dcs="standby_cluster: {restore_command: cp}"), "bootstrap.dcs.standby_cluster: "),
+        (patroni_file(overrides="citus: {group: 0}"), "citus: "),
+        (patroni_file(dcs="synchronous_mode: ture"), "bootstrap.dcs.synchronous_mode: expected true or false"),
+        (patroni_file(dcs="ttl: soon"), "bootstrap.dcs.ttl: expected an integer"),
+        (patroni_file(overrides="tags: {nofailover: [true]}"), "tags.nofailover: expected a single value"),
     ],
     ids=lambda value: value[:30],
 )
-def test_an_unusable_file_is_refused_with_its_place(tmp_path: Path, text: str, start: str) -> None:
-    assert refusal(tmp_path, text).startswith(f"file0: {start}")
+def test_unusable_patroni_file_is_rejected_with_the_key_or_line(tmp_path: Path, text: str, prefix: str) -> None:
+    assert refusal(tmp_path, text).startswith(f"file0: {prefix}")

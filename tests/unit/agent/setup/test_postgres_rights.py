@@ -12,8 +12,8 @@ SECTION = {
 
 
 def test_psql_prompts_for_passwords_whose_files_are_missing() -> None:
-    wanted = roles_in(SECTION)
-    assert [*role_script(wanted)] == [
+    required_roles = roles_in(SECTION)
+    assert [*role_script(required_roles)] == [
         'CREATE ROLE "o""dd" LOGIN;',
         '\\password "o""dd"',
         'GRANT pg_monitor TO "o""dd";',
@@ -23,17 +23,17 @@ def test_psql_prompts_for_passwords_whose_files_are_missing() -> None:
 
 
 def test_each_node_may_log_in_by_its_address_or_its_name() -> None:
-    wanted = roles_in({"replication": SECTION["replication"]})
-    assert [*pg_hba_entries(wanted, "postgres", ("192.0.2.1", "2001:db8::1", "pg1.example.test"))] == [
+    required_roles = roles_in({"replication": SECTION["replication"]})
+    assert [*pg_hba_entries(required_roles, "postgres", ("192.0.2.1", "2001:db8::1", "pg1.example.test"))] == [
         'host  replication  "repl"  192.0.2.1/32  scram-sha-256',
         'host  replication  "repl"  2001:db8::1/128  scram-sha-256',
         'host  replication  "repl"  pg1.example.test  scram-sha-256',
     ]
 
 
-def test_the_lines_of_an_earlier_time_are_replaced_and_no_other_one_is_lost() -> None:
-    theirs = "local all all peer\nhost all all 192.0.2.0/24 scram-sha-256\n"
-    once = with_pg_hba_entries(theirs, ["one"])
-    assert once == f"{BEGIN}\none\n{END}\n{theirs}"
-    assert with_pg_hba_entries(once, ["two"]) == f"{BEGIN}\ntwo\n{END}\n{theirs}"
-    assert with_pg_hba_entries(once.replace(f"{END}\n", ""), ["two"]).endswith(theirs), "the end marker was deleted"
+def test_earlier_pg_hba_block_is_replaced_and_other_lines_are_kept() -> None:
+    existing = "local all all peer\nhost all all 192.0.2.0/24 scram-sha-256\n"
+    once = with_pg_hba_entries(existing, ["one"])
+    assert once == f"{BEGIN}\none\n{END}\n{existing}"
+    assert with_pg_hba_entries(once, ["two"]) == f"{BEGIN}\ntwo\n{END}\n{existing}"
+    assert with_pg_hba_entries(once.replace(f"{END}\n", ""), ["two"]).endswith(existing), "the end marker was deleted"

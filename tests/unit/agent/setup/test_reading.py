@@ -8,7 +8,7 @@ from agent.setup.reading import NOT_IMPORTED, ImportResult, Remark, host_and_por
 from agent.setup.settings import Settings
 
 
-def test_a_password_goes_into_a_file_but_a_variable_stays() -> None:
+def test_literal_password_goes_into_a_file_but_a_variable_reference_is_kept() -> None:
     reading = ImportResult()
     assert reading.login("admin", "postgres", "hunter2") == {"user": "postgres", "password_file": "/etc/quorate/admin.password"}
     assert reading.secrets == {"admin.password": "hunter2"}
@@ -17,7 +17,7 @@ def test_a_password_goes_into_a_file_but_a_variable_stays() -> None:
     assert "rewind.password" not in reading.secrets
 
 
-def test_what_is_left_over_is_told_once_for_each_reason() -> None:
+def test_unimported_settings_get_one_remark_per_reason() -> None:
     reading = ImportResult()
     settings = Settings({"a": {"b": "1", "c": "2"}, "d": "3", "e": "4"})
     reading.report_unread(settings, {"a": "elsewhere", "a.c": "elsewhere", "d": ""}, {"a.b": "lost"})
@@ -27,7 +27,7 @@ def test_what_is_left_over_is_told_once_for_each_reason() -> None:
 @pytest.mark.parametrize(
     ("text", "expected"), [("PG1.example.test", "pg1-example-test"), ("__x__", "x"), ("..", "node"), ("a" * 80, "a" * 63)]
 )
-def test_names_are_made_fit(text: str, expected: str) -> None:
+def test_names_are_normalised_to_valid_node_names(text: str, expected: str) -> None:
     assert to_name(text) == expected
 
 
@@ -40,6 +40,6 @@ def test_names_are_made_fit(text: str, expected: str) -> None:
         ("2001:db8::1", ("2001:db8::1", 1)),
     ],
 )
-def test_host_and_port(text: str, expected: tuple[str, int]) -> None:
+def test_host_and_port_are_split_with_a_default_port(text: str, expected: tuple[str, int]) -> None:
     assert host_and_port(text, 1, "place") == expected
     assert host_and_port(with_port(*expected), 1, "place") == expected

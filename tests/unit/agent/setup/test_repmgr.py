@@ -25,7 +25,7 @@ MINIMAL = "node_name=a\nconninfo='host=a'\ndata_directory=/srv/pg\n"
 IMAGE = "REPMGR_PARTNER_NODES=pg-0,pg-1\nREPMGR_NODE_NAME=pg-0\n"
 
 
-def test_a_complete_file(tmp_path: Path) -> None:
+def test_complete_repmgr_conf_is_imported(tmp_path: Path) -> None:
     result = imported(tmp_path, FILE)
     assert result.keys["nodes"] == {"pg-b": {"address": "192.0.2.12", "api": "192.0.2.12:8480"}}
     assert result.group["members"] == {"pg-b": {"priority": 50}}
@@ -38,7 +38,7 @@ def test_a_complete_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "places"),
+    ("text", "expected_settings"),
     [
         (MINIMAL, {"failover"}),
         (MINIMAL + "failover='Manual'", {"failover"}),
@@ -51,20 +51,22 @@ def test_a_complete_file(tmp_path: Path) -> None:
     ],
     ids=lambda value: value[-30:] if isinstance(value, str) else "",
 )
-def test_a_safety_property_that_is_lost_or_unknown_is_a_warning(tmp_path: Path, text: str, places: set[str]) -> None:
-    assert imported(tmp_path, text).warnings == {"durability", *places}
+def test_a_safety_property_that_is_lost_or_unknown_is_a_warning(tmp_path: Path, text: str, expected_settings: set[str]) -> None:
+    assert imported(tmp_path, text).warnings == {"durability", *expected_settings}
 
 
 @pytest.mark.parametrize(
     ("priorities", "members"), [((-1, 0), [{"nofailover": True}] * 2), ((2000, 3000), [{"priority": 550}, {"priority": 1000}])]
 )
-def test_priorities(tmp_path: Path, priorities: tuple[int, int], members: list[object]) -> None:
-    files = (f"node_name=pg{n}\nconninfo='host=pg{n}'\ndata_directory=/srv/pg\npriority={each}" for n, each in enumerate(priorities))
+def test_repmgr_priorities_are_scaled_or_become_nofailover(tmp_path: Path, priorities: tuple[int, int], members: list[object]) -> None:
+    files = (
+        f"node_name=pg{n}\nconninfo='host=pg{n}'\ndata_directory=/srv/pg\npriority={priority}" for n, priority in enumerate(priorities)
+    )
     assert [*imported(tmp_path, *files).group["members"].values()] == members
 
 
 @pytest.mark.parametrize(
-    ("partners", "own", "addresses"),
+    ("partners", "network_name", "addresses"),
     [
         ("pg-0,pg-1.example.test:5433", "pg-0", {"main": "pg-0", "pg-1": "pg-1.example.test"}),
         ("pg-0.svc;pg-1.svc", "pg-0", {"main": "pg-0.svc", "pg-1": "pg-1.svc"}),
@@ -73,8 +75,8 @@ def test_priorities(tmp_path: Path, priorities: tuple[int, int], members: list[o
         ("db:5432,db:5433", "db", {"main": "db", "main-2": "db"}),
     ],
 )
-def test_each_partner_is_a_member(tmp_path: Path, partners: str, own: str, addresses: dict[str, str]) -> None:
-    result = imported(tmp_path, f"REPMGR_PARTNER_NODES={partners}\nREPMGR_NODE_NAME=main\nREPMGR_NODE_NETWORK_NAME={own}")
+def test_each_partner_is_a_member(tmp_path: Path, partners: str, network_name: str, addresses: dict[str, str]) -> None:
+    result = imported(tmp_path, f"REPMGR_PARTNER_NODES={partners}\nREPMGR_NODE_NAME=main\nREPMGR_NODE_NETWORK_NAME={network_name}")
     assert (result.addresses, [*result.group["members"]], result.problems) == (addresses, [*addresses], ())
 
 
@@ -109,7 +111,7 @@ def test_a_password_file_of_the_image_is_used(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "start"),
+    ("text", "prefix"),
     [
         ("conninfo='host=a'", "`node_name` is missing"),
         ("node_name=a\nconninfo=a b", "conninfo: expected a connection string"),
@@ -118,5 +120,5 @@ def test_a_password_file_of_the_image_is_used(tmp_path: Path) -> None:
         (MINIMAL + "failover=sometimes", "failover: expected manual or automatic"),
     ],
 )
-def test_an_unusable_file_is_refused_with_its_place(tmp_path: Path, text: str, start: str) -> None:
-    assert refusal(tmp_path, text).startswith(f"file0: {start}")
+def test_unusable_repmgr_conf_is_rejected_with_the_key_or_line(tmp_path: Path, text: str, prefix: str) -> None:
+    assert refusal(tmp_path, text).startswith(f"file0: {prefix}")

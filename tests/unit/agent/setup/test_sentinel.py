@@ -18,7 +18,7 @@ sentinel known-sentinel Cache 192.0.2.22 26379 d72f
 """
 
 
-def test_a_complete_file(tmp_path: Path) -> None:
+def test_complete_sentinel_conf_is_imported(tmp_path: Path) -> None:
     result = imported(tmp_path, FILE)
     assert result.group["members"] == {"redis-192-0-2-31": {}, "redis-192-0-2-32": {}}
     login = {"password_file": str(tmp_path / "cache-redis.password")}
@@ -46,21 +46,23 @@ def test_a_complete_file(tmp_path: Path) -> None:
         ("aclfile /etc/users.acl\nsentinel sentinel-user watcher\nsentinel sentinel-pass two", "watcher", "two"),
     ],
 )
-def test_the_login(tmp_path: Path, lines: str, user: str | None, password: str | None) -> None:
+def test_sentinel_credentials_are_imported_from_requirepass_or_acl_users(
+    tmp_path: Path, lines: str, user: str | None, password: str | None
+) -> None:
     result = imported(tmp_path, FILE + lines)
     assert (result.group["sentinel"].get("user"), result.draft.secrets.get("sentinel.password")) == (user, password)
     assert not result.warnings
 
 
 @pytest.mark.parametrize(
-    ("line", "place"),
+    ("line", "setting"),
     [("aclfile /a", "aclfile"), ("user default on #5e88", "user"), ("include /b", "include"), ("tls-ca-cert-dir /c", "tls-ca-cert-dir")],
 )
-def test_what_may_be_needed_to_connect_is_a_warning(tmp_path: Path, line: str, place: str) -> None:
-    assert imported(tmp_path, FILE + line).warnings == {place}
+def test_unimported_setting_that_may_be_needed_to_connect_is_a_warning(tmp_path: Path, line: str, setting: str) -> None:
+    assert imported(tmp_path, FILE + line).warnings == {setting}
 
 
-def test_tls_and_an_unknown_address(tmp_path: Path) -> None:
+def test_tls_files_are_imported_and_an_unknown_bind_address_is_a_warning(tmp_path: Path) -> None:
     text = "tls-port 26380\ntls-ca-cert-file /CA\ntls-cert-file /c\ntls-key-file /k\nsentinel monitor m redis.example.test 6379 1"
     result = imported(tmp_path, text)
     assert (result.group["sentinel"]["tls"], result.warnings) == ({"ca": "/CA", "cert": "/c", "key": "/k"}, {"bind"})
@@ -69,11 +71,11 @@ def test_tls_and_an_unknown_address(tmp_path: Path) -> None:
 
 def test_servers_on_one_host_get_a_node_each_whichever_is_the_master(tmp_path: Path) -> None:
     files = (
-        f"port {own}\nsentinel monitor m 127.0.0.1 {master} 2\nsentinel known-replica m 127.0.0.1 {replica}"
-        for own, master, replica in ((26379, 6379, 6380), (26380, 6380, 6379))
+        f"port {sentinel_port}\nsentinel monitor m 127.0.0.1 {master} 2\nsentinel known-replica m 127.0.0.1 {replica}"
+        for sentinel_port, master, replica in ((26379, 6379, 6380), (26380, 6380, 6379))
     )
     result = imported(tmp_path, *files)
-    assert ([each["port"] for each in result.group["members"].values()], result.problems) == ([6379, 6380], ())
+    assert ([member["port"] for member in result.group["members"].values()], result.problems) == ([6379, 6380], ())
 
 
 def test_only_the_first_file_has_this_hosts_address(tmp_path: Path) -> None:
@@ -85,13 +87,13 @@ def test_only_the_first_file_has_this_hosts_address(tmp_path: Path) -> None:
     assert result.group["sentinel"]["sentinels"] == ["192.0.2.11:26379", "192.0.2.13:2"]
 
 
-def test_masters_with_similar_names_stay_apart(tmp_path: Path) -> None:
+def test_masters_whose_names_differ_only_in_case_get_separate_groups(tmp_path: Path) -> None:
     groups = imported(tmp_path, FILE + "sentinel monitor cache 192.0.2.31 6381 2").keys["groups"]
     assert {name: group["sentinel"]["master"] for name, group in groups.items()} == {"cache": "Cache", "cache-2": "cache"}
 
 
 @pytest.mark.parametrize(
-    ("line", "start"),
+    ("line", "prefix"),
     [
         ("sentinel monitor m 192.0.2.1", "line 7: expected sentinel monitor NAME ADDRESS PORT QUORUM"),
         ("sentinel known-replica m 192.0.2.1 6379", "a `sentinel monitor` line is missing"),
@@ -101,5 +103,5 @@ def test_masters_with_similar_names_stay_apart(tmp_path: Path) -> None:
         ('requirepass "\\xfc"', "an escape sequence in a value is not valid UTF-8"),
     ],
 )
-def test_an_unusable_file_is_refused_with_its_place(tmp_path: Path, line: str, start: str) -> None:
-    assert refusal(tmp_path, FILE + line).startswith(f"file0: {start}")
+def test_unusable_sentinel_conf_is_rejected_with_its_cause(tmp_path: Path, line: str, prefix: str) -> None:
+    assert refusal(tmp_path, FILE + line).startswith(f"file0: {prefix}")

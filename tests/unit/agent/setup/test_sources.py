@@ -18,12 +18,12 @@ from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.setup.imports import SAMPLES, Imported, imported, refusal
 
 
-def keys_in(case: Callable[[str], str]) -> Callable[[str], str]:
+def with_key_case(case: Callable[[str], str]) -> Callable[[str], str]:
     """Return a function that applies `case` to the first word of each line that has a value or opens a block."""
-    return lambda text: re.sub(r"(?m)^ *(?!pg-)[A-Za-z_]+(?=[ :=])", lambda found: case(found[0]), text)
+    return lambda text: re.sub(r"(?m)^ *(?!pg-)[A-Za-z_]+(?=[ :=])", lambda match: case(match[0]), text)
 
 
-SAME: dict[str, Callable[[str], str | bytes]] = {
+EQUIVALENT_VARIANTS: dict[str, Callable[[str], str | bytes]] = {
     "crlf": lambda text: text.replace("\n", "\r\n"),
     "cr": lambda text: text.replace("\n", "\r"),
     "byte order mark": lambda text: text.partition("\n")[2].encode("utf-8-sig"),
@@ -32,33 +32,43 @@ SAME: dict[str, Callable[[str], str | bytes]] = {
     "blank lines": lambda text: "\n" + text.replace("\n", "\n\n  \n"),
     "trailing spaces": lambda text: text.replace("\n", "  \n"),
     "no final newline": str.rstrip,
-    "upper-case keys": keys_in(str.upper),
-    "lower-case keys": keys_in(str.lower),
+    "upper-case keys": with_key_case(str.upper),
+    "lower-case keys": with_key_case(str.lower),
     "full-width letters": lambda text: text.replace("scope: s", "scope: \uff53"),
 }
-REFUSED = {"latin-1": r"line \d+: invalid UTF-8", "utf-16-le": "UTF-16", "utf-32": "UTF-32"}
+REJECTED_ENCODINGS = {"latin-1": r"line \d+: invalid UTF-8", "utf-16-le": "UTF-16", "utf-32": "UTF-32"}
 
 
 def outcome(result: Imported) -> object:
     passwords = [secret for secret in result.draft.secrets.values() if "eheim" in secret]
-    return result.keys, passwords, {place.lower() for place in result.warnings}
+    return result.keys, passwords, {setting.lower() for setting in result.warnings}
 
 
 @pytest.mark.parametrize("name", SAMPLES)
-def test_a_file_that_was_saved_differently_gives_the_same_result_or_names_the_cause(tmp_path: Path, name: str) -> None:
+def test_file_in_another_encoding_or_layout_imports_the_same_or_names_the_cause(tmp_path: Path, name: str) -> None:
     expected = outcome(imported(tmp_path, SAMPLES[name]))
     assert "ü" in str(expected)
-    for variant, save in SAME.items():
+    for variant, save in EQUIVALENT_VARIANTS.items():
         assert outcome(imported(tmp_path, save(SAMPLES[name]))) == expected, variant
-    for encoding, cause in REFUSED.items():
+    for encoding, cause in REJECTED_ENCODINGS.items():
         assert re.search(cause, refusal(tmp_path, SAMPLES[name].encode(encoding))), encoding
 
 
 @pytest.mark.parametrize("name", SAMPLES)
-def test_a_template_or_a_placeholder_is_refused_by_name(tmp_path: Path, name: str) -> None:
-    for mark in ("{{ host }}", "{{ .Values.host }}", "<%= @host %>", "{HOST}", "<host>", "$HOST", "${UNSET_HERE}", "@HOST@", "__HOST__"):
-        text = re.sub(r"192\.0\.2\.11|pg-1", mark, SAMPLES[name])
-        assert re.search("template|placeholder", refusal(tmp_path, text)), mark
+def test_template_or_placeholder_is_rejected_as_such(tmp_path: Path, name: str) -> None:
+    for placeholder in (
+        "{{ host }}",
+        "{{ .Values.host }}",
+        "<%= @host %>",
+        "{HOST}",
+        "<host>",
+        "$HOST",
+        "${UNSET_HERE}",
+        "@HOST@",
+        "__HOST__",
+    ):
+        text = re.sub(r"192\.0\.2\.11|pg-1", placeholder, SAMPLES[name])
+        assert re.search("template|placeholder", refusal(tmp_path, text)), placeholder
     assert "template" in refusal(tmp_path, "{% if sync %}\n" + SAMPLES[name] + "{% endif %}\n")
 
 
@@ -69,11 +79,11 @@ def test_a_password_is_refused_only_if_it_is_clearly_a_placeholder(tmp_path: Pat
 
 
 @pytest.mark.parametrize("line", ["@lb1 priority 150", "$PRIORITY=150", "priority $PRIORITY"])
-def test_keepaliveds_own_preprocessing_is_a_template(tmp_path: Path, line: str) -> None:
+def test_keepalived_preprocessor_syntax_is_rejected_as_a_template(tmp_path: Path, line: str) -> None:
     assert re.match("file0: line 8: .*template", refusal(tmp_path, SAMPLES["keepalived"].replace("priority 150", line)))
 
 
-def test_markup_in_a_comment_or_a_docker_command_is_no_template(tmp_path: Path) -> None:
+def test_braces_in_a_comment_or_docker_command_are_not_a_template(tmp_path: Path) -> None:
     text = "# {{ managed }}\n" + SAMPLES["keepalived"].replace("/usr/local/bin/Web-ok", "docker inspect -f '{{.State.Running}}'")
     assert "{{.State.Running}}" in imported(tmp_path, text).keys["checks"]["web"]["command"][2]
 
@@ -86,7 +96,7 @@ def test_a_variable_that_is_set_is_expanded(tmp_path: Path, monkeypatch: pytest.
 @pytest.mark.parametrize(
     ("text", "cause"), [("127.0.0.1 localhost\n", "unknown file format"), ("\n", "empty"), ("```\nscope: a", "Markdown")]
 )
-def test_another_file_is_refused(tmp_path: Path, text: str, cause: str) -> None:
+def test_file_of_an_unsupported_format_is_rejected(tmp_path: Path, text: str, cause: str) -> None:
     assert cause in refusal(tmp_path, text)
 
 
@@ -148,5 +158,5 @@ def test_large_repetitive_files_need_bounded_time_and_memory(tmp_path: Path) -> 
     (tmp_path / "peers").write_text(f"vrrp_instance a {{ unicast_peer {{ {';'.join(f'h{n}' for n in range(19_000))} }} }}")
     (tmp_path / "merges").write_text("scope: &a0 {a: b}\n" + "".join(f"k{n}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(60)))
     command = [sys.executable, "-c", LARGE, tmp_path]
-    done = subprocess.run(command, preexec_fn=limit_resources, capture_output=True, text=True, check=False, timeout=600)
-    assert done.returncode == 0, f"{done.stdout.split()[-1:]}: {done.stderr[-1000:]}"
+    process = subprocess.run(command, preexec_fn=limit_resources, capture_output=True, text=True, check=False, timeout=600)
+    assert process.returncode == 0, f"{process.stdout.split()[-1:]}: {process.stderr[-1000:]}"

@@ -47,7 +47,7 @@ def test_a_value_is_read_as_compose_and_shells_read_it(line: str, value: str, wa
 
 @settings(derandomize=True)
 @given(st.dictionaries(st.sampled_from("ABC"), st.text(' \t\n#$="\\{}aü')))
-def test_what_a_shell_would_quote_is_read_back(variables: dict[str, str]) -> None:
+def test_shell_quoted_values_are_read_back(variables: dict[str, str]) -> None:
     assert read_file("".join(f"{name}={shlex.quote(value)} # comment\n" for name, value in variables.items()), ImportResult()) == variables
 
 
@@ -57,5 +57,5 @@ def test_the_services_of_a_compose_file_make_one_group(tmp_path: Path) -> None:
     assert (result.password(result.group["postgres"]["replication"]), result.warnings) == ("pa$word", {"durability"})
 
 
-def test_a_compose_file_without_the_variables_says_how_to_get_them(tmp_path: Path) -> None:
+def test_compose_file_without_variables_suggests_docker_compose_config(tmp_path: Path) -> None:
     assert "docker compose config" in refusal(tmp_path, "services: {pg: {env_file: pg.env}}")

@@ -9,18 +9,18 @@ import pytest
 from agent.setup.whole_files import FileWriteError, write_atomically
 
 
-def test_what_stood_there_is_kept_beside_it_with_its_mode(tmp_path: Path) -> None:
+def test_previous_file_is_backed_up_and_its_mode_is_kept(tmp_path: Path) -> None:
     file = tmp_path / "a"
     assert write_atomically(file, "one") is None
     assert file.stat().st_mode & 0o777 == 0o600
     file.chmod(0o640)
     copies = [write_atomically(file, text) for text in ("two", "three")]
     assert copies == [tmp_path / "a.1", tmp_path / "a.2"]
-    assert [each.read_text() for each in (tmp_path / "a.1", tmp_path / "a.2", file)] == ["one", "two", "three"]
+    assert [path.read_text() for path in (tmp_path / "a.1", tmp_path / "a.2", file)] == ["one", "two", "three"]
     assert file.stat().st_mode & 0o777 == 0o640
 
 
-def test_what_cannot_be_written_is_one_line_and_leaves_nothing(tmp_path: Path) -> None:
+def test_failed_write_raises_and_leaves_no_file(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(FileWriteError, match="cannot write"):
         write_atomically(tmp_path / "file" / "a", "x")

@@ -18,11 +18,11 @@ from agent.setup.words import split_tokens, without_comment
         ("  \t ", []),
     ],
 )
-def test_words(line: str, words: list[str]) -> None:
+def test_line_is_split_into_words_with_quoting(line: str, words: list[str]) -> None:
     assert split_tokens(line) == words
 
 
-def test_a_comment_begins_behind_a_blank_and_not_in_quotes() -> None:
+def test_comment_starts_only_after_a_blank_and_outside_quotes() -> None:
     assert without_comment("a b # c", "#!") == "a b "
     assert without_comment('say "x # y" ! z', "#!") == 'say "x # y" '
     assert without_comment("pass a#b", "#!") == "pass a#b"

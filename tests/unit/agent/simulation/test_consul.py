@@ -4,51 +4,51 @@ from agent.coordination.coordinator import Committed
 from agent.decision.transaction import Operation, Verb
 from agent.simulation.consul import SESSION_TTL_S, ErrorResponse
 from agent.simulation.world import World
-from tests.unit.agent.simulation.worlds import led_world, world_of
+from tests.unit.agent.simulation.worlds import healthy_world, world_of
 
 SET = (Operation(Verb.SET, "a", value=b"1"),)
 
 
-def asked(world: World, host: str = "h1") -> list[object]:
+def send_write(world: World, host: str = "h1") -> list[object]:
     """Send a write, and return a list that receives its response."""
-    answers: list[object] = []
-    world.consul.send(world.hosts[host], lambda: world.consul.store.run(SET), answers.append, is_write=True)
-    return answers
+    responses: list[object] = []
+    world.consul.send(world.hosts[host], lambda: world.consul.store.run(SET), responses.append, is_write=True)
+    return responses
 
 
-def test_a_write_commits_and_is_answered() -> None:
+def test_write_is_committed_and_acknowledged() -> None:
     world = world_of()
-    answers = asked(world)
+    responses = send_write(world)
     world.run_until(1.0)
-    assert isinstance(answers[0], Committed)
+    assert isinstance(responses[0], Committed)
 
 
-def test_without_a_majority_nobody_leads_and_who_asks_is_told_late() -> None:
+def test_write_without_a_majority_fails_after_a_delay() -> None:
     world = world_of()
     world.consul.stopped_servers.update({"h2", "h3"})
     world.on_topology_change()
     assert world.consul.leader is None
-    answers = asked(world)
+    responses = send_write(world)
     world.run_until(5.0)
-    assert not answers
+    assert not responses
     world.run_until(10.0)
-    assert isinstance(answers[0], ErrorResponse)
+    assert isinstance(responses[0], ErrorResponse)
     assert "a" not in world.consul.store.entries
 
 
-def test_a_request_that_was_held_is_done_when_a_leader_is_there() -> None:
+def test_pending_request_is_committed_once_a_leader_is_elected() -> None:
     world = world_of()
     world.consul.stopped_servers.update({"h2", "h3"})
     world.on_topology_change()
-    answers = asked(world)
+    responses = send_write(world)
     world.run_until(2.0)
     world.consul.stopped_servers.clear()
     world.run_until(7.0)
     assert world.consul.leader is not None
-    assert isinstance(answers[0], Committed)
+    assert isinstance(responses[0], Committed)
 
 
-def test_a_leader_who_is_cut_off_leads_no_more() -> None:
+def test_isolated_consul_leader_is_replaced() -> None:
     world = world_of()
     leader = world.consul.leader
     assert leader is not None
@@ -59,7 +59,7 @@ def test_a_leader_who_is_cut_off_leads_no_more() -> None:
     assert world.consul.leader not in (None, leader)
 
 
-def test_a_session_lives_once_to_twice_its_ttl() -> None:
+def test_session_expires_between_one_and_two_ttls() -> None:
     world = world_of()
     sessions = [world.consul.open_session(f"s{number}") for number in range(20)]
     world.run_until(SESSION_TTL_S - 0.1)
@@ -70,30 +70,30 @@ def test_a_session_lives_once_to_twice_its_ttl() -> None:
     assert not world.consul.store.sessions
 
 
-def test_one_that_is_renewed_lives_on() -> None:
-    world = led_world()
+def test_renewed_session_does_not_expire() -> None:
+    world = healthy_world()
     sessions = set(world.consul.store.sessions)
     assert len(sessions) == 3
     world.run_until(world.now_s + 3 * SESSION_TTL_S)
     assert world.consul.store.sessions == sessions
 
 
-def test_a_blocking_read_is_answered_by_the_next_change() -> None:
+def test_blocking_read_returns_on_the_next_change() -> None:
     world = world_of()
-    told: list[object] = []
-    world.consul.wait(world.hosts["h2"], world.consul.store.index, 30.0, told.append)
+    responses: list[object] = []
+    world.consul.wait(world.hosts["h2"], world.consul.store.index, 30.0, responses.append)
     world.run_until(1.0)
-    assert not told
-    asked(world)
+    assert not responses
+    send_write(world)
     world.run_until(2.0)
-    assert told
+    assert responses
 
 
-def test_an_old_image_brings_back_what_was() -> None:
+def test_restoring_a_backup_reverts_later_writes() -> None:
     world = world_of()
     assert not world.consul.restore(), "there is no backup yet"
     world.consul_backups.append(world.consul.store.take_backup())
-    asked(world)
+    send_write(world)
     world.run_until(1.0)
     assert world.consul.restore()
     assert "a" not in world.consul.store.entries

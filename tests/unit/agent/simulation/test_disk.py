@@ -17,75 +17,75 @@ from tests.unit.agent.simulation.worlds import world_of
 WRITER = Writer("boot", "h1", "life")
 
 
-def a_life() -> AgentProcess:
+def new_agent() -> AgentProcess:
     world = world_of()
     return AgentProcess(world.hosts["h1"], 1)
 
 
-def saved(life: AgentProcess, state: GroupState, *, durable: bool) -> bool:
+def save_state(agent: AgentProcess, state: GroupState, *, durable: bool) -> bool:
     """Save the state on the agent's loop, let the simulation run until it is done, and return whether it succeeded."""
-    task = life.loop.create_task(SimulatedStateStorage(life, WRITER).save(GROUP, state, durable))
-    life.run_due()
-    life.world.run_until(life.world.now_s + 2.0)
+    task = agent.loop.create_task(SimulatedStateStorage(agent, WRITER).save(GROUP, state, durable))
+    agent.run_due()
+    agent.world.run_until(agent.world.now_s + 2.0)
     return bool(task.result())
 
 
-def loaded(life: AgentProcess) -> GroupState:
-    return SimulatedStateStorage(life, WRITER).load(GROUP)
+def load_state(agent: AgentProcess) -> GroupState:
+    return SimulatedStateStorage(agent, WRITER).load(GROUP)
 
 
-def test_what_was_never_written_is_lost() -> None:
-    assert loaded(a_life()).lost
+def test_state_that_was_never_saved_loads_as_lost() -> None:
+    assert load_state(new_agent()).lost
 
 
-def test_what_is_durable_outlives_a_power_cut_and_a_mere_height_does_not() -> None:
-    life = a_life()
+def test_only_durable_saves_survive_a_power_cut() -> None:
+    agent = new_agent()
     state = GroupState(highest=HighWaterMark(3, 1))
-    assert saved(life, state, durable=True)
-    assert saved(life, replace(state, highest=HighWaterMark(3, 9)), durable=False)
-    assert loaded(life).highest == HighWaterMark(3, 9)
-    life.host.disk.power_cut()
-    assert loaded(life).highest == HighWaterMark(3, 1)
+    assert save_state(agent, state, durable=True)
+    assert save_state(agent, replace(state, highest=HighWaterMark(3, 9)), durable=False)
+    assert load_state(agent).highest == HighWaterMark(3, 9)
+    agent.host.disk.power_cut()
+    assert load_state(agent).highest == HighWaterMark(3, 1)
 
 
-def test_a_lost_folder_knows_nothing() -> None:
-    life = a_life()
-    saved(life, GroupState(highest=HighWaterMark(3, 1)), durable=True)
-    life.host.disk.erase()
-    assert loaded(life).lost
-    assert loaded(life).highest == HighWaterMark()
+def test_erased_state_directory_loads_as_lost() -> None:
+    agent = new_agent()
+    save_state(agent, GroupState(highest=HighWaterMark(3, 1)), durable=True)
+    agent.host.disk.erase()
+    assert load_state(agent).lost
+    assert load_state(agent).highest == HighWaterMark()
 
 
-def test_a_full_disk_keeps_nothing_and_says_so() -> None:
-    life = a_life()
-    life.host.disk.is_full = True
-    assert not saved(life, GroupState(highest=HighWaterMark(3, 1)), durable=False)
+def test_save_to_a_full_disk_fails_and_stores_nothing() -> None:
+    agent = new_agent()
+    agent.host.disk.is_full = True
+    assert not save_state(agent, GroupState(highest=HighWaterMark(3, 1)), durable=False)
     with pytest.raises(StorageError):
-        saved(life, GroupState(highest=HighWaterMark(3, 1)), durable=True)
-    assert loaded(life).lost
+        save_state(agent, GroupState(highest=HighWaterMark(3, 1)), durable=True)
+    assert load_state(agent).lost
 
 
-def test_the_journal_takes_its_time_and_a_full_disk_refuses_it() -> None:
-    life = a_life()
-    journal = SimulatedJournal(life)
+def test_journal_writes_take_time_and_fail_on_a_full_disk() -> None:
+    agent = new_agent()
+    journal = SimulatedJournal(agent)
 
     async def write() -> float:
-        began_s = life.world.now_s
+        started_s = agent.world.now_s
         entry = await journal.begin("Promote", 1, GROUP)
         await journal.step(entry, "seal")
         await journal.end(entry, JournalOutcome.DONE, "")
-        return life.world.now_s - began_s
+        return agent.world.now_s - started_s
 
-    task = life.loop.create_task(write())
-    life.run_due()
-    life.world.run_until(1.0)
+    task = agent.loop.create_task(write())
+    agent.run_due()
+    agent.world.run_until(1.0)
     assert task.result() > 0
-    life.host.disk.is_full = True
-    refused = life.loop.create_task(write())
-    life.run_due()
-    life.world.run_until(2.0)
+    agent.host.disk.is_full = True
+    refused = agent.loop.create_task(write())
+    agent.run_due()
+    agent.world.run_until(2.0)
     assert isinstance(refused.exception(), StorageError)
 
 
-def test_no_life_no_loop() -> None:
+def test_journal_begin_is_a_coroutine_function() -> None:
     assert inspect.iscoroutinefunction(SimulatedJournal.begin)

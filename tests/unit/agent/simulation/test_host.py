@@ -2,11 +2,11 @@ from __future__ import annotations
 
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.view import ServiceState
-from tests.unit.agent.simulation.worlds import led_world, world_of
+from tests.unit.agent.simulation.worlds import healthy_world, world_of
 
 
-def test_a_host_without_power_has_nothing() -> None:
-    world = led_world()
+def test_power_off_loses_all_volatile_state_and_power_on_restarts_the_agent() -> None:
+    world = healthy_world()
     leader = world.primary()
     assert leader is not None
     leader.disk.high_water = HighWaterMark(9, 9)
@@ -23,7 +23,7 @@ def test_a_host_without_power_has_nothing() -> None:
     assert leader.agent is not None
 
 
-def test_an_agent_that_is_killed_comes_back_as_another_life() -> None:
+def test_killed_agent_restarts_with_a_new_incarnation() -> None:
     world = world_of()
     host = world.hosts["h1"]
     host.start_agent()
@@ -37,7 +37,7 @@ def test_an_agent_that_is_killed_comes_back_as_another_life() -> None:
     assert host.agent.incarnation != first.incarnation
 
 
-def test_it_can_stay_dead() -> None:
+def test_agent_killed_without_a_restart_delay_stays_down() -> None:
     world = world_of()
     host = world.hosts["h1"]
     host.start_agent()
@@ -46,8 +46,8 @@ def test_it_can_stay_dead() -> None:
     assert host.agent is None
 
 
-def test_a_frozen_host_runs_nothing_and_goes_on_where_it_stood() -> None:
-    world = led_world()
+def test_frozen_host_serves_nothing_and_resumes_when_thawed() -> None:
+    world = healthy_world()
     leader = world.primary()
     assert leader is not None
     leader.freeze()
@@ -58,19 +58,19 @@ def test_a_frozen_host_runs_nothing_and_goes_on_where_it_stood() -> None:
     assert leader.serves_clients
 
 
-def test_a_service_that_dies_is_told_to_its_agent_at_once() -> None:
-    world = led_world()
+def test_agent_learns_immediately_that_its_service_died() -> None:
+    world = healthy_world()
     leader = world.primary()
     assert leader is not None
     died_s = world.now_s
     leader.kill_service("a test")
     world.run_until(died_s + 0.2)
-    told = [line for line in world.trace if line.host == leader.name and line.at_s >= died_s]
-    assert [line.event for line in told][:2] == ["service.down", "is crashed"]
+    lines = [line for line in world.trace if line.host == leader.name and line.at_s >= died_s]
+    assert [line.event for line in lines][:2] == ["service.down", "is crashed"]
 
 
 def test_only_members_have_a_service() -> None:
-    world = led_world()
+    world = healthy_world()
     assert all(host.is_member for host in world.members)
-    apart = world_of(consul_apart=True)
-    assert not apart.hosts["c1"].is_member
+    with_separate_consul = world_of(consul_apart=True)
+    assert not with_separate_consul.hosts["c1"].is_member

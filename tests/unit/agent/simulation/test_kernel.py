@@ -7,7 +7,7 @@ from actions.port import PortExpired, PortFilterState
 from tests.unit.agent.simulation.worlds import world_of
 
 
-def test_the_door_shuts_when_its_lease_ends() -> None:
+def test_port_closes_when_its_lease_expires() -> None:
     world = world_of()
     port = world.hosts["h1"].port
     port.close()
@@ -21,7 +21,7 @@ def test_the_door_shuts_when_its_lease_ends() -> None:
     assert port.read().state is PortFilterState.CLOSED
 
 
-def test_what_has_ended_is_never_renewed() -> None:
+def test_expired_port_lease_cannot_be_renewed() -> None:
     world = world_of()
     port = world.hosts["h1"].port
     port.open_for(1000)
@@ -31,7 +31,7 @@ def test_what_has_ended_is_never_renewed() -> None:
     assert not port.admits_clients
 
 
-def test_too_little_is_not_worth_an_opening() -> None:
+def test_port_cannot_be_opened_for_zero_time_but_can_be_opened_permanently() -> None:
     port = world_of().hosts["h1"].port
     with pytest.raises(ActionTooLate):
         port.open_for(0)
@@ -42,7 +42,7 @@ def test_too_little_is_not_worth_an_opening() -> None:
     assert port.admits_clients, "without a filter all clients are admitted"
 
 
-def test_an_address_lives_for_whole_seconds_rounded_up() -> None:
+def test_vip_lifetime_is_rounded_up_to_whole_seconds() -> None:
     world = world_of()
     address = world.hosts["h1"].vip
     address.assign(1.2)

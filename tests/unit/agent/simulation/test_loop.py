@@ -8,82 +8,82 @@ from agent.simulation import loop as loops
 from agent.simulation.loop import Livelock, VirtualLoop
 
 
-class Turned:
+class ManualLoop:
     """A virtual loop whose time the test sets."""
 
     def __init__(self) -> None:
         self.now_s = 0.0
         self.loop = VirtualLoop(lambda: self.now_s)
 
-    def at(self, now_s: float) -> None:
+    def advance_to(self, now_s: float) -> None:
         self.now_s = now_s
         self.loop.run_due()
 
 
 def test_tasks_sleep_in_virtual_time() -> None:
-    turned = Turned()
-    woke = []
+    manual = ManualLoop()
+    wakeups = []
 
     async def sleeper(seconds: float) -> None:
         await asyncio.sleep(seconds)
-        woke.append((seconds, turned.now_s))
+        wakeups.append((seconds, manual.now_s))
 
     for seconds in (2.0, 1.0):
-        turned.loop.create_task(sleeper(seconds))
-    turned.at(0.0)
-    assert turned.loop.next_timer_s() == 1.0
-    turned.at(1.0)
-    turned.at(2.5)
-    assert woke == [(1.0, 1.0), (2.0, 2.5)]
+        manual.loop.create_task(sleeper(seconds))
+    manual.advance_to(0.0)
+    assert manual.loop.next_timer_s() == 1.0
+    manual.advance_to(1.0)
+    manual.advance_to(2.5)
+    assert wakeups == [(1.0, 1.0), (2.0, 2.5)]
 
 
-def test_a_deadline_ends_what_waits() -> None:
-    turned = Turned()
-    told = []
+def test_asyncio_timeout_fires_in_virtual_time() -> None:
+    manual = ManualLoop()
+    outcomes = []
 
-    async def waits() -> None:
+    async def wait_with_timeout() -> None:
         try:
             async with asyncio.timeout(1.0):
                 await asyncio.Event().wait()
         except TimeoutError:
-            told.append("late")
+            outcomes.append("late")
 
-    turned.loop.create_task(waits())
-    turned.at(0.0)
-    turned.at(1.0)
-    assert told == ["late"]
+    manual.loop.create_task(wait_with_timeout())
+    manual.advance_to(0.0)
+    manual.advance_to(1.0)
+    assert outcomes == ["late"]
 
 
-def test_callbacks_of_one_moment_run_in_the_order_in_which_they_were_asked_for() -> None:
-    turned = Turned()
+def test_callbacks_due_at_the_same_time_run_in_scheduling_order() -> None:
+    manual = ManualLoop()
     order = []
     for number in range(5):
-        turned.loop.call_later(1.0, order.append, number)
-    turned.at(1.0)
+        manual.loop.call_later(1.0, order.append, number)
+    manual.advance_to(1.0)
     assert order == list(range(5))
 
 
-def test_a_cancelled_timer_is_no_reason_to_turn() -> None:
-    turned = Turned()
-    turned.loop.call_later(1.0, lambda: None).cancel()
-    turned.at(0.0)
-    assert turned.loop.next_timer_s() is None
+def test_cancelled_timer_is_not_the_next_timer() -> None:
+    manual = ManualLoop()
+    manual.loop.call_later(1.0, lambda: None).cancel()
+    manual.advance_to(0.0)
+    assert manual.loop.next_timer_s() is None
 
 
-def test_a_bug_is_kept_and_not_printed() -> None:
-    turned = Turned()
-    turned.loop.call_soon(lambda: 1 / 0)
-    turned.at(0.0)
-    assert "ZeroDivisionError" in turned.loop.errors[0]
+def test_exception_in_a_callback_is_recorded() -> None:
+    manual = ManualLoop()
+    manual.loop.call_soon(lambda: 1 / 0)
+    manual.advance_to(0.0)
+    assert "ZeroDivisionError" in manual.loop.errors[0]
 
 
-def test_a_loop_that_never_rests_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_endless_rescheduling_raises_livelock(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(loops, "MAX_CALLBACKS_PER_INSTANT", 50)
-    turned = Turned()
+    manual = ManualLoop()
 
-    def again() -> None:
-        turned.loop.call_soon(again)
+    def reschedule() -> None:
+        manual.loop.call_soon(reschedule)
 
-    again()
+    reschedule()
     with pytest.raises(Livelock):
-        turned.at(0.0)
+        manual.advance_to(0.0)

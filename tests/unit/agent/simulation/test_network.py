@@ -5,7 +5,7 @@ from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import world_of
 
 
-def sent(world: World, messages: int = 1) -> list[float]:
+def send_messages(world: World, messages: int = 1) -> list[float]:
     """Send messages from h1 to h2, and return a list that receives their arrival times."""
     arrived: list[float] = []
     for _ in range(messages):
@@ -13,23 +13,23 @@ def sent(world: World, messages: int = 1) -> list[float]:
     return arrived
 
 
-def test_a_message_takes_its_time() -> None:
+def test_message_arrives_after_a_short_delay() -> None:
     world = world_of()
-    arrived = sent(world)
+    arrived = send_messages(world)
     assert not arrived
     world.run_until(1.0)
     assert len(arrived) == 1
     assert 0 < arrived[0] < 0.01
 
 
-def test_at_home_it_takes_none() -> None:
+def test_message_to_the_same_host_arrives_immediately() -> None:
     world = world_of()
     arrived: list[int] = []
     world.network.send("h1", "h1", lambda: arrived.append(1))
     assert arrived
 
 
-def test_a_cut_has_a_direction() -> None:
+def test_cut_applies_to_one_direction() -> None:
     network = world_of().network
     network.cut("h1", "h2")
     assert not network.can_send("h1", "h2")
@@ -39,10 +39,10 @@ def test_a_cut_has_a_direction() -> None:
     assert network.are_linked("h1", "h2")
 
 
-def test_what_meets_a_cut_is_lost_or_comes_long_after() -> None:
+def test_message_sent_across_a_cut_is_lost_or_arrives_after_the_heal() -> None:
     world = world_of()
     world.network.cut("h1", "h2")
-    arrived = sent(world, 200)
+    arrived = send_messages(world, 200)
     world.run_until(2.0)
     assert not arrived
     world.network.heal()
@@ -51,19 +51,19 @@ def test_what_meets_a_cut_is_lost_or_comes_long_after() -> None:
     assert min(arrived) > 2.0
 
 
-def test_losses_and_copies_are_shares() -> None:
+def test_messages_are_lost_and_duplicated_at_the_configured_rates() -> None:
     world = world_of()
     world.network.conditions = NetworkConditions(loss=0.5, copies=0.0, slow=0.0)
-    lossy = sent(world, 400)
+    lossy = send_messages(world, 400)
     world.run_until(30.0)
     assert 250 < len(lossy) < 390  # most of the lost half is retransmitted
     world.network.conditions = NetworkConditions(loss=0.0, copies=0.5, slow=0.0)
-    doubled = sent(world, 400)
+    duplicated = send_messages(world, 400)
     world.run_until(60.0)
-    assert 540 < len(doubled) < 660
+    assert 540 < len(duplicated) < 660
 
 
-def test_messages_overtake_each_other() -> None:
+def test_messages_can_arrive_out_of_order() -> None:
     world = world_of()
     order: list[int] = []
     for number in range(50):

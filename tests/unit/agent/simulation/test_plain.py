@@ -13,14 +13,14 @@ from agent.simulation.plain import EverywhereService
 from agent.simulation.plan import base_spec
 from agent.simulation.world import World
 from tests.guards import GUARD
-from tests.unit.agent.simulation.test_service import done, hands_of
-from tests.unit.agent.simulation.worlds import led_world
+from tests.unit.agent.simulation.test_service import replace_agent, run_to_completion
+from tests.unit.agent.simulation.worlds import healthy_world
 
 SPEC = replace(base_spec(), engine="service", durability=Durability.ASYNC)
 
 
 def service_world(*, everywhere: bool) -> World:
-    return led_world(spec=SPEC, runs_everywhere=everywhere, has_kernel_layer=not everywhere)
+    return healthy_world(spec=SPEC, runs_everywhere=everywhere, has_kernel_layer=not everywhere)
 
 
 def leader_of(world: World) -> Host:
@@ -29,37 +29,37 @@ def leader_of(world: World) -> Host:
     return leader
 
 
-def another(world: World) -> Host:
+def non_leader(world: World) -> Host:
     return next(host for host in world.members if host is not leader_of(world))
 
 
-def test_a_singleton_runs_on_the_leader_alone() -> None:
+def test_singleton_runs_only_on_the_leader() -> None:
     world = service_world(everywhere=False)
     assert [host.database.is_running for host in world.members].count(True) == 1
     assert leader_of(world).database.probe() == (True, "the server accepts writes")
-    assert another(world).database.probe() == (False, "it refuses connections")
+    assert non_leader(world).database.probe() == (False, "it refuses connections")
 
 
-def test_a_singleton_started_by_hand_gets_no_clients_and_is_ended() -> None:
+def test_manually_started_singleton_gets_no_clients_and_is_stopped() -> None:
     world = service_world(everywhere=False)
-    host = another(world)
+    host = non_leader(world)
     host.start_service()
     assert (host.database.is_serving, host.serves_clients) == (True, False)
     world.run_until(world.now_s + 2)
     assert not host.database.is_running
 
 
-def test_a_singleton_that_starts_can_be_killed_before_it_runs() -> None:
+def test_singleton_can_be_killed_while_it_starts() -> None:
     world = service_world(everywhere=False)
-    host = another(world)
-    life, _ = hands_of(host)
+    host = non_leader(world)
+    agent, _ = replace_agent(host)
     world.after(0.02, lambda: host.kill_service("a test"))
     with pytest.raises(ActionError, match="does not run"):
-        done(life, world.parts.service(life).promote(None, (), GUARD))
+        run_to_completion(agent, world.parts.service(agent).promote(None, (), GUARD))
     assert host.database.state is ServiceState.DOWN
 
 
-def test_what_runs_everywhere_serves_where_the_address_is() -> None:
+def test_service_that_runs_everywhere_serves_clients_only_where_the_vip_is() -> None:
     world = service_world(everywhere=True)
     leader = leader_of(world)
     assert all(host.database.is_running for host in world.members)
@@ -69,36 +69,36 @@ def test_what_runs_everywhere_serves_where_the_address_is() -> None:
     assert leader.database.seems_active is False
 
 
-def test_a_fence_of_what_runs_everywhere_kills_nothing() -> None:
+def test_fencing_does_not_kill_a_service_that_runs_everywhere() -> None:
     world = service_world(everywhere=True)
     host = leader_of(world)
-    life, _ = hands_of(host)
-    done(life, world.parts.service(life).fence(GUARD))
+    agent, _ = replace_agent(host)
+    run_to_completion(agent, world.parts.service(agent).fence(GUARD))
     assert host.database.state is ServiceState.STANDBY
 
 
-def test_a_mark_of_another_boot_is_none() -> None:
+def test_leader_marker_from_another_boot_is_ignored() -> None:
     world = service_world(everywhere=True)
     service = leader_of(world).database
     assert isinstance(service, EverywhereService)
-    for boots, state in ((0, ServiceState.PRIMARY), (1, ServiceState.STANDBY)):
+    for reboots, state in ((0, ServiceState.PRIMARY), (1, ServiceState.STANDBY)):
         service.kill()
-        service.host.boot_number += boots
+        service.host.boot_number += reboots
         service.start()
         assert service.state is state
 
 
-def test_only_its_agent_can_tell_whether_it_leads() -> None:
+def test_service_that_runs_everywhere_can_be_probed_only_through_its_agent() -> None:
     world = service_world(everywhere=True)
     host = leader_of(world)
     assert host.database.probe() == (True, "its agent says that it leads")
-    assert another(world).database.probe() == (False, "its agent says that it does not lead")
+    assert non_leader(world).database.probe() == (False, "its agent says that it does not lead")
     host.kill_agent(restart_s=None)
     assert host.database.probe() is None
 
 
-def test_there_is_nothing_to_bring_back() -> None:
+def test_stateless_service_cannot_be_reinitialised() -> None:
     world = service_world(everywhere=False)
-    life, _ = hands_of(another(world))
+    agent, _ = replace_agent(non_leader(world))
     with pytest.raises(ActionError, match="without data"):
-        done(life, world.parts.service(life).rejoin("h1", RejoinMode.COPY, GUARD))
+        run_to_completion(agent, world.parts.service(agent).rejoin("h1", RejoinMode.COPY, GUARD))

@@ -10,23 +10,23 @@ import pytest
 from agent.simulation.pool import WorkerDied, parallel_map
 
 
-def test_all_is_done_once() -> None:
+def test_every_item_is_processed_exactly_once() -> None:
     assert sorted(parallel_map(lambda number: number * 2, range(50), 4)) == list(range(0, 100, 2))
 
 
-LEFT_OPEN = """
+UNCLOSED_POOL_SCRIPT = """
 from agent.simulation.pool import parallel_map
 answers = parallel_map(abs, range(10**9), 2)
 next(answers)
 """
 
 
-def test_a_program_ends_though_nobody_closed_it() -> None:
+def test_program_exits_even_if_the_pool_is_not_closed() -> None:
     """Regression test: after a Ctrl-C between starting the workers and entering the block that stops them, the program hung."""
-    assert subprocess.run([sys.executable, "-c", LEFT_OPEN], check=False, timeout=240).returncode == 0
+    assert subprocess.run([sys.executable, "-c", UNCLOSED_POOL_SCRIPT], check=False, timeout=240).returncode == 0
 
 
-def test_a_worker_that_dies_is_said() -> None:
+def test_dead_worker_raises_worker_died() -> None:
     def die(_: int) -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 

@@ -2,15 +2,15 @@ from __future__ import annotations
 
 from agent.decision.view import Branch, ServiceState
 from agent.simulation.postgres import Database, WalSender
-from tests.unit.agent.simulation.worlds import led_world, world_of
+from tests.unit.agent.simulation.worlds import healthy_world, world_of
 
 
-def a_database(host: str = "h1") -> Database:
+def new_database(host: str = "h1") -> Database:
     return world_of().hosts[host].database
 
 
-def test_who_starts_it_finds_it_as_it_is_sealed() -> None:
-    database = a_database()
+def test_server_starts_as_a_standby_if_sealed_and_otherwise_in_its_last_role() -> None:
+    database = new_database()
     database.start()
     assert database.state is ServiceState.STANDBY
     database.become_primary(2)
@@ -24,16 +24,16 @@ def test_who_starts_it_finds_it_as_it_is_sealed() -> None:
     assert database.state is ServiceState.PRIMARY
 
 
-def test_a_promotion_begins_a_timeline_where_the_old_one_ends() -> None:
-    database = a_database()
+def test_promotion_starts_a_new_timeline_at_the_end_of_the_old_one() -> None:
+    database = new_database()
     database.log = [0, 1, 2]
     database.become_primary(2)
     assert (database.timeline, database.history) == (2, (Branch(1, 3),))
 
 
-def test_a_standby_past_the_branch_is_not_let_in() -> None:
-    primary = a_database("h1")
-    standby = a_database("h2")
+def test_standby_that_is_past_the_branch_point_is_rejected() -> None:
+    primary = new_database("h1")
+    standby = new_database("h2")
     primary.log = [0, 1, 2]
     primary.become_primary(2)
     standby.log = [0, 1]
@@ -45,8 +45,8 @@ def test_a_standby_past_the_branch_is_not_let_in() -> None:
     assert standby.is_prefix_of(primary)
 
 
-def test_a_commit_waits_for_all_whom_it_should_wait_for() -> None:
-    database = a_database()
+def test_commit_waits_for_all_synchronous_standbys() -> None:
+    database = new_database()
     database.log = [0, 1, 2, 3]
     assert database.acknowledgeable_lsn() == 4
     database.sync_names = ("h2", "h3")
@@ -56,8 +56,8 @@ def test_a_commit_waits_for_all_whom_it_should_wait_for() -> None:
     assert database.acknowledgeable_lsn() == 2
 
 
-def test_what_streams_gets_what_was_written() -> None:
-    world = led_world()
+def test_streaming_standbys_receive_the_primarys_writes() -> None:
+    world = healthy_world()
     leader = world.primary()
     assert leader is not None
     before = leader.database.lsn
@@ -67,8 +67,8 @@ def test_what_streams_gets_what_was_written() -> None:
     assert leader.database.acknowledged_lsn > before
 
 
-def test_over_a_cut_nobody_receives_and_in_sync_nothing_is_acknowledged() -> None:
-    world = led_world()
+def test_no_commit_is_acknowledged_while_the_synchronous_standbys_are_partitioned() -> None:
+    world = healthy_world()
     leader = world.primary()
     assert leader is not None
     names = leader.database.sync_names
@@ -83,8 +83,8 @@ def test_over_a_cut_nobody_receives_and_in_sync_nothing_is_acknowledged() -> Non
     assert not any(world.hosts[name].database.receiving for name in names)
 
 
-def test_a_full_disk_takes_no_write() -> None:
-    world = led_world()
+def test_full_disk_accepts_no_writes() -> None:
+    world = healthy_world()
     leader = world.primary()
     assert leader is not None
     leader.database.is_full = True

@@ -14,14 +14,14 @@ from agent.simulation.plan import base_spec
 from agent.simulation.redis import RedisServer
 from agent.simulation.world import World
 from tests.guards import GUARD
-from tests.unit.agent.simulation.test_service import done, hands_of
-from tests.unit.agent.simulation.worlds import led_world
+from tests.unit.agent.simulation.test_service import replace_agent, run_to_completion
+from tests.unit.agent.simulation.worlds import healthy_world
 
 SPEC = replace(base_spec(), engine="redis", durability=Durability.ASYNC)
 
 
 def redis_world(saves_every_s: float | None = None, *, appends: bool = False) -> World:
-    return led_world(spec=SPEC, saves_every_s=saves_every_s, appends=appends)
+    return healthy_world(spec=SPEC, saves_every_s=saves_every_s, appends=appends)
 
 
 def server_of(host: Host | None) -> RedisServer:
@@ -30,7 +30,7 @@ def server_of(host: Host | None) -> RedisServer:
     return host.database
 
 
-def a_replica(world: World) -> Host:
+def any_replica(world: World) -> Host:
     return next(host for host in world.members if host is not world.primary())
 
 
@@ -40,10 +40,10 @@ def test_a_write_is_acknowledged_before_any_replica_has_it() -> None:
     for host in world.members:
         host.database.is_frozen = host.database is not leader
     world.run_until(world.now_s + 1)
-    assert leader.acknowledged_lsn == leader.lsn > server_of(a_replica(world)).lsn
+    assert leader.acknowledged_lsn == leader.lsn > server_of(any_replica(world)).lsn
 
 
-def test_a_restart_loses_what_was_not_saved_and_with_nothing_saved_the_id() -> None:
+def test_restart_loses_unsaved_writes_and_without_a_snapshot_the_replication_id() -> None:
     for saves_every_s in (None, 2.0):
         world = redis_world(saves_every_s)
         world.run_until(world.now_s + 2.5)
@@ -58,25 +58,25 @@ def test_a_restart_loses_what_was_not_saved_and_with_nothing_saved_the_id() -> N
         assert (server.replication_id == replication_id) is (saves_every_s is not None)
 
 
-def test_an_append_only_file_keeps_the_writes_and_not_the_id() -> None:
+def test_append_only_file_keeps_the_writes_but_not_the_replication_id() -> None:
     world = redis_world(appends=True)
     world.run_until(world.now_s + 3.5)
     server = server_of(world.primary())
     before = server.position
-    noted = server.recorded_positions[-1]
+    recorded = server.recorded_positions[-1]
     server.kill()
     server.start()
-    assert (server.timeline, server.lsn, server.recorded_position) == (0, before.lsn, noted)
-    assert before.lsn - noted.lsn <= 15, "the recorded position is at most a second old"
+    assert (server.timeline, server.lsn, server.recorded_position) == (0, before.lsn, recorded)
+    assert before.lsn - recorded.lsn <= 15, "the recorded position is at most a second old"
     server.lose_power()
-    server.log = server.log[: noted.lsn - 1]
+    server.log = server.log[: recorded.lsn - 1]
     assert server.recorded_position == server.recorded_positions[-2], "an older record applies to a truncated file"
     server.is_unloadable = True
     server.start()
     assert (server.state, server.recorded_position) == (ServiceState.DOWN, None)
 
 
-def test_a_stop_in_order_saves_where_anything_is_saved() -> None:
+def test_clean_shutdown_saves_all_writes_if_saving_is_enabled() -> None:
     world = redis_world(10.0)
     server = server_of(world.primary())
     before = server.lsn
@@ -85,10 +85,10 @@ def test_a_stop_in_order_saves_where_anything_is_saved() -> None:
     assert server.lsn == before
 
 
-def test_the_stream_is_taken_up_only_where_it_is_the_same() -> None:
+def test_partial_resync_is_accepted_only_with_the_same_history() -> None:
     world = redis_world()
     leader = server_of(world.primary())
-    replica = server_of(a_replica(world))
+    replica = server_of(any_replica(world))
     replica.receive_from(leader)
     assert leader.accepts_standby(replica)
     replica.end_promotion(9, is_requester_running=True)
@@ -97,7 +97,7 @@ def test_the_stream_is_taken_up_only_where_it_is_the_same() -> None:
     assert not replica.accepts_standby(leader), "later writes on the old primary diverge"
 
 
-def test_a_leader_that_came_back_empty_may_not_replace_what_others_have() -> None:
+def test_leader_that_restarts_empty_and_wipes_its_replicas_is_a_violation() -> None:
     world = redis_world()
     host = world.primary()
     assert host is not None
@@ -110,9 +110,9 @@ def test_a_leader_that_came_back_empty_may_not_replace_what_others_have() -> Non
     assert world.invariants.first_violation.name == "no-acknowledged-loss"
 
 
-def test_a_process_that_nobody_noted_may_be_either() -> None:
+def test_role_of_a_process_that_the_agent_did_not_record_is_unknown() -> None:
     world = redis_world()
-    replica = server_of(a_replica(world))
+    replica = server_of(any_replica(world))
     assert (server_of(world.primary()).seems_active, replica.seems_active) == (True, False)
     replica.kill()
     assert replica.seems_active is False
@@ -120,14 +120,14 @@ def test_a_process_that_nobody_noted_may_be_either() -> None:
     assert replica.seems_active is None
 
 
-def test_one_that_still_receives_is_not_promoted() -> None:
+def test_promotion_while_receiving_and_synchronous_standbys_are_refused() -> None:
     world = redis_world()
-    host = a_replica(world)
-    life, _ = hands_of(host)
-    service = world.parts.service(life)
+    host = any_replica(world)
+    agent, _ = replace_agent(host)
+    service = world.parts.service(agent)
     with pytest.raises(ActionError, match="still receives"):
-        done(life, service.promote(None, (), GUARD))
-    done(life, service.stop_receiving(GUARD))
+        run_to_completion(agent, service.promote(None, (), GUARD))
+    run_to_completion(agent, service.stop_receiving(GUARD))
     assert host.database.upstream is None
     with pytest.raises(ActionError, match="before any replica"):
-        done(life, service.set_sync_names(("h1",), GUARD))
+        run_to_completion(agent, service.set_sync_names(("h1",), GUARD))

@@ -12,34 +12,34 @@ from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import plan_of
 
 
-def test_what_stands_around_runs_is_put_back() -> None:
-    log = structlog.get_config()
+def test_quiet_restores_logging_hooks_and_the_garbage_collector() -> None:
+    log_config = structlog.get_config()
     hook = sys.unraisablehook
-    collects = gc.isenabled()
+    was_gc_enabled = gc.isenabled()
     with run.quiet():
         assert not gc.isenabled()
         assert sys.unraisablehook is not None
-    assert (structlog.get_config(), sys.unraisablehook, gc.isenabled()) == (log, hook, collects)
+    assert (structlog.get_config(), sys.unraisablehook, gc.isenabled()) == (log_config, hook, was_gc_enabled)
 
 
-def test_a_bug_is_an_ending_with_its_place(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unexpected_exception_ends_the_run_and_reports_its_location(monkeypatch: pytest.MonkeyPatch) -> None:
     def bug(_: World) -> None:
         raise KeyError("x")
 
     monkeypatch.setattr(World, "is_healthy", bug)
-    ending = run.run(plan_of(faults_s=1.0))
-    assert ending.violation == NO_ERROR
-    assert ending.sentence.startswith("KeyError: 'x' (")
-    assert "in bug" in ending.sentence or "bug)" in ending.sentence
+    result = run.run(plan_of(faults_s=1.0))
+    assert result.violation == NO_ERROR
+    assert result.sentence.startswith("KeyError: 'x' (")
+    assert "in bug" in result.sentence or "bug)" in result.sentence
 
 
-def test_a_trace_comes_with_the_world_that_made_it() -> None:
-    world, ending = run.run_traced(plan_of(faults_s=1.0))
-    assert ending.trace == tuple(world.trace)
-    assert ending.trace[-1].event == "HEALED" or any(line.event == "HEALED" for line in ending.trace)
+def test_traced_run_returns_the_world_and_its_trace() -> None:
+    world, result = run.run_traced(plan_of(faults_s=1.0))
+    assert result.trace == tuple(world.trace)
+    assert result.trace[-1].event == "HEALED" or any(line.event == "HEALED" for line in result.trace)
 
 
-def test_a_seed_costs_time() -> None:
+def test_run_seed_reports_the_cpu_time() -> None:
     timed = run.run_seed(3)
     assert timed.result.seed == 3
     assert timed.cpu_s > 0

@@ -5,7 +5,7 @@ import pytest
 from agent.decision.view import ServiceState
 from agent.simulation.host import Host
 from agent.simulation.world import World
-from tests.unit.agent.simulation.worlds import led_world
+from tests.unit.agent.simulation.worlds import healthy_world
 
 TTL_S = 5.0
 
@@ -21,8 +21,8 @@ def is_fenced(world: World, host: Host, within_s: float) -> bool:
     return host.database.state is ServiceState.DOWN
 
 
-def test_it_fences_when_the_deadline_passes_without_an_agent() -> None:
-    world = led_world()
+def test_watchdog_fences_when_the_deadline_passes_without_an_agent() -> None:
+    world = healthy_world()
     leader = leader_of(world)
     leader.kill_agent(restart_s=None)
     assert not is_fenced(world, leader, TTL_S - 1.2)
@@ -31,8 +31,8 @@ def test_it_fences_when_the_deadline_passes_without_an_agent() -> None:
     assert not leader.vip.is_assigned
 
 
-def test_a_frozen_one_fences_as_soon_as_it_runs_again() -> None:
-    world = led_world()
+def test_frozen_watchdog_fences_as_soon_as_it_is_thawed() -> None:
+    world = healthy_world()
     leader = leader_of(world)
     leader.kill_agent(restart_s=None)
     leader.watchdog.is_frozen = True
@@ -41,8 +41,8 @@ def test_a_frozen_one_fences_as_soon_as_it_runs_again() -> None:
     assert is_fenced(world, leader, 0.1)
 
 
-def test_one_that_was_killed_comes_back_with_nothing_armed_and_sees_a_writer() -> None:
-    world = led_world()
+def test_restarted_watchdog_without_a_deadline_fences_a_writable_server() -> None:
+    world = healthy_world()
     leader = leader_of(world)
     leader.kill_agent(restart_s=None)
     leader.watchdog.kill()
@@ -50,8 +50,8 @@ def test_one_that_was_killed_comes_back_with_nothing_armed_and_sees_a_writer() -
     assert is_fenced(world, leader, 1.0)
 
 
-def test_an_agent_finds_the_new_one() -> None:
-    world = led_world()
+def test_agent_reconnects_to_a_restarted_watchdog() -> None:
+    world = healthy_world()
     leader = leader_of(world)
     leader.watchdog.kill()
     assert leader.agent is not None
@@ -61,8 +61,8 @@ def test_an_agent_finds_the_new_one() -> None:
 
 
 @pytest.mark.parametrize("name", ["h1", "h2", "h3"])
-def test_who_has_no_registration_does_nothing(name: str) -> None:
-    world = led_world()
+def test_watchdog_without_a_registration_does_not_fence(name: str) -> None:
+    world = healthy_world()
     watchdog = world.hosts[name].watchdog
     watchdog.state = None
     watchdog.enforce()

@@ -9,12 +9,12 @@ from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import WARM_UP_S, FaultEvent, Plan, base_spec
 from agent.simulation.world import World
 
-RIGHT = dict.fromkeys(("h1", "h2", "h3", "c1", "c2", "c3"), (1.0, 1.0))
+EXACT_CLOCK_RATES = dict.fromkeys(("h1", "h2", "h3", "c1", "c2", "c3"), (1.0, 1.0))
 
 
 def plan_of(*faults: FaultEvent, seed: int = 1, faults_s: float = 12.0, **changes: object) -> Plan:
     """Return a plan with three members, exact clocks, a lossless network, and these faults."""
-    plan = Plan(seed, base_spec(), RIGHT, NetworkConditions(loss=0.0, copies=0.0, slow=0.0), faults, faults_s=faults_s)
+    plan = Plan(seed, base_spec(), EXACT_CLOCK_RATES, NetworkConditions(loss=0.0, copies=0.0, slow=0.0), faults, faults_s=faults_s)
     return replace(plan, **changes)  # type: ignore[arg-type]
 
 
@@ -26,18 +26,18 @@ def world_of(*faults: FaultEvent, **changes: object) -> World:
     return World(plan_of(*faults, **changes), keeps_trace=True)  # type: ignore[arg-type]
 
 
-def plan_for_a_watchdog(seed: int = 1) -> Plan:
+def watchdog_only_plan(seed: int = 1) -> Plan:
     """Return a plan in which only the watchdog can fence, because the leader is isolated as its agent dies.
 
     It has these two faults and a third that has no effect.
     """
-    needed = (fault("kill_agent_for_long", at_s=5.0, length_s=12.0), fault("isolate", at_s=5.1, length_s=12.0))
+    essential_faults = (fault("kill_agent_for_long", at_s=5.0, length_s=12.0), fault("isolate", at_s=5.1, length_s=12.0))
     spec = replace(base_spec(), terms=Terms(2.0, 0.3), renew_s=0.4, patience_s=2.0)
-    faults = (fault("step_wall_clock", at_s=4.5), *needed)
+    faults = (fault("step_wall_clock", at_s=4.5), *essential_faults)
     return plan_of(*faults, seed=seed, faults_s=12.0, spec=spec, has_kernel_layer=False, has_vip=False)
 
 
-def led_world(**changes: object) -> World:
+def healthy_world(**changes: object) -> World:
     """Return a world that has run until it has a primary that all standbys follow."""
     world = world_of(**changes)
     world.start()

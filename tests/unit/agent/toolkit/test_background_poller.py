@@ -2,64 +2,64 @@ import asyncio
 
 from agent.toolkit.background_poller import POLL_INTERVAL_S, BackgroundPoller
 from tests.polling import eventually_async
-from tests.unit.agent.reporting.samples import StillClock
+from tests.unit.agent.reporting.samples import ManualClock
 
 
-async def test_it_asks_once_in_a_while_and_nobody_waits() -> None:
-    clock = StillClock()
-    said = ["", "it is late"]
-    asked = []
+async def test_checks_run_periodically_in_the_background() -> None:
+    clock = ManualClock()
+    problems = ["", "it is late"]
+    calls = []
 
-    async def question() -> str:
-        asked.append(1)
-        return said[0]
+    async def check() -> str:
+        calls.append(1)
+        return problems[0]
 
-    async def other() -> str:
-        return said[1]
+    async def other_check() -> str:
+        return problems[1]
 
-    survey = BackgroundPoller((question, other), clock)
-    assert survey.latest_problem() == ""
-    await eventually_async(lambda: survey.latest_problem() == "it is late")
-    assert len(asked) == 1
-    said[0] = "it fails"
+    poller = BackgroundPoller((check, other_check), clock)
+    assert poller.latest_problem() == ""
+    await eventually_async(lambda: poller.latest_problem() == "it is late")
+    assert len(calls) == 1
+    problems[0] = "it fails"
     clock.instant = clock.instant.after(POLL_INTERVAL_S)
-    assert survey.latest_problem() == "it is late", "the old result is returned until there is a new one"
-    await eventually_async(lambda: survey.latest_problem() == "it fails")
-    assert len(asked) == 2
-    await survey.close()
+    assert poller.latest_problem() == "it is late", "the old result is returned until there is a new one"
+    await eventually_async(lambda: poller.latest_problem() == "it fails")
+    assert len(calls) == 2
+    await poller.close()
 
 
-async def test_a_question_that_takes_long_is_asked_once() -> None:
-    clock = StillClock()
-    asked = []
-    ended = asyncio.Event()
+async def test_slow_check_is_not_started_again_while_it_runs() -> None:
+    clock = ManualClock()
+    calls = []
+    may_finish = asyncio.Event()
 
-    async def question() -> str:
-        asked.append(1)
-        await ended.wait()
+    async def check() -> str:
+        calls.append(1)
+        await may_finish.wait()
         return "at last"
 
-    survey = BackgroundPoller((question,), clock)
-    survey.latest_problem()
-    await eventually_async(lambda: asked)
+    poller = BackgroundPoller((check,), clock)
+    poller.latest_problem()
+    await eventually_async(lambda: calls)
     clock.instant = clock.instant.after(POLL_INTERVAL_S)
-    assert survey.latest_problem() == ""
-    ended.set()
-    await eventually_async(lambda: survey.latest_problem() == "at last")
-    assert len(asked) <= 2
-    await survey.close()
+    assert poller.latest_problem() == ""
+    may_finish.set()
+    await eventually_async(lambda: poller.latest_problem() == "at last")
+    assert len(calls) <= 2
+    await poller.close()
 
 
-async def test_every_question_is_asked_whatever_the_first_one_found() -> None:
+async def test_every_check_runs_even_if_an_earlier_one_finds_a_problem() -> None:
     """Some checks also do work. For example, a failure to store a password must not stop replication slots from being advanced."""
-    asked = []
+    calls = []
 
-    async def question() -> str:
-        asked.append(1)
-        return f"fault {len(asked)}"
+    async def check() -> str:
+        calls.append(1)
+        return f"fault {len(calls)}"
 
-    survey = BackgroundPoller((question, question), StillClock())
-    survey.latest_problem()
-    await eventually_async(lambda: survey.latest_problem() == "fault 1")
-    assert len(asked) == 2
-    await survey.close()
+    poller = BackgroundPoller((check, check), ManualClock())
+    poller.latest_problem()
+    await eventually_async(lambda: poller.latest_problem() == "fault 1")
+    assert len(calls) == 2
+    await poller.close()

@@ -41,15 +41,15 @@ json.dump(seen, sys.stdout)
 """
 
 
-def test_children_inherit_nothing_but_what_is_lent() -> None:
+def test_children_inherit_only_capabilities_that_are_explicitly_passed_on() -> None:
     if shutil.which("unshare") is None or subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         left_out("no user namespaces: whether children inherit capabilities", "allow unprivileged user namespaces, or run as root")
-    done = subprocess.run([*NAMESPACE, sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, timeout=240, check=True)
-    seen = json.loads(done.stdout)
-    assert seen["before"]["CapAmb"] & NET_ADMIN  # otherwise this test proves nothing
-    assert seen["own"]["CapAmb"] == 0
-    assert seen["own"]["CapEff"] & NET_ADMIN
-    assert seen["own"]["CapEff"] & NET_RAW
-    assert (seen["child"]["CapAmb"], seen["child"]["CapEff"]) == (0, 0)
-    assert (seen["inherited_by_children"]["CapAmb"], seen["lent"]["CapEff"]) == (NET_ADMIN, NET_ADMIN)
-    assert seen["after"]["CapAmb"] == 0
+    process = subprocess.run([*NAMESPACE, sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, timeout=240, check=True)
+    capability_sets = json.loads(process.stdout)
+    assert capability_sets["before"]["CapAmb"] & NET_ADMIN  # otherwise this test proves nothing
+    assert capability_sets["own"]["CapAmb"] == 0
+    assert capability_sets["own"]["CapEff"] & NET_ADMIN
+    assert capability_sets["own"]["CapEff"] & NET_RAW
+    assert (capability_sets["child"]["CapAmb"], capability_sets["child"]["CapEff"]) == (0, 0)
+    assert (capability_sets["inherited_by_children"]["CapAmb"], capability_sets["lent"]["CapEff"]) == (NET_ADMIN, NET_ADMIN)
+    assert capability_sets["after"]["CapAmb"] == 0

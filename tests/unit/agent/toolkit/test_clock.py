@@ -7,7 +7,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import observer_elapsed_s
 
 
-def test_now_reads_both_lease_clocks_and_only_goes_on() -> None:
+def test_now_reads_both_lease_clocks_and_is_monotonic() -> None:
     clock = SystemClock()
     before = time.clock_gettime_ns(time.CLOCK_BOOTTIME), time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW)
     first = clock.now()

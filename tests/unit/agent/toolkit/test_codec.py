@@ -102,26 +102,26 @@ everything = st.builds(
 
 
 @given(everything)
-def test_everything_comes_back_as_it_was_and_of_the_same_class(value: Everything) -> None:
-    back = loads(Everything, dumps(value))
-    assert back == value
-    assert type(back.shape) is type(value.shape)
-    assert dumps(back) == dumps(value)
+def test_every_supported_type_round_trips_with_its_class(value: Everything) -> None:
+    decoded = loads(Everything, dumps(value))
+    assert decoded == value
+    assert type(decoded.shape) is type(value.shape)
+    assert dumps(decoded) == dumps(value)
 
 
-def test_a_derived_dataclass_carries_its_class_and_a_plain_one_does_not() -> None:
+def test_class_name_is_stored_only_for_a_derived_dataclass() -> None:
     assert to_json(Circle("c", Point(1))) == {"class": "Circle", "name": "c", "centre": {"x": 1, "y": 0.5}}
     assert to_json(Shape("s")) == {"name": "s"}
 
 
-def test_a_derived_class_is_found_below_any_of_its_bases_only() -> None:
+def test_derived_class_is_decoded_only_as_itself_or_one_of_its_bases() -> None:
     ring = {"class": "Hoop", "name": "r", "centre": {"x": 1}, "width": None}
     assert from_json(Circle, ring) == from_json(Shape, ring) == from_json(Ring, ring) == Ring("r", Point(1))
     with pytest.raises(CodecError, match=r"\$\.class: 'Circle' is not a subclass of Ring"):
         from_json(Ring, {"class": "Circle", "name": "c", "centre": {"x": 1}})
 
 
-def test_a_missing_field_takes_its_default() -> None:
+def test_missing_field_gets_its_default() -> None:
     assert from_json(Point, {"x": 1}) == Point(1, 0.5)
 
 
@@ -163,14 +163,14 @@ def test_a_missing_field_takes_its_default() -> None:
     ],
     ids=str,
 )
-def test_what_is_not_of_the_type_is_refused_with_the_place(kind: type[object], raw: object, message: str) -> None:
+def test_value_of_the_wrong_type_is_refused_with_its_path(kind: type[object], raw: object, message: str) -> None:
     with pytest.raises(CodecError) as error:
         from_json(kind, raw)
     assert message in str(error.value)
 
 
 @pytest.mark.parametrize("text", [b"", b"{", b"\xff", b"[" * 100_000], ids=["empty", "torn", "binary", "deep"])
-def test_what_is_no_json_is_refused(text: bytes) -> None:
+def test_invalid_json_is_refused(text: bytes) -> None:
     with pytest.raises(CodecError, match="invalid JSON"):
         loads(Point, text)
 
@@ -181,18 +181,18 @@ def test_plain_json_that_was_read_can_be_written_again() -> None:
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), {1, 2}, object(), Point])
-def test_what_has_no_place_in_json_is_not_written(value: object) -> None:
+def test_value_without_a_json_representation_is_not_encoded(value: object) -> None:
     with pytest.raises(CodecError):
         to_json(value)
 
 
 @pytest.mark.parametrize("kind", [complex, list[int], set[int]])
-def test_types_that_are_not_stored_are_not_read(kind: type[object]) -> None:
+def test_unsupported_type_is_not_decoded(kind: type[object]) -> None:
     with pytest.raises(CodecError, match="not a supported type"):
         from_json(kind, [])
 
 
-def test_an_indent_is_for_people() -> None:
+def test_output_is_compact_unless_an_indent_is_given() -> None:
     assert json.loads(dumps(Point(1), indent=1)) == {"x": 1, "y": 0.5}
     assert b"\n" in dumps(Point(1), indent=1)
     assert b"\n" not in dumps(Point(1))

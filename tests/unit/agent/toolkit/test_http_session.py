@@ -17,38 +17,38 @@ from tests.servers.misbehaving import answering
 
 
 @pytest.mark.parametrize(
-    "ask",
+    "request",
     [
         lambda: ConsulClient(ConsulConfig.model_validate({"url": "http://consul.example.test:8500"})).read("status/leader"),
         lambda: DockerEngine("tcp://docker.example.test:2375", 5.0).inspect("db"),
     ],
     ids=["consul", "docker"],
 )
-async def test_a_name_service_that_hangs_leaves_the_loops_threads_to_looks_and_fences(
-    monkeypatch: pytest.MonkeyPatch, ask: Callable[[], Awaitable[object]]
+async def test_hanging_dns_lookups_do_not_exhaust_the_event_loops_thread_pool(
+    monkeypatch: pytest.MonkeyPatch, request: Callable[[], Awaitable[object]]
 ) -> None:
-    let_go = threading.Event()
-    asked = threading.Semaphore(0)
+    release = threading.Event()
+    lookups_started = threading.Semaphore(0)
 
     def hang(*_: object, **__: object) -> None:
-        asked.release()
-        let_go.wait()
+        lookups_started.release()
+        release.wait()
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
 
     monkeypatch.setattr(socket, "getaddrinfo", hang)
-    hung = [asyncio.ensure_future(ask()) for _ in range(40)]
+    hung = [asyncio.ensure_future(request()) for _ in range(40)]
     try:
-        await eventually_async(lambda: asked.acquire(blocking=False), 5, "the first name is looked up")
+        await eventually_async(lambda: lookups_started.acquire(blocking=False), 5, "the first name is looked up")
         async with asyncio.timeout(60):
             assert await asyncio.to_thread(lambda: "well") == "well"
     finally:
-        let_go.set()
-        assert all(isinstance(end, ActionError) for end in await asyncio.gather(*hung, return_exceptions=True))
+        release.set()
+        assert all(isinstance(result, ActionError) for result in await asyncio.gather(*hung, return_exceptions=True))
 
 
 async def test_all_addresses_of_a_name_are_tried(monkeypatch: pytest.MonkeyPatch) -> None:
     """`localhost` is often ::1 first, while the server listens only on 127.0.0.1."""
     async with answering(b"HTTP/1.1 204 No Content\r\n\r\n") as port, open_session() as session:
-        monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", (each, 0)) for each in ("::1", "127.0.0.1")])
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", (address, 0)) for address in ("::1", "127.0.0.1")])
         async with session.get(f"http://localhost:{port}/") as response:
             assert response.status == 204

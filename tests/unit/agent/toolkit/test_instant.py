@@ -9,12 +9,12 @@ instants = st.builds(Instant, st.integers(0, 10**18), st.integers(0, 10**18))
 durations_s = st.floats(0, 10**6)
 
 
-def test_after_moves_both_clocks_and_a_negative_time_goes_back() -> None:
+def test_after_shifts_both_clocks_forwards_or_backwards() -> None:
     assert Instant(1, 2).after(1.5) == Instant(1_500_000_001, 1_500_000_002)
     assert Instant(10**9, 2 * 10**9).after(-1) == Instant(0, 10**9)
 
 
-def test_earlier_is_chosen_by_each_clock_on_its_own() -> None:
+def test_earlier_takes_the_minimum_of_each_clock_separately() -> None:
     assert Instant(1, 9).earlier(Instant(5, 2)) == Instant(1, 2)
 
 
@@ -25,14 +25,14 @@ def test_a_holder_counts_the_faster_clock_and_an_observer_the_slower() -> None:
     assert observer_elapsed_s(since, now) == 2
 
 
-def test_a_deadline_is_over_as_soon_as_one_clock_says_so() -> None:
+def test_deadline_has_passed_as_soon_as_either_clock_reaches_it() -> None:
     deadline = Instant(100, 100)
     assert not has_passed(deadline, Instant(99, 99))
     assert has_passed(deadline, Instant(100, 0))
     assert has_passed(deadline, Instant(0, 100))
 
 
-def test_remaining_is_what_the_nearer_clock_says_and_never_negative() -> None:
+def test_remaining_time_is_the_smaller_of_the_two_clocks_and_never_negative() -> None:
     deadline = Instant(3 * 10**9, 5 * 10**9)
     assert remaining_s(deadline, Instant(10**9, 10**9)) == 2
     assert remaining_s(deadline, Instant(4 * 10**9, 0)) == 0

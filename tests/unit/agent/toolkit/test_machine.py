@@ -6,7 +6,7 @@ import pytest
 from agent.toolkit.machine import boot_id, machine_id
 
 
-def test_the_machine_has_one_name_or_none(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_machine_id_is_stable_and_empty_if_unreadable(monkeypatch: pytest.MonkeyPatch) -> None:
     assert machine_id() == machine_id()
 
     def fail(*_: object, **__: object) -> str:
@@ -16,6 +16,6 @@ def test_the_machine_has_one_name_or_none(monkeypatch: pytest.MonkeyPatch) -> No
     assert machine_id() == ""
 
 
-def test_the_boot_has_one_name() -> None:
+def test_boot_id_is_a_stable_uuid() -> None:
     assert re.fullmatch(r"[0-9a-f-]{36}", boot_id())
     assert boot_id() == boot_id()

@@ -21,6 +21,6 @@ print(full - used_kb())
 """
 
 
-def test_what_is_free_is_given_back() -> None:
-    said = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True, timeout=240).stdout
-    assert int(said) > 30_000
+def test_free_memory_is_returned_to_the_operating_system() -> None:
+    released_kb = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True, timeout=240).stdout
+    assert int(released_kb) > 30_000

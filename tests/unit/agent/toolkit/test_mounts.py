@@ -28,7 +28,7 @@ UUID=5 /srv/mounted ext4 defaults 0 2
         ("/srv/mounted/main", None),
     ],
 )
-def test_a_file_system_of_fstab_that_is_not_mounted_is_found(tmp_path: Path, directory: str, missing: str | None) -> None:
+def test_unmounted_file_system_from_fstab_is_detected(tmp_path: Path, directory: str, missing: str | None) -> None:
     (tmp_path / "fstab").write_text(FSTAB)
     (tmp_path / "mounts").write_text("/dev/sde /srv/mounted ext4 rw 0 0\n")
     assert missing_mount(Path(directory), tmp_path / "fstab", tmp_path / "mounts") == (missing and Path(missing))

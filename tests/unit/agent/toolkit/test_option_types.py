@@ -14,13 +14,13 @@ class Options(BaseModel):
     file: AbsolutePath = Path("/x")
 
 
-def test_what_was_read_is_shown_as_it_is_written() -> None:
-    read = Options.model_validate({"every": "90s", "most": "64kB", "file": "/etc/x"})
-    assert (read.every, read.most, read.file) == (90.0, 64_000, Path("/etc/x"))
-    assert read.model_dump(mode="json") == {"every": "90s", "most": "64kB", "file": "/etc/x"}
+def test_parsed_options_are_serialised_as_they_were_written() -> None:
+    options = Options.model_validate({"every": "90s", "most": "64kB", "file": "/etc/x"})
+    assert (options.every, options.most, options.file) == (90.0, 64_000, Path("/etc/x"))
+    assert options.model_dump(mode="json") == {"every": "90s", "most": "64kB", "file": "/etc/x"}
 
 
-@pytest.mark.parametrize(("given", "sentence"), [("etc/x", "one that begins with /"), ("~/x", r"a variable is written \$\{HOME\}")])
-def test_a_path_is_nobodys_working_directory(given: str, sentence: str) -> None:
+@pytest.mark.parametrize(("path", "sentence"), [("etc/x", "one that begins with /"), ("~/x", r"a variable is written \$\{HOME\}")])
+def test_relative_and_tilde_paths_are_refused(path: str, sentence: str) -> None:
     with pytest.raises(ValidationError, match=sentence):
-        Options.model_validate({"file": given})
+        Options.model_validate({"file": path})

@@ -31,22 +31,22 @@ show()
 
 def niceness(before: str) -> list[int]:
     """Return the niceness of the calling thread, a new thread, a child process, and the calling thread afterwards."""
-    done = subprocess.run([sys.executable, "-c", SCRIPT.format(before=before)], capture_output=True, text=True, timeout=240, check=True)
-    return [int(line) for line in done.stdout.split()]
+    process = subprocess.run([sys.executable, "-c", SCRIPT.format(before=before)], capture_output=True, text=True, timeout=240, check=True)
+    return [int(line) for line in process.stdout.split()]
 
 
 @pytest.fixture(autouse=True)
-def may_raise_priority() -> None:
-    done = subprocess.run([sys.executable, "-S", "-c", f"import os; os.nice({NICENESS})"], capture_output=True, timeout=240, check=False)
-    if done.returncode != 0 or os.geteuid() != 0:
+def require_priority_privilege() -> None:
+    process = subprocess.run([sys.executable, "-S", "-c", f"import os; os.nice({NICENESS})"], capture_output=True, timeout=240, check=False)
+    if process.returncode != 0 or os.geteuid() != 0:
         left_out("this user may not raise the priority of a process", "run as root")
 
 
-DEFAULT = "os.setpriority(os.PRIO_PROCESS, 0, 0)"
+RESET_PRIORITY = "os.setpriority(os.PRIO_PROCESS, 0, 0)"
 
 
-def test_only_the_calling_thread_gets_it_and_only_for_a_while() -> None:
-    assert niceness(DEFAULT) == [NICENESS, 0, 0, 0]
+def test_priority_is_raised_only_for_the_calling_thread_and_only_within_the_block() -> None:
+    assert niceness(RESET_PRIORITY) == [NICENESS, 0, 0, 0]
 
 
 @pytest.mark.parametrize("chosen", [-5, 5])
@@ -55,4 +55,4 @@ def test_a_priority_that_the_operator_chose_is_kept_and_inherited(chosen: int) -
 
 
 def test_without_the_privilege_nothing_changes() -> None:
-    assert niceness(f"{DEFAULT}; resource.setrlimit(resource.RLIMIT_NICE, (0, 0)); os.setuid(65534)") == [0] * 4
+    assert niceness(f"{RESET_PRIORITY}; resource.setrlimit(resource.RLIMIT_NICE, (0, 0)); os.setuid(65534)") == [0] * 4

@@ -25,7 +25,7 @@ def open_descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-async def test_a_death_is_told_once_and_at_once(child: subprocess.Popen[bytes]) -> None:
+async def test_exit_is_reported_once_and_immediately(child: subprocess.Popen[bytes]) -> None:
     deaths: list[float] = []
     watch = ProcessWatch()
     watch.watch(child.pid, lambda: deaths.append(time.monotonic()), process_start_time(child.pid))
@@ -40,7 +40,7 @@ async def test_a_death_is_told_once_and_at_once(child: subprocess.Popen[bytes]) 
     assert len(deaths) == 1
 
 
-async def test_a_process_that_is_gone_is_told_soon_but_not_before_the_watch_returns(child: subprocess.Popen[bytes]) -> None:
+async def test_already_exited_process_is_reported_after_watch_returns(child: subprocess.Popen[bytes]) -> None:
     child.kill()
     child.wait()
     deaths: list[int] = []
@@ -49,7 +49,7 @@ async def test_a_process_that_is_gone_is_told_soon_but_not_before_the_watch_retu
     await eventually_async(lambda: deaths == [1])
 
 
-async def test_a_dead_process_that_nobody_has_reaped_is_told(child: subprocess.Popen[bytes]) -> None:
+async def test_zombie_process_is_reported_as_exited(child: subprocess.Popen[bytes]) -> None:
     child.kill()
     os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222 (it is dead already)
     deaths: list[int] = []
@@ -57,7 +57,7 @@ async def test_a_dead_process_that_nobody_has_reaped_is_told(child: subprocess.P
     await eventually_async(lambda: deaths == [1])
 
 
-async def test_a_pid_that_was_given_anew_counts_as_dead(child: subprocess.Popen[bytes]) -> None:
+async def test_reused_pid_is_reported_as_exited(child: subprocess.Popen[bytes]) -> None:
     started = process_start_time(child.pid)
     assert started is not None
     deaths: list[int] = []
@@ -65,13 +65,13 @@ async def test_a_pid_that_was_given_anew_counts_as_dead(child: subprocess.Popen[
     await eventually_async(lambda: deaths == [1])
 
 
-async def test_no_descriptor_is_left(child: subprocess.Popen[bytes]) -> None:
+async def test_no_file_descriptor_is_leaked(child: subprocess.Popen[bytes]) -> None:
     before = open_descriptors()
     watch = ProcessWatch()
     deaths = []
-    given_up = watch.watch(child.pid, lambda: deaths.append("given up"))
-    given_up()
-    given_up()
+    cancel = watch.watch(child.pid, lambda: deaths.append("given up"))
+    cancel()
+    cancel()
     watch.watch(child.pid, lambda: deaths.append("reused"), 1)
     watch.watch(child.pid, lambda: deaths.append("died"))
     child.kill()
@@ -82,25 +82,25 @@ async def test_no_descriptor_is_left(child: subprocess.Popen[bytes]) -> None:
     assert sorted(deaths) == ["died", "reused"]
 
 
-async def test_giving_up_late_does_not_end_another_watch(child: subprocess.Popen[bytes]) -> None:
+async def test_cancelling_a_watch_twice_does_not_cancel_another_watch(child: subprocess.Popen[bytes]) -> None:
     watch = ProcessWatch()
     deaths = []
-    first = watch.watch(child.pid, lambda: deaths.append("first"))
-    first()
+    cancel_first = watch.watch(child.pid, lambda: deaths.append("first"))
+    cancel_first()
     watch.watch(child.pid, lambda: deaths.append("second"))  # reuses the same descriptor number
-    first()
+    cancel_first()
     child.kill()
     await eventually_async(lambda: deaths == ["second"])
 
 
-def test_a_start_time_is_read_whatever_the_name_holds(tmp_path: Path) -> None:
+def test_start_time_is_read_even_if_the_process_name_has_parentheses_and_spaces(tmp_path: Path) -> None:
     program = tmp_path / "a) b 1"
     program.symlink_to("/bin/sleep")
     with subprocess.Popen([program, "60"]) as process:
         started = process_start_time(process.pid)
-        own = process_start_time(os.getpid())
+        test_process_started = process_start_time(os.getpid())
         process.kill()
     assert started is not None
-    assert own is not None
-    assert started >= own
+    assert test_process_started is not None
+    assert started >= test_process_started
     assert process_start_time(process.pid) is None

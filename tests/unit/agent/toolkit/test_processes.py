@@ -17,53 +17,53 @@ def test_this_process_is_alive() -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "over"),
+    ("change", "expected"),
     [
         ({"started": 1}, True),  # the PID has been reused
         ({"boot": "another"}, True),
         ({"namespace": "pid:[1]"}, False),  # cannot be known from here
     ],
 )
-def test_another_start_or_boot_is_another_life(change: dict[str, object], over: bool) -> None:
-    assert has_exited(replace(current_process(), **change), current_process()) is over  # type: ignore[arg-type]
+def test_different_start_time_or_boot_means_the_process_has_exited(change: dict[str, object], expected: bool) -> None:
+    assert has_exited(replace(current_process(), **change), current_process()) is expected  # type: ignore[arg-type]
 
 
-def life_of(pid: int) -> ProcessIdentity:
+def identity_of(pid: int) -> ProcessIdentity:
     return replace(current_process(), pid=pid, started=int(stat_fields(pid)[START_TIME_FIELD]))
 
 
-def test_a_process_is_over_when_it_is_killed_even_as_a_zombie() -> None:
+def test_killed_process_has_exited_even_as_a_zombie() -> None:
     child = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
-    life = life_of(child.pid)
-    assert not has_exited(life, current_process())
+    identity = identity_of(child.pid)
+    assert not has_exited(identity, current_process())
     child.kill()
     os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)  # dead, and not reaped
     assert Path(f"/proc/{child.pid}").exists()
-    assert has_exited(life, current_process())
+    assert has_exited(identity, current_process())
     child.communicate()
-    assert has_exited(life, current_process())
+    assert has_exited(identity, current_process())
 
 
-def test_a_name_full_of_traps_does_not_hide_the_start() -> None:
+def test_process_name_that_resembles_stat_fields_does_not_confuse_the_parser() -> None:
     code = "import ctypes; ctypes.CDLL(None).prctl(15, b'a) Z 1 (b', 0, 0, 0); print('named', flush=True); input()"
     child = subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert child.stdout is not None
     child.stdout.readline()
     try:
         assert "a) Z 1 (b" in Path(f"/proc/{child.pid}/stat").read_text(encoding="ascii")
-        life = life_of(child.pid)
-        assert life.started >= current_process().started
-        assert not has_exited(life, current_process())
+        identity = identity_of(child.pid)
+        assert identity.started >= current_process().started
+        assert not has_exited(identity, current_process())
     finally:
         child.kill()
         child.communicate()
 
 
-def test_a_process_that_may_not_be_looked_at_counts_as_alive(monkeypatch: pytest.MonkeyPatch) -> None:
-    here = current_process()
+def test_process_that_cannot_be_inspected_counts_as_alive(monkeypatch: pytest.MonkeyPatch) -> None:
+    this_process = current_process()
 
     def refuse(*_: object, **__: object) -> str:
         raise PermissionError
 
     monkeypatch.setattr(Path, "read_text", refuse)
-    assert not has_exited(here, here)
+    assert not has_exited(this_process, this_process)

@@ -6,35 +6,35 @@ from structlog.testing import capture_logs
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.repeated_warning import REPEAT_INTERVAL_S, RepeatedWarning
 from tests.polling import eventually_async
-from tests.unit.agent.looped import looped
+from tests.unit.agent.looped import loop_harness
 from tests.unit.agent.stage import ShiftedClock
 
 
-def test_it_is_said_when_it_begins_and_once_a_minute() -> None:
+def test_warning_is_logged_at_first_and_then_once_a_minute() -> None:
     clock = ShiftedClock()
-    trouble = RepeatedWarning("coordination.failed", "pg", clock)
-    with capture_logs() as said:
+    warning = RepeatedWarning("coordination.failed", "pg", clock)
+    with capture_logs() as logs:
         for reason in ("first", "again", "again"):
-            trouble.warn(reason)
+            warning.warn(reason)
         clock.shift_s = 1.1 * REPEAT_INTERVAL_S
-        trouble.warn("a minute later")
-        trouble.clear()
-        trouble.warn("anew")
-    assert [(line["event"], line["group"], line["reason"]) for line in said] == [
+        warning.warn("a minute later")
+        warning.clear()
+        warning.warn("anew")
+    assert [(line["event"], line["group"], line["reason"]) for line in logs] == [
         ("coordination.failed", "pg", reason) for reason in ("first", "a minute later", "anew")
     ]
 
 
-async def test_a_coordinator_that_stays_away_is_not_said_with_each_try(monkeypatch: pytest.MonkeyPatch) -> None:
-    tries: list[bool] = []
+async def test_lasting_coordinator_outage_is_not_logged_on_every_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts: list[bool] = []
 
     async def identity() -> str:
-        tries.append(True)
+        attempts.append(True)
         raise CoordinationError("nobody is there")
 
-    async with looped() as group:
-        monkeypatch.setattr(group.stage.wires, "identity", identity)
-        with capture_logs() as said:
+    async with loop_harness() as group:
+        monkeypatch.setattr(group.node.coordinator, "identity", identity)
+        with capture_logs() as logs:
             await group.loop.start()
-            await eventually_async(lambda: len(tries) > 3, 10, "the loop retries several times")
-    assert [line["reason"] for line in said if line["event"] == "coordination.failed"] == ["nobody is there"]
+            await eventually_async(lambda: len(attempts) > 3, 10, "the loop retries several times")
+    assert [line["reason"] for line in logs if line["event"] == "coordination.failed"] == ["nobody is there"]

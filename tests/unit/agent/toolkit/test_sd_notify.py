@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from agent.toolkit.sd_notify import notify
-from tests.unit.agent.stage import swift_folder
+from tests.unit.agent.stage import fast_directory
 
 
 @contextmanager
@@ -18,15 +18,15 @@ def listening(address: str) -> Iterator[socket.socket]:
 
 
 def test_one_datagram_is_sent_to_a_path(monkeypatch: pytest.MonkeyPatch) -> None:
-    with swift_folder() as folder, listening(f"{folder}/notify") as channel:
-        monkeypatch.setenv("NOTIFY_SOCKET", f"{folder}/notify")
+    with fast_directory() as directory, listening(f"{directory}/notify") as channel:
+        monkeypatch.setenv("NOTIFY_SOCKET", f"{directory}/notify")
         notify("STATUS=leads für alle")
         assert channel.recv(100) == "STATUS=leads für alle".encode()
         with pytest.raises(BlockingIOError):
             channel.recv(100)
 
 
-def test_and_to_an_abstract_name(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_datagram_is_sent_to_an_abstract_socket(monkeypatch: pytest.MonkeyPatch) -> None:
     with listening("@quorate-unit-notify") as channel:
         monkeypatch.setenv("NOTIFY_SOCKET", "@quorate-unit-notify")
         notify("READY=1")
@@ -34,14 +34,14 @@ def test_and_to_an_abstract_name(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("address", [None, "", "/nowhere/notify", "/" + "x" * 200, "@nobody-listens-here", "relative/none"])
-def test_where_nobody_listens_nothing_happens(address: str | None, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_or_unreachable_socket_is_ignored(address: str | None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
     if address is not None:
         monkeypatch.setenv("NOTIFY_SOCKET", address)
     notify("READY=1")
 
 
-def test_a_reader_that_is_slow_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_reader_does_not_block_the_sender(monkeypatch: pytest.MonkeyPatch) -> None:
     with listening("@quorate-unit-slow") as channel:
         monkeypatch.setenv("NOTIFY_SOCKET", "@quorate-unit-slow")
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)

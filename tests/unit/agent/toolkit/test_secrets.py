@@ -7,7 +7,7 @@ from agent.toolkit.secrets import MAX_SECRET_BYTES, is_secret_key, permission_wa
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"\nhunter2", b"hunter2\xff", b"hunter2" * 3000, "hunter2".encode("utf-16-le")])
-def test_a_file_that_holds_no_password_is_one_line_without_its_content(tmp_path: Path, content: bytes) -> None:
+def test_invalid_password_file_gives_one_error_that_hides_the_content(tmp_path: Path, content: bytes) -> None:
     file = tmp_path / "password"
     file.write_bytes(content)
     with pytest.raises(ConfigurationError) as refused:
@@ -17,13 +17,13 @@ def test_a_file_that_holds_no_password_is_one_line_without_its_content(tmp_path:
     assert "hunter2" not in problem
 
 
-def test_a_missing_password_file_is_one_line(tmp_path: Path) -> None:
+def test_missing_password_file_gives_a_clear_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationError, match=r"cannot read .*none: No such file or directory"):
         read_secret(tmp_path / "none")
 
 
 @pytest.mark.parametrize(("mode", "warned"), [(0o600, False), (0o640, False), (0o644, True), (0o602, True)])
-def test_a_password_file_that_everybody_may_read_is_warned_of(tmp_path: Path, mode: int, warned: bool) -> None:
+def test_password_file_accessible_to_all_users_gives_a_warning(tmp_path: Path, mode: int, warned: bool) -> None:
     file = tmp_path / "password"
     file.write_text("hunter2", encoding="utf-8")
     file.chmod(mode)
@@ -36,12 +36,12 @@ def test_a_password_file_that_everybody_may_read_is_warned_of(tmp_path: Path, mo
 @pytest.mark.parametrize(
     "key", ["password", "Password", "db_password", "token", "secret", "Authorization", "X-Api-Key", "dsn", "headers", "passphrase"]
 )
-def test_secret_keys(key: str) -> None:
+def test_keys_that_hold_secrets_are_recognised(key: str) -> None:
     assert is_secret_key(key)
 
 
 @pytest.mark.parametrize("key", ["password_file", "token_file", "tokens_file", "user", "path", "port", "peer_key_file"])
-def test_other_keys(key: str) -> None:
+def test_file_paths_and_ordinary_keys_are_not_secret(key: str) -> None:
     assert not is_secret_key(key)
 
 

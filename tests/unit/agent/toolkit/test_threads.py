@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from agent.toolkit.threads import QUEUE_LIMIT, JobTimeout, Ticket, Withdrawn, Worker, in_thread
-from tests.polling import PATIENCE_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 
 
 @pytest.fixture
@@ -17,11 +17,11 @@ def worker() -> Iterator[Worker]:
     worker.stop()
 
 
-async def test_a_job_runs_in_the_thread_and_its_result_comes_back(worker: Worker) -> None:
+async def test_job_runs_in_the_worker_thread_and_returns_its_result(worker: Worker) -> None:
     assert await worker.run(lambda _: threading.current_thread().name, 5) == "test"
 
 
-async def test_what_a_job_raises_comes_back(worker: Worker) -> None:
+async def test_exception_of_a_job_is_raised_in_the_caller(worker: Worker) -> None:
     def fail(_: Ticket) -> None:
         raise ValueError("no")
 
@@ -30,94 +30,94 @@ async def test_what_a_job_raises_comes_back(worker: Worker) -> None:
     assert await worker.run(lambda _: 1, 5) == 1
 
 
-async def test_jobs_are_done_one_after_the_other(worker: Worker) -> None:
+async def test_jobs_run_in_order(worker: Worker) -> None:
     done: list[int] = []
     await asyncio.gather(*(worker.run(lambda _, n=n: done.append(n), 5) for n in range(20)))  # type: ignore[misc]
     assert done == list(range(20))
 
 
-def waiting_for_its_thread(worker: Worker) -> threading.Event:
+def block_post_until_entered(worker: Worker) -> threading.Event:
     """Make `post` block until the job sets the returned event, so that the caller cannot time out before the job has started."""
     entered = threading.Event()
     post = worker.post
-    worker.post = lambda job: post(job) and entered.wait(PATIENCE_S)
+    worker.post = lambda job: post(job) and entered.wait(WAIT_LIMIT_S)
     return entered
 
 
-async def test_a_late_job_that_has_not_claimed_is_stopped_and_the_next_is_never_begun(worker: Worker) -> None:
-    go = threading.Event()
-    begun = []
-    entered = waiting_for_its_thread(worker)
+async def test_timeout_cancels_an_unclaimed_job_and_a_queued_one(worker: Worker) -> None:
+    release = threading.Event()
+    steps = []
+    entered = block_post_until_entered(worker)
 
     def hang(ticket: Ticket) -> None:
         entered.set()
-        go.wait(10)
+        release.wait(10)
         with pytest.raises(Withdrawn):
             ticket.claim()
-        begun.append("stopped before its change")
+        steps.append("stopped before its change")
 
-    with pytest.raises(JobTimeout) as late:
+    with pytest.raises(JobTimeout) as timeout:
         await worker.run(hang, 0.05)
-    assert late.value.was_cancelled
+    assert timeout.value.was_cancelled
     with pytest.raises(JobTimeout) as queued:
-        await worker.run(lambda _: begun.append("begun"), 0.05)
+        await worker.run(lambda _: steps.append("begun"), 0.05)
     assert queued.value.was_cancelled
-    go.set()
+    release.set()
     await worker.run(lambda _: None, 5)
-    assert begun == ["stopped before its change"]
+    assert steps == ["stopped before its change"]
 
 
-async def test_a_late_job_that_has_claimed_is_unknown(worker: Worker) -> None:
-    go = threading.Event()
-    entered = waiting_for_its_thread(worker)
+async def test_timeout_does_not_cancel_a_job_that_has_claimed_its_ticket(worker: Worker) -> None:
+    release = threading.Event()
+    entered = block_post_until_entered(worker)
 
     def hang(ticket: Ticket) -> None:
         ticket.claim()
         entered.set()
-        go.wait(10)
+        release.wait(10)
 
-    with pytest.raises(JobTimeout) as late:
+    with pytest.raises(JobTimeout) as timeout:
         await worker.run(hang, 0.05)
-    assert not late.value.was_cancelled
-    go.set()
+    assert not timeout.value.was_cancelled
+    release.set()
 
 
 async def test_a_cancelled_caller_withdraws_its_job(worker: Worker) -> None:
-    go = threading.Event()
-    begun = threading.Event()
-    refused: list[bool] = []
+    release = threading.Event()
+    started = threading.Event()
+    withdrawn_flags: list[bool] = []
 
     def hang(ticket: Ticket) -> None:
-        begun.set()
-        go.wait(10)
-        refused.append(ticket.withdrawn)
+        started.set()
+        release.wait(10)
+        withdrawn_flags.append(ticket.withdrawn)
 
     task = asyncio.create_task(worker.run(hang, 10))
-    await eventually_async(begun.is_set)
+    await eventually_async(started.is_set)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    go.set()
+    release.set()
     await worker.run(lambda _: None, 5)
-    assert refused == [True]
+    assert withdrawn_flags == [True]
 
 
-async def test_a_hung_worker_takes_a_bounded_number_of_jobs(worker: Worker) -> None:
-    go = threading.Event()
+async def test_hung_worker_queues_a_bounded_number_of_jobs(worker: Worker) -> None:
+    release = threading.Event()
 
     def hang() -> None:
-        go.wait(10)
+        release.wait(10)
 
     while worker.post(hang):
         pass
     assert worker._jobs.qsize() == QUEUE_LIMIT
-    with pytest.raises(JobTimeout) as late:
+    with pytest.raises(JobTimeout) as timeout:
         await worker.run(lambda _: None, 60)
-    assert late.value.was_cancelled
-    go.set()
+    assert timeout.value.was_cancelled
+    release.set()
 
 
-async def test_a_stopped_worker_takes_nothing_and_its_thread_ends(worker: Worker) -> None:
+async def test_stopped_worker_rejects_jobs_and_its_thread_exits(worker: Worker) -> None:
     await worker.run(lambda _: None, 5)
     worker.stop()
     with pytest.raises(JobTimeout):
@@ -126,38 +126,38 @@ async def test_a_stopped_worker_takes_nothing_and_its_thread_ends(worker: Worker
     assert not worker._thread.is_alive()
 
 
-def test_an_answer_for_a_closed_loop_is_dropped() -> None:
+def test_result_for_a_closed_event_loop_is_dropped() -> None:
     worker = Worker("test")
-    go = threading.Event()
+    release = threading.Event()
     done = threading.Event()
 
     def hang(_: Ticket) -> None:
-        go.wait(10)
+        release.wait(10)
 
-    async def leave() -> None:
+    async def run_until_timeout() -> None:
         with pytest.raises(JobTimeout):
             await worker.run(hang, 0.01)
 
-    asyncio.run(leave())
-    go.set()
+    asyncio.run(run_until_timeout())
+    release.set()
     worker.post(done.set)
     assert done.wait(5)
     worker.stop()
 
 
-async def test_what_it_gives_and_what_it_raises() -> None:
+async def test_in_thread_returns_the_result_or_raises_the_exception() -> None:
     assert await in_thread(threading.get_ident) != threading.get_ident()
     with pytest.raises(ZeroDivisionError):
         await in_thread(lambda: 1 // 0)
 
 
-async def test_one_that_hangs_holds_up_nobody_and_is_forgotten() -> None:
-    let_go = threading.Event()
-    hung = [in_thread(let_go.wait) for _ in range(40)]
+async def test_hanging_in_thread_calls_block_no_others_and_can_be_cancelled() -> None:
+    release = threading.Event()
+    hung = [in_thread(release.wait) for _ in range(40)]
     async with asyncio.timeout(60):
         assert await in_thread(lambda: "well") == "well"
         assert await asyncio.to_thread(lambda: "well") == "well", "the loop's own threads are free"
     for task in hung:
         task.cancel()
-    let_go.set()
-    assert all(isinstance(end, asyncio.CancelledError) for end in await asyncio.gather(*hung, return_exceptions=True))
+    release.set()
+    assert all(isinstance(result, asyncio.CancelledError) for result in await asyncio.gather(*hung, return_exceptions=True))

@@ -28,7 +28,7 @@ NOON_S = 1_799_150_400
         ("2027-01-05 12:00:00 GMT", NOON_S),
     ],
 )
-def test_a_time_with_a_zone(text: str, expected: float) -> None:
+def test_time_with_a_zone_is_parsed(text: str, expected: float) -> None:
     assert parse_time(text) == expected
 
 
@@ -45,26 +45,26 @@ def test_a_time_with_a_zone(text: str, expected: float) -> None:
         "0001-01-01 00:00+05",
     ],
 )
-def test_anything_ambiguous_is_refused(text: str) -> None:
+def test_incomplete_ambiguous_or_invalid_time_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"expected|time zone|not a valid"):
         parse_time(text)
 
 
 def test_each_abbreviation_has_its_meaning_in_the_tz_database() -> None:
-    found = defaultdict(set)
+    offsets_by_zone = defaultdict(set)
     for name in available_timezones():
         for month in (1, 7):
             moment = datetime(2024, month, 15, tzinfo=ZoneInfo(name))
-            found[moment.tzname()].add(moment.utcoffset())
+            offsets_by_zone[moment.tzname()].add(moment.utcoffset())
     for zone, offset in OFFSETS.items():
-        assert zone == "Z" or found[zone] == {datetime.fromisoformat(f"2024-01-15 00:00{offset}").utcoffset()}, zone
-    assert all(len(found[zone]) > 1 for zone in AMBIGUOUS_ZONES)
+        assert zone == "Z" or offsets_by_zone[zone] == {datetime.fromisoformat(f"2024-01-15 00:00{offset}").utcoffset()}, zone
+    assert all(len(offsets_by_zone[zone]) > 1 for zone in AMBIGUOUS_ZONES)
 
 
 @settings(max_examples=100, derandomize=True)
 @given(st.integers(10**15, 4 * 10**15), st.integers(0, 27), st.text(max_size=2))
-def test_what_is_printed_is_read_and_a_typo_raises_only_value_errors(wall_us: int, at: int, typo: str) -> None:
+def test_formatted_time_round_trips_and_a_typo_raises_only_value_error(wall_us: int, position: int, typo: str) -> None:
     text = format_time(wall_us / 1e6)
     assert parse_time(text) == wall_us / 1e6
     with contextlib.suppress(ValueError):
-        parse_time(text[:at] + typo + text[at + 1 :])
+        parse_time(text[:position] + typo + text[position + 1 :])

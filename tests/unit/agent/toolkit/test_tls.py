@@ -58,28 +58,36 @@ async def handshake(server_side: ssl.SSLContext, tls: Tls) -> bytes | None:
     ],
     ids=str,
 )
-async def test_verification(tmp_path: Path, settings: dict[str, object], is_accepted: bool) -> None:
+async def test_handshake_succeeds_or_fails_according_to_the_verification_settings(
+    tmp_path: Path, settings: dict[str, object], is_accepted: bool
+) -> None:
     ca = trustme.CA()
     ca.cert_pem.write_to_path(tmp_path / "ca.pem")
-    own = issue(ca, tmp_path / "server.pem", NAME, "192.0.2.1")
+    server_pem = issue(ca, tmp_path / "server.pem", NAME, "192.0.2.1")
     tls = replace(Tls(tmp_path / "ca.pem", cert=issue(ca, tmp_path / "client.pem", "client")), **settings)  # type: ignore[arg-type]
-    assert (await handshake(server_context(own, own, tmp_path / "ca.pem"), tls) is not None) is is_accepted
+    assert (await handshake(server_context(server_pem, server_pem, tmp_path / "ca.pem"), tls) is not None) is is_accepted
 
 
 async def test_a_ca_without_key_usage_is_accepted_from_inline_data(tmp_path: Path) -> None:
     """`openssl req -x509` makes such a CA. The default context of Python 3.13 rejects it."""
     ca = trustme.CA()
-    full = x509.load_pem_x509_certificate(ca.cert_pem.bytes())
+    original_ca = x509.load_pem_x509_certificate(ca.cert_pem.bytes())
     key = serialization.load_pem_private_key(ca.private_key_pem.bytes(), None)
-    kept = [each for each in full.extensions if not isinstance(each.value, x509.KeyUsage)]
-    plain = x509.CertificateBuilder(
-        full.issuer, full.subject, full.public_key(), full.serial_number, full.not_valid_before_utc, full.not_valid_after_utc, kept
+    extensions = [extension for extension in original_ca.extensions if not isinstance(extension.value, x509.KeyUsage)]
+    ca_without_key_usage = x509.CertificateBuilder(
+        original_ca.issuer,
+        original_ca.subject,
+        original_ca.public_key(),
+        original_ca.serial_number,
+        original_ca.not_valid_before_utc,
+        original_ca.not_valid_after_utc,
+        extensions,
     ).sign(key, hashes.SHA256())
-    (tmp_path / "ca.pem").write_bytes(pem := plain.public_bytes(serialization.Encoding.PEM))
-    own = issue(ca, tmp_path / "server.pem", "127.0.0.1")
+    (tmp_path / "ca.pem").write_bytes(pem := ca_without_key_usage.public_bytes(serialization.Encoding.PEM))
+    server_pem = issue(ca, tmp_path / "server.pem", "127.0.0.1")
     client = ca.issue_cert("client")
     tls = Tls(pem, cert=client.cert_chain_pems[0].bytes(), key=client.private_key_pem.bytes())
-    assert await handshake(server_context(own, own, tmp_path / "ca.pem"), tls)
+    assert await handshake(server_context(server_pem, server_pem, tmp_path / "ca.pem"), tls)
     assert "PRIVATE" not in repr(tls)
 
 
@@ -88,16 +96,16 @@ async def test_both_sides_reload_their_files_and_survive_a_half_written_one(tmp_
     new = trustme.CA()
     ca_file = tmp_path / "ca.pem"
     old.cert_pem.write_to_path(ca_file)
-    own = issue(old, tmp_path / "server.pem", "127.0.0.1")
-    server = server_context(own, own, None)
+    server_pem = issue(old, tmp_path / "server.pem", "127.0.0.1")
+    server = server_context(server_pem, server_pem, None)
     tls = Tls(ca_file)
     first = await handshake(server, tls)
-    issue(new, own, "127.0.0.1")
+    issue(new, server_pem, "127.0.0.1")
     assert await handshake(server, tls) is None
     new.cert_pem.write_to_path(ca_file, append=True)
     second = await handshake(server, tls)
     assert None is not first != second is not None
-    own.write_bytes(own.read_bytes()[:300])
+    server_pem.write_bytes(server_pem.read_bytes()[:300])
     ca_file.unlink()
     assert await handshake(server, tls) == second
 

@@ -7,7 +7,7 @@ import pytest
 from agent.toolkit.waiting import wait_for_event, wait_for_future
 
 
-async def test_a_bell_that_is_rung_ends_the_wait() -> None:
+async def test_setting_the_event_ends_the_wait() -> None:
     wakeup = asyncio.Event()
     asyncio.get_running_loop().call_soon(wakeup.set)
     async with asyncio.timeout(60):
@@ -15,30 +15,30 @@ async def test_a_bell_that_is_rung_ends_the_wait() -> None:
         await wait_for_event(wakeup, 60)
 
 
-async def test_it_rings_by_itself_when_the_time_is_over() -> None:
+async def test_event_is_set_when_the_timeout_expires() -> None:
     wakeup = asyncio.Event()
     await wait_for_event(wakeup, 0.001)
     assert wakeup.is_set()
 
 
-async def test_who_is_cancelled_meanwhile_leaves_no_timer_behind() -> None:
+async def test_cancelled_wait_leaves_no_timer_behind() -> None:
     wakeup = asyncio.Event()
-    waits = asyncio.create_task(wait_for_event(wakeup, 0.05))
+    waiter = asyncio.create_task(wait_for_event(wakeup, 0.05))
     await wait_for_event(asyncio.Event(), 0.001)
-    waits.cancel()
+    waiter.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await waits
+        await waiter
     await wait_for_event(asyncio.Event(), 0.1)
     assert not wakeup.is_set()
 
 
 async def test_a_future_outlives_the_timeout_and_the_cancellation_of_its_waiter() -> None:
     future = asyncio.get_running_loop().create_future()
-    waits = asyncio.create_task(wait_for_future(future, None))
+    waiter = asyncio.create_task(wait_for_future(future, None))
     await wait_for_future(future, 0.001)
-    waits.cancel()
+    waiter.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await waits
+        await waiter
     assert not future.done()
     asyncio.get_running_loop().call_soon(future.cancel)
     async with asyncio.timeout(60):

@@ -10,12 +10,12 @@ from agent.watchdog import address
 
 
 @pytest.fixture(autouse=True)
-def line_closed_in_the_end() -> Iterator[None]:
+def close_netlink_socket_afterwards() -> Iterator[None]:
     yield
-    close_line()
+    close_netlink_socket()
 
 
-def close_line() -> None:
+def close_netlink_socket() -> None:
     """Close the cached socket. The next request opens a new one, in the network namespace that is current then."""
     if address._netlink_socket.cache_info().currsize:
         address._netlink_socket().close()

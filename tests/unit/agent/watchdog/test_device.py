@@ -20,31 +20,31 @@ from tests.plugins.left_out import left_out
 HEADER = Path("/usr/include/linux/watchdog.h")
 
 
-class Pipe:
+class FakeDevice:
     """A named pipe that receives what would be written to the device."""
 
     def __init__(self, path: Path) -> None:
         os.mkfifo(path)
         self.path = str(path)
-        self._reading = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+        self._read_fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
 
-    def taken(self) -> bytes:
+    def read_written(self) -> bytes:
         try:
-            return os.read(self._reading, 1000)
+            return os.read(self._read_fd, 1000)
         except BlockingIOError:
             return b""
 
     def close(self) -> None:
-        if self._reading >= 0:
-            os.close(self._reading)
-        self._reading = -1
+        if self._read_fd >= 0:
+            os.close(self._read_fd)
+        self._read_fd = -1
 
 
 @pytest.fixture
-def pipe(tmp_path: Path) -> Iterator[Pipe]:
-    made = Pipe(tmp_path / "watchdog")
-    yield made
-    made.close()
+def pipe(tmp_path: Path) -> Iterator[FakeDevice]:
+    fake = FakeDevice(tmp_path / "watchdog")
+    yield fake
+    fake.close()
 
 
 @pytest.fixture
@@ -61,7 +61,7 @@ def at(seconds: float) -> Moment:
     return Moment(int(seconds * NANOSECONDS), int(seconds * NANOSECONDS))
 
 
-def test_the_ioctls_are_those_of_the_kernels_header() -> None:
+def test_ioctl_numbers_match_the_kernel_header() -> None:
     if not HEADER.exists():
         left_out("no kernel headers: the numbers of the ioctls are not compared", "install linux-libc-dev")
     text = HEADER.read_text()
@@ -73,28 +73,28 @@ def test_the_ioctls_are_those_of_the_kernels_header() -> None:
         assert getattr(device, name) == number
 
 
-@pytest.mark.parametrize(("answers", "expected_s"), [((7, 7), 7), ((None, 60), 60), ((None, None), 4), ((1, 0), 1)])
-def test_the_time_is_the_one_that_the_driver_has(
-    pipe: Pipe, monkeypatch: pytest.MonkeyPatch, answers: tuple[int | None, int | None], expected_s: int
+@pytest.mark.parametrize(("results", "expected_s"), [((7, 7), 7), ((None, 60), 60), ((None, None), 4), ((1, 0), 1)])
+def test_timeout_is_the_one_that_the_driver_reports(
+    pipe: FakeDevice, monkeypatch: pytest.MonkeyPatch, results: tuple[int | None, int | None], expected_s: int
 ) -> None:
-    asked: list[tuple[int, int]] = []
+    calls: list[tuple[int, int]] = []
 
     def ioctl(_: int, request: int, value: bytearray) -> None:
-        answer = answers[len(asked)]
-        asked.append((request, int.from_bytes(value[:4], "little")))
-        if answer is None:
+        result = results[len(calls)]
+        calls.append((request, int.from_bytes(value[:4], "little")))
+        if result is None:
             raise OSError(22, "Invalid argument")
-        value[:] = answer.to_bytes(4, "little")
+        value[:] = result.to_bytes(4, "little")
 
     monkeypatch.setattr(fcntl, "ioctl", ioctl)
     opened = Device(UseDevice(pipe.path, 4))
     assert opened.timeout_s == expected_s
-    assert [request for request, _ in asked] == [device.WDIOC_SETTIMEOUT, device.WDIOC_GETTIMEOUT]
-    assert asked[0][1] == 4
+    assert [request for request, _ in calls] == [device.WDIOC_SETTIMEOUT, device.WDIOC_GETTIMEOUT]
+    assert calls[0][1] == 4
     opened.disarm()
 
 
-def test_what_is_no_such_device_is_refused_and_left_as_it_was(tmp_path: Path) -> None:
+def test_path_that_is_not_a_watchdog_device_is_refused_and_left_unchanged(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     cases = {
         str(tmp_path / "none"): "cannot open {}: No such file or directory",
@@ -109,68 +109,68 @@ def test_what_is_no_such_device_is_refused_and_left_as_it_was(tmp_path: Path) ->
     assert (tmp_path / "file").read_bytes() == b""
 
 
-def test_it_is_fed_four_times_in_each_of_its_times(feeder: Feeder, pipe: Pipe) -> None:
+def test_keepalive_is_sent_four_times_per_timeout(feeder: Feeder, pipe: FakeDevice) -> None:
     assert feeder.report == ""
     assert feeder.wait_ns(at(0)) == NANOSECONDS
     assert feeder.use(UseDevice(pipe.path, 4)) == ""
     assert feeder.timeout_ns == 4 * NANOSECONDS
-    assert pipe.taken() == b""
+    assert pipe.read_written() == b""
     for _ in range(3):
         feeder.feed_if_due(at(100), "", "")
-    assert pipe.taken() == device.KEEPALIVE
+    assert pipe.read_written() == device.KEEPALIVE
     assert feeder.wait_ns(at(100.4)) == int(0.6 * NANOSECONDS)
     feeder.feed_if_due(at(101), "", "")
-    assert pipe.taken() == device.KEEPALIVE
+    assert pipe.read_written() == device.KEEPALIVE
     assert feeder.report == f"yes, {pipe.path} resets the host after 4 s without a keepalive"
     feeder.feed_if_due(at(102), "", ", later than a lease of g ends")
     assert feeder.report.endswith("without a keepalive, later than a lease of g ends")
 
 
-def test_a_reason_against_it_stops_the_food_and_is_said_once(feeder: Feeder, pipe: Pipe, lines: list[str]) -> None:
+def test_objection_withholds_keepalives_and_is_logged_once(feeder: Feeder, pipe: FakeDevice, lines: list[str]) -> None:
     feeder.use(UseDevice(pipe.path, 4))
     feeder.feed_if_due(at(100), "", "")
-    assert pipe.taken() == device.KEEPALIVE
+    assert pipe.read_written() == device.KEEPALIVE
     feeder.feed_if_due(at(101), "a renewal is late", "")  # the renewal may still arrive in a moment
     assert 0 < feeder.wait_ns(at(101)) <= device.KEEPALIVE_RETRY_NS
     for tenth in range(21, 40):
         feeder.feed_if_due(at(100 + tenth / 10), "the fence of g does not succeed", "")
-    assert pipe.taken() == b""
+    assert pipe.read_written() == b""
     assert feeder.report == "keepalives are withheld because the fence of g does not succeed"
     feeder.feed_if_due(at(104), "", "")
-    assert pipe.taken() == device.KEEPALIVE
+    assert pipe.read_written() == device.KEEPALIVE
     assert [line for line in lines if "keepalives" in line] == [
         "keepalives are withheld because the fence of g does not succeed",
         f"keepalives to {pipe.path} have resumed",
     ]
 
 
-def test_the_magic_letter_is_written_on_giving_up_and_at_no_other_end(feeder: Feeder, pipe: Pipe, lines: list[str]) -> None:
+def test_magic_close_character_is_written_only_when_the_device_is_released(feeder: Feeder, pipe: FakeDevice, lines: list[str]) -> None:
     feeder.use(UseDevice(pipe.path, 4))
     feeder.use(UseDevice(pipe.path, 4))
-    assert pipe.taken() == b""  # the same device and timeout, so it stays open
+    assert pipe.read_written() == b""  # the same device and timeout, so it stays open
     feeder.use(UseDevice(pipe.path, 5))
-    assert pipe.taken() == b"V"
+    assert pipe.read_written() == b"V"
     feeder.use(UseDevice("", 0))
-    assert pipe.taken() == b"V"
+    assert pipe.read_written() == b"V"
     assert feeder.report == ""
     assert lines[-1] == f"{pipe.path} is disarmed"
     feeder.disarm()
-    assert pipe.taken() == b""
+    assert pipe.read_written() == b""
 
 
-def test_one_that_is_refused_is_reported_and_tried_again(feeder: Feeder, tmp_path: Path) -> None:
+def test_device_that_cannot_be_opened_is_reported_and_can_be_retried(feeder: Feeder, tmp_path: Path) -> None:
     path = str(tmp_path / "later")
     sentence = f"cannot open {path}: No such file or directory"
     assert feeder.use(UseDevice(path, 4)) == sentence
     assert feeder.report == sentence
     feeder.feed_if_due(at(1), "", "")
-    made = Pipe(tmp_path / "later")
+    fake = FakeDevice(tmp_path / "later")
     assert feeder.use(UseDevice(path, 4)) == ""
     assert feeder.report.startswith("yes, ")
-    made.close()
+    fake.close()
 
 
-def test_one_that_fails_is_said_and_does_not_end_anything(feeder: Feeder, pipe: Pipe, lines: list[str]) -> None:
+def test_failed_write_to_the_device_is_reported_without_raising(feeder: Feeder, pipe: FakeDevice, lines: list[str]) -> None:
     feeder.use(UseDevice(pipe.path, 4))
     pipe.close()
     feeder.feed_if_due(at(100), "", "")

@@ -29,65 +29,65 @@ from agent.watchdog.protocol import (
     Reply,
     Suspend,
 )
-from tests.polling import PATIENCE_S, eventually
+from tests.polling import WAIT_LIMIT_S, eventually
 
 UID = os.getuid()
-Run = Callable[[Path], int]
+StartProcess = Callable[[Path], int]
 
 
-class Kept:
+class FakeStore:
     """Collects the log lines of a guard, and the groups and pauses that it saves."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
         self.groups: dict[str, Target] = {}
         self.pauses: dict[str, Deadline] = {}
-        self.broken = False
+        self.is_full = False
 
     def save_groups(self, groups: dict[str, Target]) -> None:
-        if self.broken:
+        if self.is_full:
             raise OSError(28, "no space")
         self.groups = groups
 
     def save_pauses(self, pauses: dict[str, Deadline]) -> None:
-        if self.broken:
+        if self.is_full:
             raise OSError(28, "no space")
         self.pauses = pauses
 
 
 @pytest.fixture
-def kept() -> Kept:
-    return Kept()
+def store() -> FakeStore:
+    return FakeStore()
 
 
 @pytest.fixture
-def watch(kept: Kept) -> Guard:
-    return Guard(kept.lines.append, kept)
+def enforcer(store: FakeStore) -> Guard:
+    return Guard(store.lines.append, store)
 
 
 @pytest.fixture
-def data(tmp_path: Path) -> Path:
-    folder = tmp_path / "data"
-    folder.mkdir()
-    return folder
+def data_dir(tmp_path: Path) -> Path:
+    directory = tmp_path / "data"
+    directory.mkdir()
+    return directory
 
 
 @pytest.fixture
-def run() -> Iterator[Run]:
+def start_process() -> Iterator[StartProcess]:
     with ExitStack() as stack:
 
-        def start(folder: Path) -> int:
-            child = subprocess.Popen(["/usr/bin/postgres", "60"], executable="/bin/sleep", cwd=folder)
+        def start(directory: Path) -> int:
+            child = subprocess.Popen(["/usr/bin/postgres", "60"], executable="/bin/sleep", cwd=directory)
             stack.callback(child.wait)
             stack.callback(child.kill)
-            eventually(lambda: title_of(child.pid) == "/usr/bin/postgres" and child.pid in service_pids(str(folder), UID))
+            eventually(lambda: title_of(child.pid) == "/usr/bin/postgres" and child.pid in service_pids(str(directory), UID))
             return child.pid
 
         yield start
 
 
-def registration(data: Path, group: str = "g", budget_s: float = 0.5) -> Register:
-    return Register(group, str(data), UID, budget_s)
+def registration(data_dir: Path, group: str = "g", budget_s: float = 0.5) -> Register:
+    return Register(group, str(data_dir), UID, budget_s)
 
 
 @contextmanager
@@ -98,403 +98,423 @@ def time_stops_at(last: Moment) -> Iterator[None]:
         yield
 
 
-def hand_over(watch: Guard, ahead_s: float, epoch: int = 1, group: str = "g") -> Reply:
+def arm(enforcer: Guard, ahead_s: float, epoch: int = 1, group: str = "g") -> Reply:
     """Arm the group with a deadline `ahead_s` from now. No time passes during the request, however busy the machine is."""
     now = host.read_clocks()
-    ahead = int(ahead_s * NANOSECONDS)
+    ahead_ns = int(ahead_s * NANOSECONDS)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(guard, "read_clocks", lambda: now)
-        return watch.hand_over(HandOver(group, epoch, now.boot_ns + ahead, now.raw_ns + ahead, "n"))
+        return enforcer.hand_over(HandOver(group, epoch, now.boot_ns + ahead_ns, now.raw_ns + ahead_ns, "n"))
 
 
-def phase(watch: Guard, group: str = "g") -> str:
-    report = watch.report_group(group)
+def phase(enforcer: Guard, group: str = "g") -> str:
+    report = enforcer.report_group(group)
     assert isinstance(report, GroupReport)
     return report.phase
 
 
-def control(data: Path, state: int) -> None:
-    (data / "global").mkdir(exist_ok=True)
-    (data / "global" / "pg_control").write_bytes(struct.pack("=QIIi", 7, 1300, 1, state))
+def write_control(data_dir: Path, state: int) -> None:
+    (data_dir / "global").mkdir(exist_ok=True)
+    (data_dir / "global" / "pg_control").write_bytes(struct.pack("=QIIi", 7, 1300, 1, state))
 
 
-def in_production(data: Path, pid: int) -> None:
-    control(data, evidence.DbState.IN_PRODUCTION)
-    (data / "postmaster.pid").write_text("\n".join([str(pid), "d", "1", "2", "s", "l", "1 2", "ready   "]) + "\n")
+def mark_in_production(data_dir: Path, pid: int) -> None:
+    write_control(data_dir, evidence.DbState.IN_PRODUCTION)
+    (data_dir / "postmaster.pid").write_text("\n".join([str(pid), "d", "1", "2", "s", "l", "1 2", "ready   "]) + "\n")
 
 
-def turn_until(watch: Guard, condition: Callable[[], object]) -> None:
+def enforce_until(enforcer: Guard, condition: Callable[[], object]) -> None:
     """Run the guard as the watchdog's loop does, but without sleeping, until `condition` is true."""
-    end = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + WAIT_LIMIT_S
     while not condition():
-        assert time.monotonic() < end
-        watch.enforce()
+        assert time.monotonic() < deadline
+        enforcer.enforce()
 
 
-def test_a_passed_deadline_kills_and_then_holds(watch: Guard, kept: Kept, data: Path, run: Run) -> None:
-    assert watch.register(registration(data)) == Done()
-    assert kept.groups == {"g": Target(str(data), UID, 0.5)}
-    assert isinstance(hand_over(watch, 2), Acknowledged)
-    run(data)
-    watch.enforce()
-    assert len(service_pids(str(data), UID)) == 1
-    assert phase(watch) == "armed"
-    turn_until(watch, lambda: phase(watch) == "held")
-    assert service_pids(str(data), UID) == ()
-    assert ["the lease expired (epoch 1" in line and "1 processes" in line for line in kept.lines] == [True]
-    assert isinstance(hand_over(watch, 5), Acknowledged)
+def test_passed_deadline_kills_the_service_and_keeps_it_read_only(
+    enforcer: Guard, store: FakeStore, data_dir: Path, start_process: StartProcess
+) -> None:
+    assert enforcer.register(registration(data_dir)) == Done()
+    assert store.groups == {"g": Target(str(data_dir), UID, 0.5)}
+    assert isinstance(arm(enforcer, 2), Acknowledged)
+    start_process(data_dir)
+    enforcer.enforce()
+    assert len(service_pids(str(data_dir), UID)) == 1
+    assert phase(enforcer) == "armed"
+    enforce_until(enforcer, lambda: phase(enforcer) == "held")
+    assert service_pids(str(data_dir), UID) == ()
+    assert ["the lease expired (epoch 1" in line and "1 processes" in line for line in store.lines] == [True]
+    assert isinstance(arm(enforcer, 5), Acknowledged)
 
 
-def test_a_standby_without_a_deadline_is_left_alone_and_a_primary_is_not(watch: Guard, data: Path, run: Run) -> None:
-    watch.register(registration(data))
-    pid = run(data)
-    control(data, evidence.DbState.IN_ARCHIVE_RECOVERY)
-    (data / "postmaster.pid").write_text(f"{pid}\n")
-    end = time.monotonic() + 0.4
-    turn_until(watch, lambda: time.monotonic() > end)
-    assert service_pids(str(data), UID) == (pid,)
-    in_production(data, pid)
-    turn_until(watch, lambda: not service_pids(str(data), UID))
+def test_without_a_deadline_a_standby_is_left_alone_and_a_primary_is_killed(
+    enforcer: Guard, data_dir: Path, start_process: StartProcess
+) -> None:
+    enforcer.register(registration(data_dir))
+    pid = start_process(data_dir)
+    write_control(data_dir, evidence.DbState.IN_ARCHIVE_RECOVERY)
+    (data_dir / "postmaster.pid").write_text(f"{pid}\n")
+    deadline = time.monotonic() + 0.4
+    enforce_until(enforcer, lambda: time.monotonic() > deadline)
+    assert service_pids(str(data_dir), UID) == (pid,)
+    mark_in_production(data_dir, pid)
+    enforce_until(enforcer, lambda: not service_pids(str(data_dir), UID))
 
 
-def test_orphans_that_no_lock_file_names_are_found(watch: Guard, data: Path, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_orphans_that_no_lock_file_names_are_found(
+    enforcer: Guard, data_dir: Path, start_process: StartProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)
     monkeypatch.setattr(guard, "SCAN_INTERVAL_NS", NANOSECONDS // 10)
-    watch.register(registration(data))
-    control(data, evidence.DbState.IN_PRODUCTION)
-    run(data)
-    turn_until(watch, lambda: not service_pids(str(data), UID))
+    enforcer.register(registration(data_dir))
+    write_control(data_dir, evidence.DbState.IN_PRODUCTION)
+    start_process(data_dir)
+    enforce_until(enforcer, lambda: not service_pids(str(data_dir), UID))
 
 
-def test_a_dead_primary_is_not_scanned_for_at_every_look(watch: Guard, data: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dead_primary_does_not_cause_a_process_scan_at_every_poll(enforcer: Guard, data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     scans: list[str] = []
     monkeypatch.setattr(guard, "is_writable", lambda *_: scans.append("scan"))
     monkeypatch.setattr(guard, "POLL_INTERVAL_NS", 1)
     monkeypatch.setattr(guard, "SLOW_POLL_INTERVAL_NS", 0)
-    watch.register(registration(data))
-    control(data, evidence.DbState.IN_PRODUCTION)
+    enforcer.register(registration(data_dir))
+    write_control(data_dir, evidence.DbState.IN_PRODUCTION)
     for _ in range(20):
-        watch.enforce()
+        enforcer.enforce()
     assert scans == ["scan"]
 
 
-def test_a_writable_service_is_not_armed_for_a_new_epoch(watch: Guard, data: Path, run: Run) -> None:
-    watch.register(registration(data))
-    assert isinstance(hand_over(watch, 5, epoch=1), Acknowledged)
-    in_production(data, run(data))
-    assert isinstance(watch.register(registration(data.parent)), Refused), "the old directory would go unguarded"
-    assert isinstance(hand_over(watch, 6, epoch=1), Acknowledged)
-    assert hand_over(watch, 6, epoch=2) == Refused("not_proven", Refusal.NOT_PROVEN.value)
-    watch.enforce()
-    assert len(service_pids(str(data), UID)) == 1
+def test_a_writable_service_is_not_armed_for_a_new_epoch(enforcer: Guard, data_dir: Path, start_process: StartProcess) -> None:
+    enforcer.register(registration(data_dir))
+    assert isinstance(arm(enforcer, 5, epoch=1), Acknowledged)
+    mark_in_production(data_dir, start_process(data_dir))
+    assert isinstance(enforcer.register(registration(data_dir.parent)), Refused), "the old directory would go unguarded"
+    assert isinstance(arm(enforcer, 6, epoch=1), Acknowledged)
+    assert arm(enforcer, 6, epoch=2) == Refused("not_proven", Refusal.NOT_PROVEN.value)
+    enforcer.enforce()
+    assert len(service_pids(str(data_dir), UID)) == 1
 
 
-def test_a_service_that_cannot_be_judged_is_neither_armed_nor_fenced(watch: Guard, data: Path, run: Run) -> None:
-    watch.register(registration(data))
-    control(data, evidence.DbState.IN_CRASH_RECOVERY)
-    run(data)
-    assert isinstance(hand_over(watch, 5), Refused)
-    end = time.monotonic() + 0.3
-    turn_until(watch, lambda: time.monotonic() > end)
-    assert len(service_pids(str(data), UID)) == 1
+def test_service_in_an_unknown_state_is_neither_armed_nor_fenced(enforcer: Guard, data_dir: Path, start_process: StartProcess) -> None:
+    enforcer.register(registration(data_dir))
+    write_control(data_dir, evidence.DbState.IN_CRASH_RECOVERY)
+    start_process(data_dir)
+    assert isinstance(arm(enforcer, 5), Refused)
+    deadline = time.monotonic() + 0.3
+    enforce_until(enforcer, lambda: time.monotonic() > deadline)
+    assert len(service_pids(str(data_dir), UID)) == 1
 
 
-def test_a_pause_keeps_the_hold_off_until_it_is_armed_again(watch: Guard, data: Path, run: Run) -> None:
-    watch.register(registration(data))
+def test_paused_primary_is_not_killed_until_it_is_armed_again(enforcer: Guard, data_dir: Path, start_process: StartProcess) -> None:
+    enforcer.register(registration(data_dir))
     with time_stops_at(host.read_clocks()):
-        hand_over(watch, 0.2)
-        in_production(data, run(data))
-        assert watch.suspend(Suspend("g", 2)) == Refused("not_armed", Refusal.NOT_ARMED.value)
-        assert watch.suspend(Suspend("g", 1)) == Done()
-    end = time.monotonic() + 0.4
-    turn_until(watch, lambda: time.monotonic() > end)
-    assert phase(watch) == "paused"
-    assert len(service_pids(str(data), UID)) == 1
-    assert watch.exit_blocker() == ""
-    assert isinstance(hand_over(watch, 0.1), Acknowledged)
-    turn_until(watch, lambda: not service_pids(str(data), UID))
+        arm(enforcer, 0.2)
+        mark_in_production(data_dir, start_process(data_dir))
+        assert enforcer.suspend(Suspend("g", 2)) == Refused("not_armed", Refusal.NOT_ARMED.value)
+        assert enforcer.suspend(Suspend("g", 1)) == Done()
+    deadline = time.monotonic() + 0.4
+    enforce_until(enforcer, lambda: time.monotonic() > deadline)
+    assert phase(enforcer) == "paused"
+    assert len(service_pids(str(data_dir), UID)) == 1
+    assert enforcer.exit_blocker() == ""
+    assert isinstance(arm(enforcer, 0.1), Acknowledged)
+    enforce_until(enforcer, lambda: not service_pids(str(data_dir), UID))
 
 
-def test_release_wants_the_service_down(watch: Guard, data: Path, run: Run) -> None:
-    watch.register(registration(data))
-    hand_over(watch, 5)
-    pid = run(data)
-    in_production(data, pid)
-    assert isinstance(watch.release(Release("g")), Refused)
+def test_release_is_refused_while_the_primary_runs(enforcer: Guard, data_dir: Path, start_process: StartProcess) -> None:
+    enforcer.register(registration(data_dir))
+    arm(enforcer, 5)
+    pid = start_process(data_dir)
+    mark_in_production(data_dir, pid)
+    assert isinstance(enforcer.release(Release("g")), Refused)
     os.kill(pid, 9)
-    eventually(lambda: not service_pids(str(data), UID))
-    assert watch.release(Release("g")) == Done()
-    assert phase(watch) == "held"
+    eventually(lambda: not service_pids(str(data_dir), UID))
+    assert enforcer.release(Release("g")) == Done()
+    assert phase(enforcer) == "held"
 
 
-def test_a_fence_on_demand_ends_whatever_is_armed(watch: Guard, data: Path, run: Run) -> None:
-    watch.register(registration(data))
-    hand_over(watch, 5)
-    run(data)
-    assert watch.fence_now("g") is None
-    assert watch.fence_now("g") is None
-    assert phase(watch) == "fencing"
-    assert watch.fence_result("g", host.read_clocks()) is None
-    assert "being fenced" in watch.exit_blocker()
-    turn_until(watch, lambda: watch.fence_result("g", host.read_clocks()) == Fenced(left=0, killed=1))
-    assert phase(watch) == "held"
+def test_requested_fence_kills_an_armed_service(enforcer: Guard, data_dir: Path, start_process: StartProcess) -> None:
+    enforcer.register(registration(data_dir))
+    arm(enforcer, 5)
+    start_process(data_dir)
+    assert enforcer.fence_now("g") is None
+    assert enforcer.fence_now("g") is None
+    assert phase(enforcer) == "fencing"
+    assert enforcer.fence_result("g", host.read_clocks()) is None
+    assert "being fenced" in enforcer.exit_blocker()
+    enforce_until(enforcer, lambda: enforcer.fence_result("g", host.read_clocks()) == Fenced(left=0, killed=1))
+    assert phase(enforcer) == "held"
 
 
-def test_what_cannot_be_killed_is_told_and_struck_on(watch: Guard, data: Path, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    watch.register(registration(data, budget_s=0.05))
-    run(data)
+def test_unkillable_process_is_reported_and_the_kill_is_retried(
+    enforcer: Guard, data_dir: Path, start_process: StartProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    enforcer.register(registration(data_dir, budget_s=0.05))
+    start_process(data_dir)
     with monkeypatch.context() as stuck:
         stuck.setattr(process, "_kill", lambda *_: None)  # simulates a process in state D
-        watch.fence_now("g")
-        turn_until(watch, lambda: watch.fence_result("g", host.read_clocks()) == Fenced(left=1, killed=1))
-        assert phase(watch) == "fencing"
+        enforcer.fence_now("g")
+        enforce_until(enforcer, lambda: enforcer.fence_result("g", host.read_clocks()) == Fenced(left=1, killed=1))
+        assert phase(enforcer) == "fencing"
         before = host.read_clocks()
-        watch.enforce()
-        assert watch.wait_ns(before) > 0
-        assert watch.wait_ns(host.read_clocks()) <= guard.SLOW_KILL_INTERVAL_NS
-    turn_until(watch, lambda: phase(watch) == "held")
+        enforcer.enforce()
+        assert enforcer.wait_ns(before) > 0
+        assert enforcer.wait_ns(host.read_clocks()) <= guard.SLOW_KILL_INTERVAL_NS
+    enforce_until(enforcer, lambda: phase(enforcer) == "held")
 
 
-def test_a_group_that_will_not_die_does_not_delay_another(watch: Guard, tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unkillable_group_does_not_delay_fencing_another(
+    enforcer: Guard, tmp_path: Path, start_process: StartProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
     stuck = tmp_path / "stuck"
     other = tmp_path / "other"
     stuck.mkdir()
     other.mkdir()
-    watch.register(registration(stuck, "a", 5))
-    watch.register(registration(other, "b"))
-    undying = run(stuck)
-    pid = run(other)
-    really = process._kill
-    monkeypatch.setattr(process, "_kill", lambda victim, place: None if victim == undying else really(victim, place))
-    watch.fence_now("a")
-    hand_over(watch, 0.05, group="b")
-    watch.fence_now("b")
-    began = time.monotonic()
-    turn_until(watch, lambda: phase(watch, "b") == "held")
-    assert time.monotonic() - began < PATIENCE_S
-    assert phase(watch, "a") == "fencing"
+    enforcer.register(registration(stuck, "a", 5))
+    enforcer.register(registration(other, "b"))
+    unkillable = start_process(stuck)
+    pid = start_process(other)
+    real_kill = process._kill
+    monkeypatch.setattr(
+        process, "_kill", lambda victim, process_filter: None if victim == unkillable else real_kill(victim, process_filter)
+    )
+    enforcer.fence_now("a")
+    arm(enforcer, 0.05, group="b")
+    enforcer.fence_now("b")
+    started = time.monotonic()
+    enforce_until(enforcer, lambda: phase(enforcer, "b") == "held")
+    assert time.monotonic() - started < WAIT_LIMIT_S
+    assert phase(enforcer, "a") == "fencing"
     assert pid not in service_pids(str(other), UID)
 
 
-def test_one_empty_look_opens_no_latch(watch: Guard, data: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    looks: list[tuple[int, ...]] = [(), (7,), (), ()]
-    monkeypatch.setattr(guard, "kill_once", lambda *_: looks.pop(0))
-    watch.register(registration(data))
-    watch.fence_now("g")
-    turn_until(watch, lambda: phase(watch) == "held")
-    assert looks == []
+def test_one_empty_scan_does_not_complete_a_fence(enforcer: Guard, data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    scans: list[tuple[int, ...]] = [(), (7,), (), ()]
+    monkeypatch.setattr(guard, "kill_once", lambda *_: scans.pop(0))
+    enforcer.register(registration(data_dir))
+    enforcer.fence_now("g")
+    enforce_until(enforcer, lambda: phase(enforcer) == "held")
+    assert scans == []
 
 
-def test_proc_that_cannot_be_read_proves_nothing(watch: Guard, data: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    watch.register(registration(data))
+def test_fence_does_not_complete_while_proc_cannot_be_read(enforcer: Guard, data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    enforcer.register(registration(data_dir))
 
     def fail(*_: object) -> tuple[int, ...]:
         raise OSError(23, "file table overflow")
 
     with monkeypatch.context() as broken:
         broken.setattr(guard, "kill_once", fail)
-        watch.fence_now("g")
-        end = time.monotonic() + 0.05
-        turn_until(watch, lambda: time.monotonic() > end)
-        assert phase(watch) == "fencing"
-    turn_until(watch, lambda: phase(watch) == "held")
+        enforcer.fence_now("g")
+        deadline = time.monotonic() + 0.05
+        enforce_until(enforcer, lambda: time.monotonic() > deadline)
+        assert phase(enforcer) == "fencing"
+    enforce_until(enforcer, lambda: phase(enforcer) == "held")
 
 
-def test_registering_again_keeps_what_is_armed(watch: Guard, data: Path) -> None:
-    watch.register(registration(data))
-    hand_over(watch, 5)
-    assert watch.register(registration(data)) == Done()
-    assert watch.register(registration(data, budget_s=1)) == Done()
-    assert phase(watch) == "armed"
+def test_registering_again_keeps_what_is_armed(enforcer: Guard, data_dir: Path) -> None:
+    enforcer.register(registration(data_dir))
+    arm(enforcer, 5)
+    assert enforcer.register(registration(data_dir)) == Done()
+    assert enforcer.register(registration(data_dir, budget_s=1)) == Done()
+    assert phase(enforcer) == "armed"
 
 
-def test_an_armed_group_keeps_its_place(watch: Guard, kept: Kept, data: Path, tmp_path: Path) -> None:
-    watch.register(registration(data))
-    hand_over(watch, 5)
-    link = tmp_path / "link"
-    link.symlink_to(data)
-    assert isinstance(watch.register(registration(link, "renamed")), Refused)
-    assert watch.release(Release("g")) == Done()
-    assert watch.register(registration(link, "renamed")) == Done()
-    assert list(kept.groups) == ["renamed"]
-    assert isinstance(watch.report_group("g"), Refused)
-
-
-def test_a_registration_that_cannot_be_kept_is_refused(watch: Guard, kept: Kept, data: Path) -> None:
-    kept.broken = True
-    assert watch.register(registration(data)) == Refused("not_kept", Refusal.NOT_KEPT.value)
-    assert watch.report().groups == ()
-
-
-def test_there_is_an_end_to_groups(watch: Guard, tmp_path: Path) -> None:
-    for number in range(MAX_GROUPS):
-        assert watch.register(registration(tmp_path / str(number), f"g{number}")) == Done()
-    assert isinstance(watch.register(registration(tmp_path / "more", "more")), Refused)
-    assert watch.register(registration(tmp_path / "0", "renamed")) == Done()
-
-
-def test_a_group_that_nobody_registered_is_refused(watch: Guard) -> None:
-    unknown = Refused("unknown_group", "this group is not registered")
-    answers = [
-        watch.suspend(Suspend("g", 1)),
-        watch.release(Release("g")),
-        watch.fence_now("g"),
-        watch.report_group("g"),
-        hand_over(watch, 5),
-    ]
-    assert answers == [unknown] * 5
-    assert watch.fence_result("g", host.read_clocks()) == Fenced(0, 0)
-
-
-def test_groups_of_an_earlier_life_are_held_at_once(watch: Guard, data: Path, run: Run) -> None:
-    in_production(data, run(data))
-    watch.restore({"g": Target(str(data), UID, 0.5)}, {})
-    turn_until(watch, lambda: not service_pids(str(data), UID))
-
-
-def test_it_says_when_it_must_not_end(watch: Guard, data: Path, run: Run) -> None:
-    watch.register(registration(data))
-    assert watch.is_idle()
-    hand_over(watch, 5, epoch=4)
-    assert watch.exit_blocker() == ""  # nothing runs
-    assert not watch.is_idle()
-    in_production(data, run(data))
-    assert watch.exit_blocker() == "g may accept writes under the lease of epoch 4"
-
-
-def test_it_sleeps_no_longer_than_it_may(watch: Guard, data: Path) -> None:
-    assert watch.wait_ns(host.read_clocks()) == NANOSECONDS
-    watch.register(registration(data))
-    assert watch.wait_ns(host.read_clocks()) == 0
-    watch.enforce()
-    assert watch.wait_ns(host.read_clocks()) <= guard.POLL_INTERVAL_NS
-    hand_over(watch, 5)
-    assert watch.wait_ns(host.read_clocks()) == NANOSECONDS // 8  # a quarter of fence_budget, because sleep timers stop during suspend
-    hand_over(watch, 5.01)
-    hand_over(watch, 0.05, epoch=2)
-    assert watch.wait_ns(host.read_clocks()) <= NANOSECONDS // 20
-    watch.suspend(Suspend("g", 2))
-    assert watch.wait_ns(host.read_clocks()) == NANOSECONDS
-
-
-def test_a_service_started_again_and_again_does_not_fill_the_log(watch: Guard, kept: Kept, data: Path) -> None:
-    watch.register(registration(data))
-    for _ in range(40):
-        watch.fence_now("g")
-        turn_until(watch, lambda: phase(watch) == "held")
-    assert len(kept.lines) == 12  # the first ten, 16, 32
-
-
-def test_addresses_are_taken_off_after_the_kill_and_each_time(
-    watch: Guard, kept: Kept, data: Path, run: Run, monkeypatch: pytest.MonkeyPatch
+def test_directory_of_an_armed_group_cannot_be_registered_for_another(
+    enforcer: Guard, store: FakeStore, data_dir: Path, tmp_path: Path
 ) -> None:
-    pid = run(data)
-    seen: list[tuple[str, tuple[int, ...]]] = []
+    enforcer.register(registration(data_dir))
+    arm(enforcer, 5)
+    link = tmp_path / "link"
+    link.symlink_to(data_dir)
+    assert isinstance(enforcer.register(registration(link, "renamed")), Refused)
+    assert enforcer.release(Release("g")) == Done()
+    assert enforcer.register(registration(link, "renamed")) == Done()
+    assert list(store.groups) == ["renamed"]
+    assert isinstance(enforcer.report_group("g"), Refused)
+
+
+def test_registration_that_cannot_be_saved_is_refused(enforcer: Guard, store: FakeStore, data_dir: Path) -> None:
+    store.is_full = True
+    assert enforcer.register(registration(data_dir)) == Refused("not_kept", Refusal.NOT_KEPT.value)
+    assert enforcer.report().groups == ()
+
+
+def test_number_of_groups_is_limited(enforcer: Guard, tmp_path: Path) -> None:
+    for number in range(MAX_GROUPS):
+        assert enforcer.register(registration(tmp_path / str(number), f"g{number}")) == Done()
+    assert isinstance(enforcer.register(registration(tmp_path / "more", "more")), Refused)
+    assert enforcer.register(registration(tmp_path / "0", "renamed")) == Done()
+
+
+def test_requests_for_an_unregistered_group_are_refused(enforcer: Guard) -> None:
+    unknown = Refused("unknown_group", "this group is not registered")
+    replies = [
+        enforcer.suspend(Suspend("g", 1)),
+        enforcer.release(Release("g")),
+        enforcer.fence_now("g"),
+        enforcer.report_group("g"),
+        arm(enforcer, 5),
+    ]
+    assert replies == [unknown] * 5
+    assert enforcer.fence_result("g", host.read_clocks()) == Fenced(0, 0)
+
+
+def test_primary_of_a_group_restored_after_a_restart_is_killed_without_a_deadline(
+    enforcer: Guard, data_dir: Path, start_process: StartProcess
+) -> None:
+    mark_in_production(data_dir, start_process(data_dir))
+    enforcer.restore({"g": Target(str(data_dir), UID, 0.5)}, {})
+    enforce_until(enforcer, lambda: not service_pids(str(data_dir), UID))
+
+
+def test_exit_is_blocked_while_an_armed_service_may_accept_writes(enforcer: Guard, data_dir: Path, start_process: StartProcess) -> None:
+    enforcer.register(registration(data_dir))
+    assert enforcer.is_idle()
+    arm(enforcer, 5, epoch=4)
+    assert enforcer.exit_blocker() == ""  # nothing runs
+    assert not enforcer.is_idle()
+    mark_in_production(data_dir, start_process(data_dir))
+    assert enforcer.exit_blocker() == "g may accept writes under the lease of epoch 4"
+
+
+def test_sleep_time_is_limited_by_polling_and_the_deadline(enforcer: Guard, data_dir: Path) -> None:
+    assert enforcer.wait_ns(host.read_clocks()) == NANOSECONDS
+    enforcer.register(registration(data_dir))
+    assert enforcer.wait_ns(host.read_clocks()) == 0
+    enforcer.enforce()
+    assert enforcer.wait_ns(host.read_clocks()) <= guard.POLL_INTERVAL_NS
+    arm(enforcer, 5)
+    assert enforcer.wait_ns(host.read_clocks()) == NANOSECONDS // 8  # a quarter of fence_budget, because sleep timers stop during suspend
+    arm(enforcer, 5.01)
+    arm(enforcer, 0.05, epoch=2)
+    assert enforcer.wait_ns(host.read_clocks()) <= NANOSECONDS // 20
+    enforcer.suspend(Suspend("g", 2))
+    assert enforcer.wait_ns(host.read_clocks()) == NANOSECONDS
+
+
+def test_repeated_fences_do_not_fill_the_log(enforcer: Guard, store: FakeStore, data_dir: Path) -> None:
+    enforcer.register(registration(data_dir))
+    for _ in range(40):
+        enforcer.fence_now("g")
+        enforce_until(enforcer, lambda: phase(enforcer) == "held")
+    assert len(store.lines) == 12  # the first ten, 16, 32
+
+
+def test_addresses_are_removed_after_the_kill_in_every_fence(
+    enforcer: Guard, store: FakeStore, data_dir: Path, start_process: StartProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pid = start_process(data_dir)
+    removals: list[tuple[str, tuple[int, ...]]] = []
 
     def remove(address: str) -> str:
-        seen.append((address, service_pids(str(data), UID)))
-        return "192.0.2.100/24 was not taken off eth0: EPERM" if len(seen) < 3 else ""
+        removals.append((address, service_pids(str(data_dir), UID)))
+        return "192.0.2.100/24 was not taken off eth0: EPERM" if len(removals) < 3 else ""
 
     monkeypatch.setattr(guard, "remove_address", remove)
-    assert watch.register(registration(data)._replace(addresses=("192.0.2.100/24",))) == Done()
-    assert kept.groups["g"].addresses == ("192.0.2.100/24",)
+    assert enforcer.register(registration(data_dir)._replace(addresses=("192.0.2.100/24",))) == Done()
+    assert store.groups["g"].addresses == ("192.0.2.100/24",)
     for number in (1, 2, 3):
-        assert watch.fence_now("g") is None
-        turn_until(watch, lambda number=number: len(seen) == number and phase(watch) == "held")  # type: ignore[misc]
-    assert seen == [("192.0.2.100/24", ())] * 3
-    assert pid not in service_pids(str(data), UID)
-    assert len([line for line in kept.lines if "EPERM" in line]) == 1  # logged once
+        assert enforcer.fence_now("g") is None
+        enforce_until(enforcer, lambda number=number: len(removals) == number and phase(enforcer) == "held")  # type: ignore[misc]
+    assert removals == [("192.0.2.100/24", ())] * 3
+    assert pid not in service_pids(str(data_dir), UID)
+    assert len([line for line in store.lines if "EPERM" in line]) == 1  # logged once
 
 
-def test_what_will_not_die_loses_its_address_all_the_same(watch: Guard, data: Path, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    pid = run(data)
+def test_address_is_removed_even_if_the_process_cannot_be_killed(
+    enforcer: Guard, data_dir: Path, start_process: StartProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pid = start_process(data_dir)
     removed: list[str] = []
     monkeypatch.setattr(guard, "remove_address", lambda address: removed.append(address) or "")
     monkeypatch.setattr(guard, "kill_once", lambda *_: (pid,))
-    watch.register(registration(data, budget_s=0.1)._replace(addresses=("192.0.2.100/24",)))
-    began = time.monotonic()
-    assert watch.fence_now("g") is None
-    turn_until(watch, lambda: removed)
-    assert time.monotonic() - began >= 0.1
-    assert phase(watch) == "fencing"
+    enforcer.register(registration(data_dir, budget_s=0.1)._replace(addresses=("192.0.2.100/24",)))
+    started = time.monotonic()
+    assert enforcer.fence_now("g") is None
+    enforce_until(enforcer, lambda: removed)
+    assert time.monotonic() - started >= 0.1
+    assert phase(enforcer) == "fencing"
 
 
-def test_other_addresses_are_taken_at_the_next_registration(watch: Guard, kept: Kept, data: Path) -> None:
-    watch.register(registration(data))
-    assert watch.register(registration(data)._replace(addresses=("2001:db8::64/64",))) == Done()
-    assert kept.groups["g"].addresses == ("2001:db8::64/64",)
+def test_new_registration_updates_the_addresses(enforcer: Guard, store: FakeStore, data_dir: Path) -> None:
+    enforcer.register(registration(data_dir))
+    assert enforcer.register(registration(data_dir)._replace(addresses=("2001:db8::64/64",))) == Done()
+    assert store.groups["g"].addresses == ("2001:db8::64/64",)
 
 
-def test_a_pause_is_kept_before_it_begins_and_forgotten_before_it_ends(watch: Guard, kept: Kept, data: Path) -> None:
-    watch.register(registration(data))
-    hand_over(watch, 5)
-    kept.broken = True
-    assert isinstance(watch.suspend(Suspend("g", 1)), Refused)
-    assert phase(watch) == "armed"
-    kept.broken = False
-    assert watch.suspend(Suspend("g", 1)) == Done()
-    assert [(name, deadline.epoch) for name, deadline in kept.pauses.items()] == [("g", 1)]
-    kept.broken = True
-    assert watch.suspend(Suspend("g", 1)) == Done()  # each renewal during a pause repeats the request
-    assert isinstance(hand_over(watch, 6), Refused)
-    assert phase(watch) == "paused"
-    kept.broken = False
-    assert isinstance(hand_over(watch, 0.01), Refused)  # an earlier deadline is refused, so the pause remains, also on disk
-    assert list(kept.pauses) == ["g"]
-    assert isinstance(hand_over(watch, 6), Acknowledged)
-    assert kept.pauses == {}
+def test_pause_is_saved_before_it_begins_and_deleted_before_it_ends(enforcer: Guard, store: FakeStore, data_dir: Path) -> None:
+    enforcer.register(registration(data_dir))
+    arm(enforcer, 5)
+    store.is_full = True
+    assert isinstance(enforcer.suspend(Suspend("g", 1)), Refused)
+    assert phase(enforcer) == "armed"
+    store.is_full = False
+    assert enforcer.suspend(Suspend("g", 1)) == Done()
+    assert [(name, deadline.epoch) for name, deadline in store.pauses.items()] == [("g", 1)]
+    store.is_full = True
+    assert enforcer.suspend(Suspend("g", 1)) == Done()  # each renewal during a pause repeats the request
+    assert isinstance(arm(enforcer, 6), Refused)
+    assert phase(enforcer) == "paused"
+    store.is_full = False
+    assert isinstance(arm(enforcer, 0.01), Refused)  # an earlier deadline is refused, so the pause remains, also on disk
+    assert list(store.pauses) == ["g"]
+    assert isinstance(arm(enforcer, 6), Acknowledged)
+    assert store.pauses == {}
 
 
-@pytest.mark.parametrize("by", ["release", "fence"])
-def test_a_pause_that_ends_otherwise_is_forgotten_too(watch: Guard, kept: Kept, data: Path, by: str) -> None:
-    watch.register(registration(data))
-    hand_over(watch, 5)
-    watch.suspend(Suspend("g", 1))
-    if by == "release":
-        assert watch.release(Release("g")) == Done()
+@pytest.mark.parametrize("ended_by", ["release", "fence"])
+def test_saved_pause_is_deleted_after_a_release_or_a_fence(enforcer: Guard, store: FakeStore, data_dir: Path, ended_by: str) -> None:
+    enforcer.register(registration(data_dir))
+    arm(enforcer, 5)
+    enforcer.suspend(Suspend("g", 1))
+    if ended_by == "release":
+        assert enforcer.release(Release("g")) == Done()
     else:
-        kept.broken = True
-        watch.fence_now("g")
-        turn_until(watch, lambda: phase(watch) == "held")  # a fence does not wait for the disk
-        assert list(kept.pauses) == ["g"]
-        kept.broken = False
-    turn_until(watch, lambda: kept.pauses == {})
+        store.is_full = True
+        enforcer.fence_now("g")
+        enforce_until(enforcer, lambda: phase(enforcer) == "held")  # a fence does not wait for the disk
+        assert list(store.pauses) == ["g"]
+        store.is_full = False
+    enforce_until(enforcer, lambda: store.pauses == {})
 
 
-def test_a_pause_of_an_earlier_life_goes_on_and_ends_as_one_of_this(watch: Guard, data: Path, run: Run) -> None:
-    pid = run(data)
-    in_production(data, pid)
+def test_pause_restored_after_a_restart_continues_until_its_epoch_is_armed_again(
+    enforcer: Guard, data_dir: Path, start_process: StartProcess
+) -> None:
+    pid = start_process(data_dir)
+    mark_in_production(data_dir, pid)
     now = host.read_clocks()
-    watch.restore({"g": Target(str(data), UID, 0.5)}, {"g": Deadline(7, now, "n"), "gone": Deadline(1, now, "n")})
-    end = time.monotonic() + 0.3
-    turn_until(watch, lambda: time.monotonic() > end)
-    assert service_pids(str(data), UID) == (pid,)
-    assert phase(watch) == "paused"
-    assert isinstance(hand_over(watch, 5, epoch=8), Refused)
-    assert isinstance(hand_over(watch, 0.1, epoch=7), Acknowledged)
-    turn_until(watch, lambda: not service_pids(str(data), UID))
+    enforcer.restore({"g": Target(str(data_dir), UID, 0.5)}, {"g": Deadline(7, now, "n"), "gone": Deadline(1, now, "n")})
+    deadline = time.monotonic() + 0.3
+    enforce_until(enforcer, lambda: time.monotonic() > deadline)
+    assert service_pids(str(data_dir), UID) == (pid,)
+    assert phase(enforcer) == "paused"
+    assert isinstance(arm(enforcer, 5, epoch=8), Refused)
+    assert isinstance(arm(enforcer, 0.1, epoch=7), Acknowledged)
+    enforce_until(enforcer, lambda: not service_pids(str(data_dir), UID))
 
 
-TWO_S = 2 * NANOSECONDS
-TEN_S = 10 * NANOSECONDS
+TWO_SECONDS_NS = 2 * NANOSECONDS
+TEN_SECONDS_NS = 10 * NANOSECONDS
 
 
-def hungry(watch: Guard, timeout_ns: int, later_s: float) -> str:
+def objection_after(enforcer: Guard, timeout_ns: int, later_s: float) -> str:
     now = host.read_clocks()
     later_ns = int(later_s * NANOSECONDS)
-    return watch.keepalive_objection(host.Moment(now.boot_ns + later_ns, now.raw_ns + later_ns), timeout_ns)
+    return enforcer.keepalive_objection(host.Moment(now.boot_ns + later_ns, now.raw_ns + later_ns), timeout_ns)
 
 
-def test_a_fence_that_does_not_succeed_stops_the_food_until_it_does(
-    watch: Guard, data: Path, run: Run, monkeypatch: pytest.MonkeyPatch
+def test_keepalives_are_withheld_while_a_fence_exceeds_its_budget(
+    enforcer: Guard, data_dir: Path, start_process: StartProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    watch.register(registration(data, budget_s=0.1))
-    run(data)
+    enforcer.register(registration(data_dir, budget_s=0.1))
+    start_process(data_dir)
     with monkeypatch.context() as stuck:
         stuck.setattr(process, "_kill", lambda *_: None)
-        began = host.read_clocks()
-        watch.fence_now("g")
-        assert (watch.keepalive_objection(began, TEN_S), watch.is_fencing()) == ("", True)
-        turn_until(watch, lambda: hungry(watch, TEN_S, 0) == "fencing of g has exceeded fence_budget")
-    turn_until(watch, lambda: phase(watch) == "held")
-    assert (hungry(watch, TEN_S, 0), watch.is_fencing()) == ("", False)
+        started = host.read_clocks()
+        enforcer.fence_now("g")
+        assert (enforcer.keepalive_objection(started, TEN_SECONDS_NS), enforcer.is_fencing()) == ("", True)
+        enforce_until(enforcer, lambda: objection_after(enforcer, TEN_SECONDS_NS, 0) == "fencing of g has exceeded fence_budget")
+    enforce_until(enforcer, lambda: phase(enforcer) == "held")
+    assert (objection_after(enforcer, TEN_SECONDS_NS, 0), enforcer.is_fencing()) == ("", False)

@@ -25,7 +25,7 @@ def stderr() -> Iterator[int]:
     os.close(saved)
 
 
-def test_both_sides_read_the_same_clocks() -> None:
+def test_watchdog_and_agent_read_the_same_clocks() -> None:
     before = SystemClock().now()
     now = host.read_clocks()
     after = SystemClock().now()
@@ -35,10 +35,10 @@ def test_both_sides_read_the_same_clocks() -> None:
     assert host.time_namespace() == Path("/proc/self/ns/time").stat().st_ino
 
 
-def test_a_line_is_written(stderr: int, tmp_path: Path) -> None:
-    handle = os.open(tmp_path / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-    os.dup2(handle, stderr)
-    os.close(handle)
+def test_long_log_line_is_truncated_and_written(stderr: int, tmp_path: Path) -> None:
+    fd = os.open(tmp_path / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    os.dup2(fd, stderr)
+    os.close(fd)
     StderrLog(None).log("fenced \udcff" + "x" * 5000)
     text = (tmp_path / "log").read_text()
     assert "watchdog[" in text
@@ -46,7 +46,7 @@ def test_a_line_is_written(stderr: int, tmp_path: Path) -> None:
     assert len(text) < 700
 
 
-def test_a_pipe_that_nobody_reads_does_not_block(stderr: int) -> None:
+def test_logging_to_an_unread_pipe_does_not_block(stderr: int) -> None:
     read, write = os.pipe()
     os.dup2(write, stderr)
     os.close(write)
@@ -56,24 +56,24 @@ def test_a_pipe_that_nobody_reads_does_not_block(stderr: int) -> None:
     StderrLog(None).log("the reader is gone, too")
 
 
-def test_a_closed_standard_error_is_no_fault(stderr: int) -> None:
+def test_logging_to_a_closed_standard_error_does_not_raise(stderr: int) -> None:
     os.close(stderr)
     StderrLog(None).log("nobody hears this")
 
 
-def test_its_own_log_is_emptied_when_it_grows_and_no_other_file_is(stderr: int, tmp_path: Path) -> None:
-    for name, own in (("own", 1), ("other", 0)):
+def test_only_the_watchdogs_own_log_is_truncated_when_it_grows(stderr: int, tmp_path: Path) -> None:
+    for name, is_own_log in (("own", 1), ("other", 0)):
         path = tmp_path / name
         path.write_bytes(b"x" * (host.MAX_LOG_BYTES + 1))
-        handle = os.open(path, os.O_WRONLY | os.O_APPEND)
-        os.dup2(handle, stderr)
-        os.close(handle)
-        found = path.stat()
-        StderrLog((found.st_dev, found.st_ino) if own else None).log("one more")
-        assert (path.stat().st_size < 200) is bool(own)
+        fd = os.open(path, os.O_WRONLY | os.O_APPEND)
+        os.dup2(fd, stderr)
+        os.close(fd)
+        file_stat = path.stat()
+        StderrLog((file_stat.st_dev, file_stat.st_ino) if is_own_log else None).log("one more")
+        assert (path.stat().st_size < 200) is bool(is_own_log)
 
 
-def test_the_supervisor_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_supervisor_gets_ready_and_keepalive_notifications(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
         receiver.bind(str(tmp_path / "notify"))
         receiver.settimeout(0)
@@ -93,7 +93,7 @@ def test_the_supervisor_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         assert supervisor.wait_ms(now) == 1000
 
 
-def test_without_a_supervisor_nothing_is_sent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_notifications_are_skipped_without_a_supervisor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "nobody"))
     monkeypatch.setenv("WATCHDOG_USEC", "3000000")
     monkeypatch.setenv("WATCHDOG_PID", "1")

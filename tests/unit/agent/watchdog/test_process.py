@@ -26,7 +26,7 @@ from agent.watchdog.process import (
     start_ticks,
     title_of,
 )
-from tests.polling import PATIENCE_S, eventually
+from tests.polling import WAIT_LIMIT_S, eventually
 
 UID = os.getuid()
 Start = Callable[..., subprocess.Popen[bytes]]
@@ -63,49 +63,49 @@ def start(tmp_path: Path) -> Iterator[Start]:
         kill_tree(str(tmp_path), UID, 5)
 
 
-def test_only_processes_that_work_in_the_folder_belong_to_it(start: Start, tmp_path: Path) -> None:
+def test_only_processes_that_work_in_the_directory_belong_to_it(start: Start, tmp_path: Path) -> None:
     inner = tmp_path / "inner"
     inner.mkdir()
-    member = start()
+    service = start()
     other = start(cwd=inner)
-    assert service_pids(str(tmp_path), UID) == (member.pid,)
+    assert service_pids(str(tmp_path), UID) == (service.pid,)
     assert service_pids(str(inner), UID) == (other.pid,)
-    assert is_service_process(member.pid, str(tmp_path), UID)
+    assert is_service_process(service.pid, str(tmp_path), UID)
     assert not is_service_process(other.pid, str(tmp_path), UID)
 
 
-def test_the_folder_is_known_by_inode_not_by_name(start: Start, tmp_path: Path) -> None:
+def test_directory_is_identified_by_inode_not_by_name(start: Start, tmp_path: Path) -> None:
     real = tmp_path / "real"
     real.mkdir()
     link = tmp_path / "link"
     link.symlink_to(real)
-    member = start(cwd=real)
-    assert service_pids(str(link), UID) == (member.pid,)
+    service = start(cwd=real)
+    assert service_pids(str(link), UID) == (service.pid,)
     real.rename(tmp_path / "moved")
     assert service_pids(str(link), UID) == ()
-    assert service_pids(str(tmp_path / "moved"), UID) == (member.pid,)
+    assert service_pids(str(tmp_path / "moved"), UID) == (service.pid,)
 
 
-def test_a_process_whose_folder_was_removed_under_it_still_belongs(start: Start, tmp_path: Path) -> None:
-    gone = tmp_path / "gone"
-    gone.mkdir()
-    member = start(cwd=gone)
-    gone.rmdir()
-    assert service_pids(str(gone), UID) == (member.pid,)
-    gone.mkdir()
-    assert service_pids(str(gone), UID) == (member.pid,)
-    assert kill_tree(str(gone), UID, 5) == KillResult(0, 1)
+def test_process_still_belongs_to_a_directory_that_was_removed(start: Start, tmp_path: Path) -> None:
+    removed = tmp_path / "gone"
+    removed.mkdir()
+    service = start(cwd=removed)
+    removed.rmdir()
+    assert service_pids(str(removed), UID) == (service.pid,)
+    removed.mkdir()
+    assert service_pids(str(removed), UID) == (service.pid,)
+    assert kill_tree(str(removed), UID, 5) == KillResult(0, 1)
 
 
-def test_another_users_process_is_not_looked_at(start: Start, tmp_path: Path) -> None:
+def test_another_users_process_is_skipped(start: Start, tmp_path: Path) -> None:
     start()
-    place = ProcessFilter((tmp_path.stat().st_dev, tmp_path.stat().st_ino), "", frozenset({UID + 1}))
-    assert process._scan(place) == []
+    process_filter = ProcessFilter((tmp_path.stat().st_dev, tmp_path.stat().st_ino), "", frozenset({UID + 1}))
+    assert process._scan(process_filter) == []
 
 
-def test_only_root_believes_the_folders_owner_more_than_what_was_said(tmp_path: Path, start: Start) -> None:
-    member = start()
-    assert service_pids(str(tmp_path), UID + 1) == ((member.pid,) if os.geteuid() == 0 else ())
+def test_only_root_also_matches_processes_of_the_directorys_owner(tmp_path: Path, start: Start) -> None:
+    service = start()
+    assert service_pids(str(tmp_path), UID + 1) == ((service.pid,) if os.geteuid() == 0 else ())
 
 
 def test_the_watchdog_never_finds_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -116,18 +116,18 @@ def test_the_watchdog_never_finds_itself(tmp_path: Path, monkeypatch: pytest.Mon
 def test_parents_come_before_their_children(start: Start, tmp_path: Path) -> None:
     root = start(sys.executable, "-c", TREE)
     eventually(lambda: len(service_pids(str(tmp_path), UID)) == 8)
-    found = service_pids(str(tmp_path), UID)
-    assert found[0] == root.pid
-    places = {pid: place for place, pid in enumerate(found)}
-    assert all(places[process._parent(pid)] < place for pid, place in places.items() if pid != root.pid)
+    pids = service_pids(str(tmp_path), UID)
+    assert pids[0] == root.pid
+    ranks = {pid: rank for rank, pid in enumerate(pids)}
+    assert all(ranks[process._parent(pid)] < rank for pid, rank in ranks.items() if pid != root.pid)
 
 
 def test_a_whole_tree_is_dead_within_its_budget(start: Start, tmp_path: Path) -> None:
     start(sys.executable, "-c", TREE)
     eventually(lambda: len(service_pids(str(tmp_path), UID)) == 8)
-    began = time.monotonic()
+    started = time.monotonic()
     assert kill_tree(str(tmp_path), UID, 2) == KillResult(left=0, killed=8)
-    assert time.monotonic() - began < PATIENCE_S
+    assert time.monotonic() - started < WAIT_LIMIT_S
     assert service_pids(str(tmp_path), UID) == ()
 
 
@@ -142,8 +142,8 @@ def test_a_tree_that_forks_while_it_is_killed_ends(start: Start, tmp_path: Path)
         assert service_pids(str(tmp_path), UID) == ()
 
 
-def test_two_empty_looks_are_no_proof(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    looks: list[tuple[int, ...]] = [
+def test_two_empty_scans_do_not_prove_that_the_tree_is_dead(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    scans: list[tuple[int, ...]] = [
         (),
         (),
         (7,),
@@ -151,43 +151,43 @@ def test_two_empty_looks_are_no_proof(tmp_path: Path, monkeypatch: pytest.Monkey
         (),
         (),
     ]  # a parent exited during the scan, before its child was listed
-    monkeypatch.setattr(process, "kill_once", lambda *_: looks.pop(0))
+    monkeypatch.setattr(process, "kill_once", lambda *_: scans.pop(0))
     assert kill_tree(str(tmp_path), UID, 5) == KillResult(left=0, killed=1)
-    assert looks == []
+    assert scans == []
 
 
 def test_a_stopped_process_is_killed(start: Start, tmp_path: Path) -> None:
-    member = start()
-    os.kill(member.pid, signal.SIGSTOP)
-    eventually(lambda: process._stat_fields(member.pid)[0] == b"T")
+    service = start()
+    os.kill(service.pid, signal.SIGSTOP)
+    eventually(lambda: process._stat_fields(service.pid)[0] == b"T")
     assert kill_tree(str(tmp_path), UID, 2) == KillResult(0, 1)
-    assert member.wait(5) == -signal.SIGKILL
+    assert service.wait(5) == -signal.SIGKILL
 
 
 def test_a_zombie_does_not_count(start: Start, tmp_path: Path) -> None:
-    member = start()
-    os.kill(member.pid, signal.SIGKILL)
-    eventually(lambda: process._stat_fields(member.pid)[0] == b"Z")
+    service = start()
+    os.kill(service.pid, signal.SIGKILL)
+    eventually(lambda: process._stat_fields(service.pid)[0] == b"Z")
     assert service_pids(str(tmp_path), UID) == ()
     assert kill_tree(str(tmp_path), UID, 1) == KillResult(0, 0)
 
 
-def test_what_cannot_be_killed_is_told_when_the_budget_ends(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unkillable_process_is_reported_when_the_budget_ends(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     start()
     monkeypatch.setattr(process, "_kill", lambda *_: None)  # simulates a process in state D
-    began = time.monotonic()
+    started = time.monotonic()
     assert kill_tree(str(tmp_path), UID, 0.05) == KillResult(left=1, killed=1)
-    assert 0.05 <= time.monotonic() - began < PATIENCE_S
+    assert 0.05 <= time.monotonic() - started < WAIT_LIMIT_S
 
 
-def test_a_pid_that_is_somebody_elses_by_now_is_not_hit(start: Start, tmp_path: Path) -> None:
-    stranger = start(cwd=Path("/"))
-    process._kill(stranger.pid, process._build_filter(str(tmp_path), UID))
+def test_pid_reused_by_an_unrelated_process_is_not_killed(start: Start, tmp_path: Path) -> None:
+    unrelated = start(cwd=Path("/"))
+    process._kill(unrelated.pid, process._build_filter(str(tmp_path), UID))
     with pytest.raises(subprocess.TimeoutExpired):
-        stranger.wait(0.2)
+        unrelated.wait(0.2)
 
 
-def test_without_pidfds_it_kills_by_number(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_kill_falls_back_to_the_pid_without_pidfds(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(_pid: int) -> int:
         raise OSError(24, "too many open files")
 
@@ -211,42 +211,42 @@ assert kill_tree(sys.argv[1], os.getuid(), 2).killed == 1
 
 
 def test_one_free_file_descriptor_is_enough(start: Start, tmp_path: Path) -> None:
-    member = start()
+    service = start()
     subprocess.run([sys.executable, "-c", ONE_DESCRIPTOR, tmp_path], check=True, timeout=240, cwd=Path(__file__).parents[4])
-    assert member.wait(5) == -signal.SIGKILL
+    assert service.wait(5) == -signal.SIGKILL
 
 
-def test_no_other_file_system_is_asked(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scan_does_not_stat_unrelated_working_directories(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Regression test: a shell on a hung network file system blocked the whole fence."""
     inner = tmp_path / "inner"
     inner.mkdir()
-    member = start()
+    service = start()
     other = start(cwd=inner)
-    plain = os.stat
+    real_stat = os.stat
 
-    def stat(path: object, **more: bool) -> os.stat_result:
+    def stat(path: object, **options: bool) -> os.stat_result:
         assert path != f"/proc/{other.pid}/cwd", "this call would hang"
-        return plain(path, **more)  # type: ignore[call-overload,no-any-return]
+        return real_stat(path, **options)  # type: ignore[call-overload,no-any-return]
 
     monkeypatch.setattr(process.os, "stat", stat)
-    assert service_pids(str(tmp_path), UID) == (member.pid,)
+    assert service_pids(str(tmp_path), UID) == (service.pid,)
 
 
 def test_on_a_broken_disk_the_service_is_still_seen(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a shutdown, XFS fails every call with EIO, while Postgres may keep running from memory. It must still be found."""
     inner = tmp_path / "inner"
     inner.mkdir()
-    member = start()
+    service = start()
     _ = start(cwd=inner)
-    plain = os.stat
+    real_stat = os.stat
 
-    def stat(path: object, **more: bool) -> os.stat_result:
+    def stat(path: object, **options: bool) -> os.stat_result:
         if str(path) == str(tmp_path) or str(path).endswith("/cwd"):
             raise OSError(errno.EIO, "Input/output error")
-        return plain(path, **more)  # type: ignore[call-overload,no-any-return]
+        return real_stat(path, **options)  # type: ignore[call-overload,no-any-return]
 
     monkeypatch.setattr(process.os, "stat", stat)
-    assert service_pids(str(tmp_path), UID) == (member.pid,)
+    assert service_pids(str(tmp_path), UID) == (service.pid,)
 
 
 @pytest.mark.parametrize("broken", ["its own disk", "the neighbour's"])
@@ -257,46 +257,46 @@ def test_a_neighbour_with_the_same_inode_on_another_disk_is_spared(
     other = tmp_path / "other"
     other.mkdir()
     neighbour = start(cwd=other)
-    plain = os.stat
+    real_stat = os.stat
     inode = tmp_path.stat().st_ino
 
-    def stat(path: object, **more: bool) -> os.stat_result:
+    def stat(path: object, **options: bool) -> os.stat_result:
         if str(path) == (str(tmp_path) if broken == "its own disk" else f"/proc/{neighbour.pid}/cwd"):
             raise OSError(errno.EIO, "Input/output error")
-        return plain(path, **more)  # type: ignore[call-overload,no-any-return]
+        return real_stat(path, **options)  # type: ignore[call-overload,no-any-return]
 
     monkeypatch.setattr(process.os, "stat", stat)
     monkeypatch.setattr(process, "_cached_inode", lambda _: inode)
     assert service_pids(str(tmp_path), UID) == ()
 
 
-def test_a_missing_folder_has_no_processes(tmp_path: Path) -> None:
+def test_missing_directory_has_no_processes(tmp_path: Path) -> None:
     assert kill_tree(str(tmp_path / "never"), UID, 1) == KillResult(0, 0)
     assert kill_once(str(tmp_path / "never"), UID) == ()
 
 
-def test_a_link_to_the_root_is_nobodys_data_directory(start: Start, tmp_path: Path) -> None:
+def test_root_directory_is_never_treated_as_a_data_directory(start: Start, tmp_path: Path) -> None:
     start(cwd=Path("/"))
     (tmp_path / "link").symlink_to("/")
     assert service_pids("/", UID) == ()
     assert service_pids(str(tmp_path / "link"), UID) == ()
 
 
-def test_what_proc_says_of_a_process(start: Start) -> None:
-    member = start()
-    eventually(lambda: title_of(member.pid) == "sleep")
-    assert start_ticks(member.pid) > 0
-    assert 0 <= age_s(member.pid) < 5
+def test_title_start_time_and_age_are_read_from_proc(start: Start) -> None:
+    service = start()
+    eventually(lambda: title_of(service.pid) == "sleep")
+    assert start_ticks(service.pid) > 0
+    assert 0 <= age_s(service.pid) < 5
     assert title_of(1 << 22) == ""
 
 
-def test_a_look_over_300_processes_is_cheap(start: Start, tmp_path: Path) -> None:
+def test_scan_of_300_processes_is_fast(start: Start, tmp_path: Path) -> None:
     for _ in range(300):
         start("sleep", "60", cwd=Path("/"))
-    member = start()
+    service = start()
     best_s = 1.0
     for _ in range(10):
-        began_s = time.thread_time()
-        assert service_pids(str(tmp_path), UID) == (member.pid,)
-        best_s = min(best_s, time.thread_time() - began_s)
+        started_s = time.thread_time()
+        assert service_pids(str(tmp_path), UID) == (service.pid,)
+        best_s = min(best_s, time.thread_time() - started_s)
     assert best_s < 0.03  # CPU time of this thread; 2.5 ms when measured

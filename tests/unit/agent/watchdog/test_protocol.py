@@ -48,7 +48,7 @@ REQUESTS: list[Request] = [
     UseDevice("/dev/watchdog", 4),
     UseDevice("", 0),
 ]
-ANSWERS: list[Reply] = [
+REPLIES: list[Reply] = [
     Greeting(1, 2, 3, "b", 4, "yes", "yes", "no"),
     Greeting(1, 2, 3, "b", 4, "yes", "yes", "no", "yes, /dev/watchdog"),
     Done(),
@@ -63,16 +63,16 @@ ANSWERS: list[Reply] = [
 
 
 @pytest.mark.parametrize("message", REQUESTS)
-def test_a_request_comes_over_whole(message: Request) -> None:
+def test_request_survives_encoding_and_decoding(message: Request) -> None:
     assert decode_request(encode(message)) == message
 
 
-@pytest.mark.parametrize("message", ANSWERS)
-def test_an_answer_comes_over_whole(message: Reply) -> None:
+@pytest.mark.parametrize("message", REPLIES)
+def test_reply_survives_encoding_and_decoding(message: Reply) -> None:
     assert decode_reply(encode(message)) == message
 
 
-def test_the_version_is_the_agents() -> None:
+def test_protocol_version_equals_the_agents() -> None:
     assert protocol.VERSION == agent.PROTOCOL_VERSION
 
 
@@ -100,7 +100,7 @@ def test_the_version_is_the_agents() -> None:
         json.dumps({"is": "adopt", "group": "g" * 9000}).encode(),
     ],
 )
-def test_nonsense_is_refused_with_a_sentence(data: bytes) -> None:
+def test_malformed_request_is_rejected_with_a_message(data: bytes) -> None:
     with pytest.raises(Malformed, match=r"^(the|unknown|adopt|suspend|data_dir|fence_budget_s) .*\w$"):
         decode_request(data)
 
@@ -108,7 +108,7 @@ def test_nonsense_is_refused_with_a_sentence(data: bytes) -> None:
 @pytest.mark.parametrize(
     "path", ["", "data", "/", "//", "/.", "/./", "/../..", "/data/..", "/data/./../.", "/a\0b", "/" + "a" * 4095, "/\ud800"]
 )
-def test_a_folder_that_nobody_may_own_is_not_guarded(path: str) -> None:
+def test_invalid_or_root_data_directory_is_rejected(path: str) -> None:
     with pytest.raises(Malformed, match="data_dir"):
         decode_request(encode(Register("g", path, 0, 0.5)))
 
@@ -120,7 +120,7 @@ def test_a_fence_budget_outside_its_bounds_is_refused(budget: str) -> None:
 
 
 @given(st.binary(max_size=300))
-def test_random_bytes_never_do_more_than_be_refused(data: bytes) -> None:
+def test_random_bytes_raise_only_malformed(data: bytes) -> None:
     with pytest.raises(Malformed):
         decode_request(data)
     with pytest.raises(Malformed):
@@ -134,10 +134,12 @@ JSON = st.recursive(
 )
 
 
-@given(kind=st.sampled_from([json.loads(encode(message)) for message in (*REQUESTS, *ANSWERS)]), key=st.integers(0, 20), value=JSON)
-def test_a_message_with_a_wrong_field_is_refused_or_whole(kind: dict[str, object], key: int, value: object) -> None:
-    fields = sorted(kind)
-    broken = json.dumps({**kind, fields[key % len(fields)]: value}).encode()
+@given(
+    original=st.sampled_from([json.loads(encode(message)) for message in (*REQUESTS, *REPLIES)]), field_index=st.integers(0, 20), value=JSON
+)
+def test_message_with_one_changed_field_is_either_rejected_or_valid(original: dict[str, object], field_index: int, value: object) -> None:
+    fields = sorted(original)
+    broken = json.dumps({**original, fields[field_index % len(fields)]: value}).encode()
     for decode in (decode_request, decode_reply):
         try:
             message = decode(broken)
@@ -146,13 +148,13 @@ def test_a_message_with_a_wrong_field_is_refused_or_whole(kind: dict[str, object
         assert decode(encode(message)) == message
 
 
-def test_addresses_may_be_left_out_and_must_be_addresses() -> None:
+def test_addresses_are_optional_and_validated() -> None:
     """A request without addresses is encoded as in older versions, so older agents and watchdogs remain compatible."""
     plain = Register("g", "/data", 5, 0.5)
     assert "addresses" not in json.loads(encode(plain))
     assert decode_request(encode(plain)) == plain
-    whole = plain._replace(addresses=("192.0.2.100/24", "2001:db8::64/64"))
-    assert decode_request(encode(whole)) == whole
+    with_addresses = plain._replace(addresses=("192.0.2.100/24", "2001:db8::64/64"))
+    assert decode_request(encode(with_addresses)) == with_addresses
     for wrong in (("eth0",), ("192.0.2.100",), ("192.0.2.100/24",) * (protocol.MAX_ADDRESSES + 1)):
         with pytest.raises(Malformed, match="addresses must have at most"):
             decode_request(encode(plain._replace(addresses=wrong)))
@@ -160,12 +162,12 @@ def test_addresses_may_be_left_out_and_must_be_addresses() -> None:
         decode_request(json.dumps({**json.loads(encode(plain)), "addresses": [5]}).encode())
 
 
-def test_a_service_without_a_folder_is_named_as_what_it_is() -> None:
+def test_target_kind_is_optional_and_must_match_the_data_directory() -> None:
     """A request for Postgres is encoded as it was before other kinds existed."""
     plain = Register("g", "/data", 5, 0.5)
     assert "kind" not in json.loads(encode(plain))
-    bare = Register("g", "", 5, 0.5, ("192.0.2.100/24",), "addresses")
-    for request in (bare, plain._replace(kind="cgroup"), plain._replace(kind="folder")):
+    addresses_only = Register("g", "", 5, 0.5, ("192.0.2.100/24",), "addresses")
+    for request in (addresses_only, plain._replace(kind="cgroup"), plain._replace(kind="folder")):
         assert decode_request(encode(request)) == request
     for wrong in (plain._replace(kind="service"), plain._replace(kind="addresses"), plain._replace(data_dir="", kind="folder")):
         with pytest.raises(Malformed, match=r"^(kind|data_dir) must be"):
@@ -175,6 +177,6 @@ def test_a_service_without_a_folder_is_named_as_what_it_is() -> None:
 @pytest.mark.parametrize(
     "request_", [UseDevice("watchdog", 4), UseDevice("/dev/\0", 4), UseDevice("/dev/watchdog", 0), UseDevice("/d", 601)]
 )
-def test_a_device_that_can_be_none_is_refused(request_: UseDevice) -> None:
+def test_invalid_device_path_or_timeout_is_rejected(request_: UseDevice) -> None:
     with pytest.raises(Malformed, match="device"):
         decode_request(encode(request_))

@@ -32,15 +32,15 @@ from agent.toolkit.errors import QuorateError
 from agent.web.access import Access
 from agent.web.server import make_app, serve
 from agent.web.source import Sources
-from tests.polling import PATIENCE_S
-from tests.unit.agent.reporting.samples import NOW, StillClock, document, leading_view
+from tests.polling import WAIT_LIMIT_S
+from tests.unit.agent.reporting.samples import NOW, ManualClock, document, leading_view
 
-LEADS = UsableRoles(leader=True, replica=False, sync=False, lag_bytes=None, sentence="it takes writes under a valid lease")
-FOLLOWS = UsableRoles(leader=False, replica=True, sync=True, lag_bytes=100, sentence="it is a streaming synchronous standby of pg1")
+AS_LEADER = UsableRoles(leader=True, replica=False, sync=False, lag_bytes=None, sentence="it takes writes under a valid lease")
+AS_STANDBY = UsableRoles(leader=False, replica=True, sync=True, lag_bytes=100, sentence="it is a streaming synchronous standby of pg1")
 
-ASKS = RemediationStatus("r1", "shop-hangs", "edge1", "ShopDown", "asks", "a person has to agree", 10.0)
+AWAITING_APPROVAL = RemediationStatus("r1", "shop-hangs", "edge1", "ShopDown", "asks", "a person has to agree", 10.0)
 RUNS = (RunStatus("healthy", 0.002), RunStatus("unhealthy", 1.0))
-FORMED = HistoryEntry(1, "pg1", None, HistoryReason.FORMED, 10.0, 11.0, 1.0, 2, None, "the group was formed")
+BOOTSTRAP = HistoryEntry(1, "pg1", None, HistoryReason.FORMED, 10.0, 11.0, 1.0, 2, None, "the group was formed")
 CRASHED = HistoryEntry(2, "pg2", "pg1", HistoryReason.CRASHED, 50.0, 50.4, 0.4, 3, 0, "pg1 crashed")
 REQUEST = OrderRequest(OrderKind.FAILOVER, "pg1")
 PLAN = OrderPlan(REQUEST, Order(REQUEST, 3), steps=("Promote it.",), token="t1")
@@ -48,29 +48,29 @@ LOSSY_PLAN = replace(PLAN, order=Order(REQUEST, 3, DataLoss("the member lacks 1 
 
 
 @dataclass
-class Face:
+class FakeAgent:
     """A stand-in for the agent behind the HTTP API. It returns the values in its fields, and records the requests that it gets."""
 
     document: StatusDocument = field(default_factory=document)
     ready: tuple[bool, str] = (True, "it heard the coordinator 0.1 s ago")
-    as_what: UsableRoles = LEADS
+    serves_as: UsableRoles = AS_LEADER
     explanation: Explanation | None = field(
         default_factory=lambda: build_explanation("pg-main", "pg1", decide(Memory(), leading_view(), NOW))
     )
-    entries: tuple[HistoryEntry, ...] = (FORMED, CRASHED)
+    history_entries: tuple[HistoryEntry, ...] = (BOOTSTRAP, CRASHED)
     intents: dict[str, StoredIntent] = field(default_factory=dict)
-    ends_as: tuple[IntentOutcome, str] | None = (IntentOutcome.DONE, "pg2 leads")
+    request_outcome: tuple[IntentOutcome, str] | None = (IntentOutcome.DONE, "pg2 leads")
     error: QuorateError | None = None
     hangs: bool = False
-    remediation_runs: tuple[RemediationStatus, ...] = (ASKS,)
-    heard: list[str] = field(default_factory=list)
-    events: EventLog = field(default_factory=lambda: EventLog(StillClock(), structlog.get_logger()))
-    planned: OrderPlan = PLAN
-    submitted: list[tuple[OrderRequest, str, bool]] = field(default_factory=list)
+    remediation_runs: tuple[RemediationStatus, ...] = (AWAITING_APPROVAL,)
+    calls: list[str] = field(default_factory=list)
+    events: EventLog = field(default_factory=lambda: EventLog(ManualClock(), structlog.get_logger()))
+    order_plan: OrderPlan = PLAN
+    submitted_orders: list[tuple[OrderRequest, str, bool]] = field(default_factory=list)
     """The request and token of each order, and whether it accepts data loss."""
-    stored: Order | None = None
+    stored_order: Order | None = None
     on_submit: Callable[[], None] | None = None
-    withdrawn_as: tuple[str, str] | None = None
+    withdrawal_outcome: tuple[str, str] | None = None
 
     @property
     def sources(self) -> Sources:
@@ -82,7 +82,7 @@ class Face:
     def restart(self, group: str, who: str, why: str) -> None:
         if self.error is not None:
             raise self.error
-        self.heard.append(f"restart of {group} by {who}: {why}")
+        self.calls.append(f"restart of {group} by {who}: {why}")
 
     def group(self, name: str) -> GroupStatus | None:
         return self.document.group(name)
@@ -91,7 +91,7 @@ class Face:
         return self.ready
 
     def serves(self, group: str) -> UsableRoles | None:
-        return None if self.document.group(group) is None else self.as_what
+        return None if self.document.group(group) is None else self.serves_as
 
     def explain(self, group: str) -> Explanation | None:
         return self.explanation if group == "pg-main" else None
@@ -103,8 +103,8 @@ class Face:
         return self.document.ha
 
     def check(self, name: str) -> CheckReport | None:
-        found = next((each for each in self.document.checks if each.name == name), None)
-        return None if found is None else CheckReport(found, RUNS, ("asked", "answered"), {"version": "15.3"})
+        status = next((entry for entry in self.document.checks if entry.name == name), None)
+        return None if status is None else CheckReport(status, RUNS, ("asked", "answered"), {"version": "15.3"})
 
     async def overview(self) -> Overview:
         records = ((check, RUNS, b"") for check in self.document.checks)
@@ -114,17 +114,17 @@ class Face:
         return self.events
 
     async def history(self, group: str) -> tuple[HistoryEntry, ...]:
-        await self._trouble()
-        return self.entries if group == "pg-main" else ()
+        await self._inject_failure()
+        return self.history_entries if group == "pg-main" else ()
 
     async def intent(self, group: str, identity: str) -> StoredIntent | None:
-        await self._trouble()
+        await self._inject_failure()
         return self.intents.get(f"{group}/{identity}")
 
     async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
-        await self._trouble()
+        await self._inject_failure()
         identity = f"a{len(self.intents) + 1}"
-        outcome, sentence = self.ends_as or (None, "")
+        outcome, sentence = self.request_outcome or (None, "")
         self.intents[f"{group}/{identity}"] = StoredIntent(kind, node, 3, who, why, 0.0, outcome, sentence)
         if self.on_submit is not None:
             self.on_submit()
@@ -142,49 +142,53 @@ class Face:
         return self.group(name) is not None
 
     def plan(self, _group: str, request: OrderRequest, site: str = "") -> OrderPlan:
-        return replace(self.planned, request=replace(request, node=request.node or f"best in {site}"))
+        return replace(self.order_plan, request=replace(request, node=request.node or f"best in {site}"))
 
     async def submit_order(self, _group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> Order:
-        await self._trouble()
-        self.submitted.append((request, token, accepts_loss))
+        await self._inject_failure()
+        self.submitted_orders.append((request, token, accepts_loss))
         order = Order(request, 3, identity="o1", who=who, why=why)
-        self.stored = order if self.ends_as is None else replace(order, outcome=self.ends_as[0], sentence=self.ends_as[1])
+        self.stored_order = (
+            order if self.request_outcome is None else replace(order, outcome=self.request_outcome[0], sentence=self.request_outcome[1])
+        )
         if self.on_submit is not None:
             self.on_submit()
         return order
 
     async def order(self, group: str, identity: str) -> Order | None:
-        await self._trouble()
-        return self.stored if (group, identity) == ("pg-main", "o1") else None
+        await self._inject_failure()
+        return self.stored_order if (group, identity) == ("pg-main", "o1") else None
 
     async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None:
-        self.heard.append(f"{who} withdraws {identity}")
-        if self.stored is not None and self.withdrawn_as is not None:
-            self.stored = replace(self.stored, outcome=IntentOutcome(self.withdrawn_as[0]), sentence=self.withdrawn_as[1])
+        self.calls.append(f"{who} withdraws {identity}")
+        if self.stored_order is not None and self.withdrawal_outcome is not None:
+            self.stored_order = replace(
+                self.stored_order, outcome=IntentOutcome(self.withdrawal_outcome[0]), sentence=self.withdrawal_outcome[1]
+            )
         return await self.order(group, identity)
 
     async def receive(self, message: AlertMessage) -> MatchedAlerts:
-        await self._trouble()
-        self.heard += [alert.name for alert in message.alerts]
+        await self._inject_failure()
+        self.calls += [alert.name for alert in message.alerts]
         return MatchedAlerts({("shop-hangs", "edge1"): "ShopDown"}, ("DiskFull names no node",))
 
     async def runs(self) -> tuple[RemediationStatus, ...]:
-        await self._trouble()
+        await self._inject_failure()
         return self.remediation_runs
 
     async def pause(self, operator: str, reason: str, *, is_paused: bool) -> None:
-        await self._trouble()
-        self.heard.append(f"{operator}: {reason}, {is_paused}")
+        await self._inject_failure()
+        self.calls.append(f"{operator}: {reason}, {is_paused}")
 
     async def approve(self, identity: str, operator: str) -> None:
-        await self._trouble()
-        self.heard.append(f"{operator} agrees to {identity}")
+        await self._inject_failure()
+        self.calls.append(f"{operator} agrees to {identity}")
 
     def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
-        self.heard.append(sentence)
+        self.calls.append(sentence)
         return ("cache",) if master in ("", "mymaster") else ()
 
-    async def _trouble(self) -> None:
+    async def _inject_failure(self) -> None:
         if self.hangs:
             await asyncio.Event().wait()
         if self.error is not None:
@@ -192,19 +196,19 @@ class Face:
 
 
 @asynccontextmanager
-async def serving(face: Face, access: Access | None = None, tls: ApiTls | None = None) -> AsyncIterator[int]:
+async def serving(fake_agent: FakeAgent, access: Access | None = None, tls: ApiTls | None = None) -> AsyncIterator[int]:
     """Serve the fake agent with the real server on a loopback port, as the agent does, and yield the port."""
     metrics = Metrics()
     metrics.set_subjects([CheckKey("pg-alive", "postgres", "liveness")], ["pg-main"])
-    running = await serve(make_app(face.sources, metrics, access or Access()), "127.0.0.1", 0, tls)
+    server = await serve(make_app(fake_agent.sources, metrics, access or Access()), "127.0.0.1", 0, tls)
     try:
-        yield running.port
+        yield server.port
     finally:
-        await running.close()
+        await server.close()
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class HttpResponse:
     """An HTTP response."""
 
     status: int
@@ -212,11 +216,11 @@ class Said:
     headers: Mapping[str, str]
 
 
-async def ask(port: int, path: str, method: str = "GET", **options: object) -> Said:
+async def http_request(port: int, path: str, method: str = "GET", **options: object) -> HttpResponse:
     """Send one request. `options` are passed to aiohttp."""
-    timeout = aiohttp.ClientTimeout(total=PATIENCE_S)
+    timeout = aiohttp.ClientTimeout(total=WAIT_LIMIT_S)
     async with (
         aiohttp.ClientSession(timeout=timeout, trust_env=False) as session,
-        session.request(method, f"http://127.0.0.1:{port}{path}", **options) as answer,  # type: ignore[arg-type]
+        session.request(method, f"http://127.0.0.1:{port}{path}", **options) as response,  # type: ignore[arg-type]
     ):
-        return Said(answer.status, await answer.read(), answer.headers)
+        return HttpResponse(response.status, await response.read(), response.headers)

@@ -8,34 +8,34 @@ import pytest
 
 from agent.web import connections
 from tests.polling import eventually_async
-from tests.unit.agent.web.face import Face, serving
+from tests.unit.agent.web.face import FakeAgent, serving
 
 
-async def test_whoever_has_few_connections_is_served_however_many_others_hold(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_client_with_few_connections_is_served_while_another_exhausts_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, number in (("OPEN_TO_ALL", 4), ("KEPT_FOR_FEW", 2), ("FEW", 1)):
         monkeypatch.setattr(connections, name, number)
 
-    async def come_from(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def connect_from(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         return await asyncio.open_connection("127.0.0.1", port, local_addr=(address, 0))
 
     async def is_served(address: str) -> bool:
-        reader, writer = await come_from(address)
-        held.append(writer)
+        reader, writer = await connect_from(address)
+        writers.append(writer)
         with contextlib.suppress(ConnectionError):
             writer.write(b"GET /livez HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
             return (await asyncio.wait_for(reader.read(12), 60)).endswith(b"200")
         return False
 
-    async with serving(Face()) as port:
-        held = [(await come_from("127.0.0.2"))[1] for _ in range(4)]
+    async with serving(FakeAgent()) as port:
+        writers = [(await connect_from("127.0.0.2"))[1] for _ in range(4)]
         assert not await is_served("127.0.0.2")
         assert await is_served("127.0.0.3")
         assert not await is_served("127.0.0.3")
         assert await is_served("127.0.0.4")
         assert not await is_served("127.0.0.5")
-        held.pop(0).close()
+        writers.pop(0).close()
         await eventually_async(lambda: is_served("127.0.0.5"), 5, "the freed connection slot is reused")
-        for writer in held:
+        for writer in writers:
             writer.close()
 
 
@@ -49,10 +49,10 @@ async def test_whoever_has_few_connections_is_served_however_many_others_hold(mo
         (b"GET / HTTP/1.1\r\nse cret\r\n\r\n", "malformed HTTP request"),
     ],
 )
-async def test_what_is_no_request_is_one_sentence_without_an_echo(
+async def test_malformed_http_request_gets_an_error_that_does_not_echo_it(
     request_text: bytes, sentence: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with serving(Face()) as port:
+    async with serving(FakeAgent()) as port:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(request_text)
         head, _, body = (await asyncio.wait_for(reader.read(), 60)).partition(b"\r\n\r\n")

@@ -37,18 +37,18 @@ def status_of(document: StatusDocument, part: str = ALL) -> Status:
         (["what a newer agent says"], Status.DEGRADED),
     ],
 )
-def test_the_worst_counts_and_who_cannot_tell_is_never_unhealthy(statuses: list[str], expected: Status) -> None:
+def test_health_is_the_worst_status_and_unknown_counts_as_degraded(statuses: list[str], expected: Status) -> None:
     assert status_of(with_checks(*statuses)) is expected
 
 
-def test_every_situation_has_its_health() -> None:
-    judged = [(situation, status) for status, situations in SITUATIONS_BY_STATUS.items() for situation in situations]
-    assert sorted(situation.value for situation, _ in judged) == sorted([*Situation, *SentinelSituation])
-    for situation, status in judged:
+def test_every_state_maps_to_a_health_status() -> None:
+    pairs = [(situation, status) for status, situations in SITUATIONS_BY_STATUS.items() for situation in situations]
+    assert sorted(situation.value for situation, _ in pairs) == sorted([*Situation, *SentinelSituation])
+    for situation, status in pairs:
         assert status_of(with_situation(situation.value), LEADERSHIP_PART) is status
 
 
-def test_no_failover_possible_is_degraded_and_says_why() -> None:
+def test_impossible_failover_is_degraded_with_its_reason() -> None:
     health = health_of(with_situation("leading", "the group is paused"), LEADERSHIP_PART)
     assert health is not None
     assert health.status is Status.DEGRADED
@@ -56,7 +56,7 @@ def test_no_failover_possible_is_degraded_and_says_why() -> None:
     assert status_of(with_situation("crashed", "nobody"), LEADERSHIP_PART) is Status.UNHEALTHY
 
 
-def test_parts_hold_their_own_checks_only() -> None:
+def test_component_health_includes_only_its_own_checks() -> None:
     database = health_of(document(), "database")
     leadership = health_of(document(), LEADERSHIP_PART)
     assert database is not None
@@ -65,24 +65,24 @@ def test_parts_hold_their_own_checks_only() -> None:
     assert [item.name for item in leadership.checks] == ["pg-main"]
 
 
-def test_a_check_belongs_to_the_part_that_its_kind_says() -> None:
+def test_check_belongs_to_the_component_that_its_type_declares() -> None:
     checks = tuple(check_status(part, status="unhealthy", part=part) for part in ("storage", "redis"))
     health = health_of(replace(document(), groups=(), checks=checks), "storage")
     assert health is not None
     assert ([item.name for item in health.checks], health.status) == (["storage"], Status.UNHEALTHY)
 
 
-def test_a_part_that_is_not_configured_is_none_but_the_whole_never_is() -> None:
-    bare = replace(document(), checks=(), groups=())
-    assert health_of(bare, "database") is None
-    assert health_of(bare, LEADERSHIP_PART) is None
-    assert status_of(bare) is Status.HEALTHY
+def test_unconfigured_component_has_no_health_but_the_overall_health_exists() -> None:
+    empty = replace(document(), checks=(), groups=())
+    assert health_of(empty, "database") is None
+    assert health_of(empty, LEADERSHIP_PART) is None
+    assert status_of(empty) is Status.HEALTHY
 
 
 def test_the_name_of_a_type_selects_its_checks() -> None:
     checks = (check_status("db", kind="postgres", part="database"), check_status("shop", kind="http", part=""))
-    found = {part: health_of(replace(document(), checks=checks), part) for part in ("postgres", "http", "tcp")}
-    assert {part: health and [item.name for item in health.checks] for part, health in found.items()} == {
+    by_type = {part: health_of(replace(document(), checks=checks), part) for part in ("postgres", "http", "tcp")}
+    assert {part: health and [item.name for item in health.checks] for part, health in by_type.items()} == {
         "postgres": ["db"],
         "http": ["shop"],
         "tcp": None,

@@ -18,38 +18,38 @@ def connected(family: socket.AddressFamily, host: str) -> tuple[socket.socket, s
 
 
 @pytest.mark.parametrize(("family", "host"), [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")])
-async def test_the_kernel_says_whose_the_other_end_is(family: socket.AddressFamily, host: str) -> None:
+async def test_uid_of_the_peer_socket_is_found(family: socket.AddressFamily, host: str) -> None:
     client, server = connected(family, host)
     with client, server:
         assert find_uid(server.getpeername()[:2], server.getsockname()[:2]) == os.getuid()
         assert await uid_of_peer(server.getpeername()[:2], server.getsockname()[:2]) == os.getuid()
 
 
-def test_a_coat_of_ipv6_is_taken_off() -> None:
+def test_ipv4_mapped_ipv6_addresses_are_unwrapped() -> None:
     client, server = connected(socket.AF_INET, "127.0.0.1")
     with client, server:
         peer = server.getpeername()
-        own = server.getsockname()
-        assert find_uid((f"::ffff:{peer[0]}", peer[1]), (f"::ffff:{own[0]}", own[1])) == os.getuid()
+        local = server.getsockname()
+        assert find_uid((f"::ffff:{peer[0]}", peer[1]), (f"::ffff:{local[0]}", local[1])) == os.getuid()
 
 
-def test_a_connection_that_its_owner_closed_is_nobodys() -> None:
+def test_closed_connection_has_no_uid() -> None:
     """The kernel reports it as UID 0, and a client that closes at once must not be treated as root."""
     client, server = connected(socket.AF_INET, "127.0.0.1")
     with server:
         peer = server.getpeername()
-        own = server.getsockname()
+        local = server.getsockname()
         client.close()
-        assert find_uid(peer, own) is None
+        assert find_uid(peer, local) is None
 
 
-async def test_what_is_not_there_is_nobodys() -> None:
+async def test_nonexistent_connection_has_no_uid() -> None:
     assert find_uid(("127.0.0.1", 1), ("127.0.0.1", 2)) is None
     assert await uid_of_peer(("no address", 1), ("127.0.0.1", 2)) is None
 
 
 @pytest.mark.parametrize(
-    ("host", "is_ours"),
+    ("host", "expected"),
     [
         ("127.0.0.1", True),
         ("127.8.9.1", True),
@@ -60,5 +60,5 @@ async def test_what_is_not_there_is_nobodys() -> None:
         ("x", False),
     ],
 )
-def test_loopback(host: str, is_ours: bool) -> None:
-    assert is_loopback(host) is is_ours
+def test_loopback_addresses_are_recognised(host: str, expected: bool) -> None:
+    assert is_loopback(host) is expected

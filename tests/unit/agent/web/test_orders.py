@@ -5,7 +5,7 @@ import json
 import pytest
 
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError
-from tests.unit.agent.web.face import Face, ask, serving
+from tests.unit.agent.web.face import FakeAgent, http_request, serving
 
 ORDERS = "/api/v1/groups/pg-main/orders"
 BODY = {"kind": "recover", "node": "pg2", "token": "t"}
@@ -27,22 +27,22 @@ BODY = {"kind": "recover", "node": "pg2", "token": "t"}
     ],
 )
 async def test_an_invalid_order_is_not_submitted(changes: dict[str, object]) -> None:
-    face = Face()
-    async with serving(face) as port:
-        said = await ask(port, ORDERS, "POST", json=BODY | changes)
-    assert (said.status, face.submitted) == (400, [])
-    assert json.loads(said.body)["error"].startswith(list(changes)[-1])
+    fake_agent = FakeAgent()
+    async with serving(fake_agent) as port:
+        response = await http_request(port, ORDERS, "POST", json=BODY | changes)
+    assert (response.status, fake_agent.submitted_orders) == (400, [])
+    assert json.loads(response.body)["error"].startswith(list(changes)[-1])
 
 
 @pytest.mark.parametrize(("error", "status"), [(None, 202), (CoordinationRefused("stale"), 409), (CoordinationError("lost"), 503)])
 async def test_a_refusal_differs_from_an_unknown_outcome(error: QuorateError | None, status: int) -> None:
-    async with serving(Face(error=error)) as port:
-        assert (await ask(port, ORDERS, "POST", json=BODY)).status == status
+    async with serving(FakeAgent(error=error)) as port:
+        assert (await http_request(port, ORDERS, "POST", json=BODY)).status == status
 
 
 async def test_unknown_groups_and_orders_are_not_found_and_a_form_is_refused() -> None:
-    async with serving(Face()) as port:
-        assert (await ask(port, "/api/v1/groups/other/orders", "POST", json=BODY)).status == 404
-        assert (await ask(port, f"{ORDERS}/o1")).status == 404
-        assert (await ask(port, f"{ORDERS}/o1/withdraw", "POST", json={})).status == 404
-        assert (await ask(port, ORDERS, "POST", data=json.dumps(BODY))).status == 415
+    async with serving(FakeAgent()) as port:
+        assert (await http_request(port, "/api/v1/groups/other/orders", "POST", json=BODY)).status == 404
+        assert (await http_request(port, f"{ORDERS}/o1")).status == 404
+        assert (await http_request(port, f"{ORDERS}/o1/withdraw", "POST", json={})).status == 404
+        assert (await http_request(port, ORDERS, "POST", data=json.dumps(BODY))).status == 415

@@ -12,7 +12,7 @@ from agent.reporting.metrics import Metrics
 from agent.web.peers import PeerHandlers
 from agent.web.server import make_app
 from tests.unit.agent.stage import ShiftedClock
-from tests.unit.agent.web.face import Face
+from tests.unit.agent.web.face import FakeAgent
 from tests.unit.agent.web.test_access import OPERATOR, PROXIED, READER, SENDER, WITH_TOKENS, bearer
 from tests.unit.agent.web.test_peers import KEYS
 
@@ -99,7 +99,7 @@ async def admitted_clients(port: int, route: str) -> set[str]:
 
 async def test_every_route_admits_exactly_its_roles() -> None:
     expected = {route: ADMITTED[role] for role, routes in ROUTES.items() for route in routes}
-    app = make_app(Face().sources, Metrics(), WITH_TOKENS, PeerHandlers(PeerVerifier("pg1", KEYS, ShiftedClock()), {}))
+    app = make_app(FakeAgent().sources, Metrics(), WITH_TOKENS, PeerHandlers(PeerVerifier("pg1", KEYS, ShiftedClock()), {}))
     routes = [f"{route.method} {route.resource.canonical}" for route in app.router.routes()]
     assert {route.replace("HEAD ", "GET ") for route in routes} == expected.keys()
     async with TestServer(app) as server:

@@ -12,77 +12,77 @@ from agent.reporting.status import StatusDocument
 from agent.web import api
 from agent.web.single_flight import CHUNK_BYTES
 from tests.polling import eventually_async
-from tests.unit.agent.web.face import Face, ask, serving
+from tests.unit.agent.web.face import FakeAgent, http_request, serving
 
 
-class Counting(Face):
+class CountingAgent(FakeAgent):
     """Counts how often the status document is built."""
 
-    made = 0
+    status_calls = 0
 
     def status(self) -> StatusDocument:
-        self.made += 1
+        self.status_calls += 1
         return super().status()
 
 
-def long_face() -> Counting:
-    face = Counting()
-    face.document = replace(face.document, checks=face.document.checks * 5000)
-    return face
+def agent_with_many_checks() -> CountingAgent:
+    fake_agent = CountingAgent()
+    fake_agent.document = replace(fake_agent.document, checks=fake_agent.document.checks * 5000)
+    return fake_agent
 
 
 @pytest.mark.parametrize("path", ["/metrics", "/api/v1/status", "/api/v1/checks", "/health"])
-async def test_who_asks_at_the_same_moment_gets_the_same_answer(path: str) -> None:
-    face = Counting()
-    async with serving(face) as port:
-        answers = await asyncio.gather(*(ask(port, path) for _ in range(50)))
-    assert {answer.body for answer in answers} == {answers[0].body}
-    assert face.made < 25
+async def test_concurrent_requests_share_one_response(path: str) -> None:
+    fake_agent = CountingAgent()
+    async with serving(fake_agent) as port:
+        responses = await asyncio.gather(*(http_request(port, path) for _ in range(50)))
+    assert {response.body for response in responses} == {responses[0].body}
+    assert fake_agent.status_calls < 25
 
 
-async def test_metrics_are_written_once_a_second_and_then_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_metrics_are_cached_briefly_and_then_rendered_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api, "METRICS_CACHE_S", 0.2)
-    face = Counting()
-    async with serving(face) as port:
-        first = await ask(port, "/metrics")
-        face.document = replace(face.document, version="another")
-        assert (await ask(port, "/metrics")).body == first.body
+    fake_agent = CountingAgent()
+    async with serving(fake_agent) as port:
+        first = await http_request(port, "/metrics")
+        fake_agent.document = replace(fake_agent.document, version="another")
+        assert (await http_request(port, "/metrics")).body == first.body
 
         async def is_new() -> bool:
-            return b'version="another"' in (await ask(port, "/metrics")).body
+            return b'version="another"' in (await http_request(port, "/metrics")).body
 
         await eventually_async(is_new, 5, "the cached response expires")
 
 
-async def test_a_status_is_as_of_now() -> None:
-    face = Face()
-    async with serving(face) as port:
+async def test_status_is_never_served_from_a_cache() -> None:
+    fake_agent = FakeAgent()
+    async with serving(fake_agent) as port:
         for version in ("one", "two", "three"):
-            face.document = replace(face.document, version=version)
-            assert json.loads((await ask(port, "/api/v1/status")).body)["version"] == version
+            fake_agent.document = replace(fake_agent.document, version=version)
+            assert json.loads((await http_request(port, "/api/v1/status")).body)["version"] == version
 
 
-async def test_a_long_answer_is_packed_for_those_who_understand_it_and_whole_for_all() -> None:
-    async with serving(long_face()) as port, aiohttp.ClientSession(auto_decompress=False, trust_env=False) as session:
+async def test_large_response_is_compressed_only_if_the_client_accepts_gzip() -> None:
+    async with serving(agent_with_many_checks()) as port, aiohttp.ClientSession(auto_decompress=False, trust_env=False) as session:
         url = f"http://127.0.0.1:{port}/api/v1/checks"
-        async with session.get(url, headers={"Accept-Encoding": "gzip"}) as answer:
-            packed = await answer.read()
-            encoding = answer.headers["Content-Encoding"]
-        async with session.get(url, headers={"Accept-Encoding": "identity"}) as answer:
-            plain = await answer.read()
-            assert "Content-Encoding" not in answer.headers
-            assert answer.headers["Cache-Control"] == "no-store"
-        async with session.head(url, headers={"Accept-Encoding": "identity"}) as answer:
-            assert (answer.status, int(answer.headers["Content-Length"])) == (200, len(plain))
-        async with session.get(f"http://127.0.0.1:{port}/livez") as answer:  # the connection is still usable
-            assert answer.status == 200
+        async with session.get(url, headers={"Accept-Encoding": "gzip"}) as response:
+            compressed = await response.read()
+            encoding = response.headers["Content-Encoding"]
+        async with session.get(url, headers={"Accept-Encoding": "identity"}) as response:
+            plain = await response.read()
+            assert "Content-Encoding" not in response.headers
+            assert response.headers["Cache-Control"] == "no-store"
+        async with session.head(url, headers={"Accept-Encoding": "identity"}) as response:
+            assert (response.status, int(response.headers["Content-Length"])) == (200, len(plain))
+        async with session.get(f"http://127.0.0.1:{port}/livez") as response:  # the connection is still usable
+            assert response.status == 200
     assert len(plain) > CHUNK_BYTES
     assert encoding == "gzip"
-    assert gzip.decompress(packed) == plain
-    assert len(packed) * 5 < len(plain)
+    assert gzip.decompress(compressed) == plain
+    assert len(compressed) * 5 < len(plain)
 
 
-async def test_a_refusal_is_everybodys() -> None:
-    async with serving(Face()) as port:
-        answers = await asyncio.gather(*(ask(port, "/health/traefik") for _ in range(5)))
-    assert [answer.status for answer in answers] == [404] * 5
+async def test_concurrent_requests_all_get_the_same_error() -> None:
+    async with serving(FakeAgent()) as port:
+        responses = await asyncio.gather(*(http_request(port, "/health/traefik") for _ in range(5)))
+    assert [response.status for response in responses] == [404] * 5

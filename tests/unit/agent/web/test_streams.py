@@ -9,7 +9,7 @@ from aiohttp.test_utils import TestServer
 from agent.web.streams import Send, Streams
 
 
-async def fetched(send: Send, stays_s: float | None = None) -> bytes | None:
+async def read_stream(send: Send, stays_s: float | None = None) -> bytes | None:
     """Return everything that a client receives from the stream, or None if the connection was aborted."""
     app = web.Application()
     streams = Streams()
@@ -21,13 +21,13 @@ async def fetched(send: Send, stays_s: float | None = None) -> bytes | None:
     app.on_shutdown.append(streams.close_all)
     async with TestServer(app) as server, aiohttp.ClientSession() as session:
         try:
-            async with asyncio.timeout(10), session.get(server.make_url("/")) as answer:
-                return await answer.read()
+            async with asyncio.timeout(10), session.get(server.make_url("/")) as response:
+                return await response.read()
         except aiohttp.ClientError:
             return None
 
 
-async def test_it_ends_with_what_is_sent_with_its_time_or_is_cut_off_when_too_slow() -> None:
+async def test_stream_ends_when_done_or_timed_out_and_is_aborted_for_a_slow_client() -> None:
     async def short(response: web.StreamResponse) -> None:
         await response.write(b"data: 1\n\n")
 
@@ -39,6 +39,6 @@ async def test_it_ends_with_what_is_sent_with_its_time_or_is_cut_off_when_too_sl
         await response.write(b"data: 3\n\n")
         raise TimeoutError
 
-    assert await fetched(short) == b"data: 1\n\n"
-    assert await fetched(endless, 0.1) == b"data: 2\n\n"
-    assert await fetched(slow) is None
+    assert await read_stream(short) == b"data: 1\n\n"
+    assert await read_stream(endless, 0.1) == b"data: 2\n\n"
+    assert await read_stream(slow) is None

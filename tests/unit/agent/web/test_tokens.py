@@ -26,7 +26,7 @@ def problems(path: Path, text: str) -> tuple[str, ...]:
     return tuple(line.removeprefix(str(path)) for line in raised.value.problems)
 
 
-def test_a_token_is_known_by_its_hash_or_plain(tmp_path: Path) -> None:
+def test_token_can_be_configured_as_a_hash_or_in_plain_text(tmp_path: Path) -> None:
     tokens = load_tokens(
         write(
             tmp_path,
@@ -48,7 +48,7 @@ def test_a_token_is_known_by_its_hash_or_plain(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "fragment"),
     [
         ("tokens: []\n", "at least 1"),
         ("tokens:\n  - {name: a, roles: [read]}\n", "exactly one of sha256 and token"),
@@ -64,10 +64,10 @@ def test_a_token_is_known_by_its_hash_or_plain(tmp_path: Path) -> None:
         ("tokens: [\n", ""),
     ],
 )
-def test_each_mistake_is_one_line_without_the_token(tmp_path: Path, text: str, said: str) -> None:
-    found = problems(tmp_path, text)
-    assert any(said in line for line in found), found
-    assert all(line.startswith("/tokens.yaml:") for line in found)
+def test_invalid_tokens_file_gives_errors_that_omit_the_token(tmp_path: Path, text: str, fragment: str) -> None:
+    errors = problems(tmp_path, text)
+    assert any(fragment in line for line in errors), errors
+    assert all(line.startswith("/tokens.yaml:") for line in errors)
 
 
 def test_a_file_that_all_users_may_read_is_refused(tmp_path: Path) -> None:
@@ -75,7 +75,7 @@ def test_a_file_that_all_users_may_read_is_refused(tmp_path: Path) -> None:
         load_tokens(write(tmp_path, f"tokens:\n  - {{name: a, roles: [read], token: {TOKEN}}}\n", mode=0o644))
 
 
-def test_a_file_that_is_not_there_or_no_text(tmp_path: Path) -> None:
+def test_missing_binary_or_oversized_tokens_file_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationError, match="No such file"):
         load_tokens(tmp_path / "nowhere.yaml")
     binary = write(tmp_path, "")

@@ -12,7 +12,7 @@ def options_at(host: str, port: int) -> dict[str, object]:
 
 
 @pytest.mark.parametrize(
-    ("given", "sentence"),
+    ("options", "sentence"),
     [
         ({"kubeconfig": "/a", "url": "https://x"}, "expected kubeconfig or url, not both"),
         ({"url": "https://x", "token": "a", "token_file": "/a"}, "expected token or token_file, not both"),
@@ -23,6 +23,6 @@ def options_at(host: str, port: int) -> dict[str, object]:
         ({"cloudspace": "a b"}, "cloudspace"),
     ],
 )
-def test_options_that_do_not_fit_together(given: dict[str, object], sentence: str) -> None:
+def test_conflicting_or_invalid_options_are_rejected(options: dict[str, object], sentence: str) -> None:
     with pytest.raises(ValidationError, match=sentence):
-        CloudspaceOptions.model_validate({"cloudspace": "alpha-east", **given})
+        CloudspaceOptions.model_validate({"cloudspace": "alpha-east", **options})

@@ -58,7 +58,9 @@ async def probe(replies: list[Reply], timeout_s: float = 30.0) -> tuple[Result, 
         ([(200, "{}")], Status.UNHEALTHY, True, "sent an invalid response"),
     ],
 )
-async def test_status_codes(replies: list[Reply], status: Status, responds: bool, message: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_api_responses_determine_status_and_message(
+    replies: list[Reply], status: Status, responds: bool, message: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("checks.cloudspace.api.MAX_PAGES", 3)
     result, facts = await probe(replies)
     assert (result.status, facts.api_answers) == (status, responds)

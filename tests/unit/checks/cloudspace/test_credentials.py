@@ -14,7 +14,7 @@ from checks.cloudspace.credentials import ClusterAuth
 from checks.network import Failure, ProbeFailed, Progress, Reason
 
 API = "client.authentication.k8s.io/v1"
-COUNTS = """
+COUNTING_SCRIPT = """
 import json, os, pathlib, sys
 runs = pathlib.Path(sys.argv[1])
 runs.write_text(runs.read_text() + "x" if runs.exists() else "x")
@@ -23,41 +23,41 @@ print(sys.argv[2])
 """
 
 
-def entrance(runs: Path, said: object) -> ClusterAuth:
-    command = CredentialCommand((sys.executable, "-c", COUNTS, str(runs), json.dumps(said)), API, {}, {"server": "here"})
+def auth_with_command(runs: Path, output: object) -> ClusterAuth:
+    command = CredentialCommand((sys.executable, "-c", COUNTING_SCRIPT, str(runs), json.dumps(output)), API, {}, {"server": "here"})
     access = Access("http://127.0.0.1:1", command=command)
     return ClusterAuth("its API", lambda: access)
 
 
-async def token_at(way: ClusterAuth, now_wall_s: float | None) -> str | None:
-    async with way.open(Progress(RunLog()), now_wall_s) as (_, key):
+async def token_at(auth: ClusterAuth, now_wall_s: float | None) -> str | None:
+    async with auth.open(Progress(RunLog()), now_wall_s) as (_, key):
         return key.token and key.token.get_secret_value()
 
 
-async def test_a_commands_credentials_are_kept_until_a_minute_before_their_end(tmp_path: Path) -> None:
+async def test_command_credentials_are_cached_until_a_minute_before_expiry(tmp_path: Path) -> None:
     runs = tmp_path / "runs"
-    way = entrance(runs, {"status": {"token": "hunter2", "expirationTimestamp": "1970-01-01T01:00:00Z"}})
+    auth = auth_with_command(runs, {"status": {"token": "hunter2", "expirationTimestamp": "1970-01-01T01:00:00Z"}})
     for now_wall_s in (None, 0.0, 3539.0):
-        assert await token_at(way, now_wall_s) == "hunter2"
+        assert await token_at(auth, now_wall_s) == "hunter2"
     assert runs.read_text() == "x"
-    await token_at(way, 3541.0)
+    await token_at(auth, 3541.0)
     assert runs.read_text() == "xx"
-    assert way.discard_rejected()
-    await token_at(way, None)
+    assert auth.discard_rejected()
+    await token_at(auth, None)
     assert runs.read_text() == "xxx"
 
 
 @pytest.mark.parametrize(
-    ("said", "sentence"),
+    ("output", "sentence"),
     [
         ({}, "did not print an ExecCredential"),
         ({"status": {"clientKeyData": None}}, "neither a token nor a certificate"),
         ({"status": {"token": "a\nb"}}, "contains a line break"),
     ],
 )
-async def test_a_command_that_prints_something_else(said: object, sentence: str, tmp_path: Path) -> None:
+async def test_invalid_output_of_a_credential_command_is_reported(output: object, sentence: str, tmp_path: Path) -> None:
     with pytest.raises(ProbeFailed, match=sentence):
-        await token_at(entrance(tmp_path / "runs", said), None)
+        await token_at(auth_with_command(tmp_path / "runs", output), None)
 
 
 async def test_a_slow_kubeconfig_neither_blocks_the_event_loop_nor_counts_as_down() -> None:

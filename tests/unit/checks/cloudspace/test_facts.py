@@ -7,7 +7,7 @@ from checks.cloudspace.facts import CloudspaceFacts, Phase, Pool, ProviderFacts,
 
 
 @pytest.mark.parametrize(
-    ("word", "phase"),
+    ("reported", "phase"),
     [
         ("Ready", Phase.READY),
         ("", Phase.SILENT),
@@ -17,17 +17,17 @@ from checks.cloudspace.facts import CloudspaceFacts, Phase, Pool, ProviderFacts,
         ("Healthy", Phase.UNFAMILIAR),
     ],
 )
-def test_a_word_that_nobody_knows_is_never_ready(word: str, phase: Phase) -> None:
-    assert ProviderFacts(phase=word).state is phase
+def test_phase_is_mapped_and_an_unknown_one_is_never_ready(reported: str, phase: Phase) -> None:
+    assert ProviderFacts(phase=reported).state is phase
 
 
-def test_nobody_pays_says_a_reason_or_a_bid() -> None:
+def test_suspension_is_detected_from_the_reason_or_a_bid() -> None:
     assert ProviderFacts(phase="Error", reason="SubscriptionSuspended").state is Phase.SUSPENDED
     pools = (ProviderPool("a", 3, bid_status="SubscriptionSuspended"),)
     assert ProviderFacts(phase="Error", pools=pools).state is Phase.SUSPENDED
 
 
-def test_counts_decide_where_a_bids_word_is_unfamiliar() -> None:
+def test_pool_is_lost_or_undecided_according_to_bid_status_and_wins() -> None:
     assert ProviderPool("a", 3, bid_status="Lost").is_lost
     assert not ProviderPool("a", 3, bid_status="Lost", won=1).is_lost
     assert not ProviderPool("a", 3, bid_status="Outbid").is_lost
@@ -46,14 +46,14 @@ def test_counts_decide_where_a_bids_word_is_unfamiliar() -> None:
         (None, 3, Status.UNKNOWN),
     ],
 )
-def test_each_pool_is_a_part(ready: int | None, wanted: int, status: Status) -> None:
+def test_each_pool_is_a_component_with_its_own_status(ready: int | None, wanted: int, status: Status) -> None:
     assert CloudspaceFacts("a", pools=(Pool("runners", wanted, ready),)).parts == {"runners": status}
 
 
-def test_more_nodes_than_wanted_in_one_pool_do_not_hide_what_another_lacks() -> None:
+def test_surplus_nodes_in_one_pool_do_not_hide_a_shortage_in_another() -> None:
     facts = CloudspaceFacts("a", pools=(Pool("a", 3, 5), Pool("b", 3, 1)))
     assert (facts.ready, facts.wanted) == (4, 6)
 
 
-def test_facts_have_no_parts_unless_a_kind_says_so() -> None:
+def test_facts_have_no_components_by_default() -> None:
     assert Facts().parts == {}

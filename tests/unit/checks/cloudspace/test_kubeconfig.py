@@ -67,7 +67,7 @@ SAME_MEANING = {
 
 
 @pytest.mark.parametrize("form", SAME_MEANING)
-def test_forms_of_the_same_kubeconfig(form: str) -> None:
+def test_equivalent_kubeconfigs_parse_to_the_same_access(form: str) -> None:
     assert parse_kubeconfig(SAME_MEANING[form], PATH) == Access(SERVER, token=TOKEN)
 
 
@@ -101,7 +101,7 @@ def test_credentials_and_their_precedence(user: dict[str, object], expected: Acc
     assert "hunter2" not in repr(access)
 
 
-def test_cluster_settings() -> None:
+def test_cluster_settings_are_parsed() -> None:
     cluster = {"certificate-authority": "ca.pem", "insecure-skip-tls-verify": True, "server": "https://[2001:db8::1]:1/k8s/c-1/"}
     assert parse(None, None, **cluster) == Access("https://[2001:db8::1]:1/k8s/c-1", Tls(PATH.parent / "ca.pem", verify=False), TOKEN)
 
@@ -158,7 +158,7 @@ async def test_tls_server_name_is_verified_but_not_connected_to(name: str, statu
         ({}, {"tls-server-name": "a b"}, "invalid tls-server-name"),
     ],
 )
-def test_unusable_settings(user: dict[str, object], cluster: dict[str, object], problem: str) -> None:
+def test_unusable_settings_are_reported_without_secrets(user: dict[str, object], cluster: dict[str, object], problem: str) -> None:
     with pytest.raises(ProbeFailed, match=f"^kubeconfig {PATH} .*{problem}") as caught:
         parse(user, None, **cluster)
     assert "hunter2" not in str(caught.value)
@@ -174,7 +174,7 @@ def test_unusable_settings(user: dict[str, object], cluster: dict[str, object], 
         ({"users": [{"name": "me"}, *PLAIN["users"]]}, "has several users named 'me'"),
     ],
 )
-def test_missing_and_ambiguous_entries(change: dict[str, object], problem: str) -> None:
+def test_missing_and_ambiguous_entries_are_reported(change: dict[str, object], problem: str) -> None:
     with pytest.raises(ProbeFailed, match=problem):
         parse_kubeconfig(yaml.safe_dump({**PLAIN, **change}).encode(), PATH)
 
@@ -191,7 +191,7 @@ def test_another_context_may_be_named() -> None:
     assert parse(context="here").url
 
 
-def test_files_that_are_none(tmp_path: Path) -> None:
+def test_missing_or_oversized_file_is_reported(tmp_path: Path) -> None:
     with pytest.raises(ProbeFailed, match="cannot be read: No such file"):
         read_kubeconfig(tmp_path / "none")
     (tmp_path / "long").write_bytes(b"#" * (SIZE_LIMIT_BYTES + 1))
@@ -238,7 +238,7 @@ def test_any_value_of_a_known_key_is_read_or_explained(values: dict[str, object]
     assert_usable_or_explained(yaml.safe_dump(document).encode())
 
 
-def test_outside_of_a_pod_there_is_no_account(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_in_cluster_access_fails_outside_a_pod(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     with pytest.raises(ProbeFailed, match="set `kubeconfig`"):
         in_cluster()

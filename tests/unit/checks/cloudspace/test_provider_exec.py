@@ -11,19 +11,19 @@ from checks.cloudspace.provider_exec import ExecOptions
 from checks.network import ProbeFailed, Progress
 
 
-async def ask(script: str, **options: object) -> ProviderFacts:
-    given = {"type": "exec", "command": [sys.executable, "-c", script], **options}
-    return await ExecOptions.model_validate(given).connect("alpha-east").query(Progress(RunLog()))
+async def query(script: str, **options: object) -> ProviderFacts:
+    config = {"type": "exec", "command": [sys.executable, "-c", script], **options}
+    return await ExecOptions.model_validate(config).connect("alpha-east").query(Progress(RunLog()))
 
 
-async def test_it_is_told_which_cloudspace_and_prints_its_facts() -> None:
+async def test_command_gets_the_cloudspace_name_and_its_output_is_parsed() -> None:
     script = 'import os; print(\'{"phase": "%s", "region": "%s"}\' % (os.environ[\'SAYS\'], os.environ[\'QUORATE_CLOUDSPACE\']))'
-    facts = await ask(script, env={"SAYS": "Upgrading"})
+    facts = await query(script, env={"SAYS": "Upgrading"})
     assert (facts.state, facts.region, facts.pools) == (Phase.UPGRADING, "alpha-east", ())
 
 
 @pytest.mark.parametrize(
-    ("printed", "why"),
+    ("printed", "problem"),
     [
         ("phase: ready", "Invalid JSON"),
         ('{"phse": "ready"}', "phse: "),
@@ -31,19 +31,19 @@ async def test_it_is_told_which_cloudspace_and_prints_its_facts() -> None:
         ('{"pools": [{"wanted": 1}]}', r"pools\.0\.name: "),
     ],
 )
-async def test_what_makes_no_sense_is_the_commands_fault(printed: str, why: str) -> None:
-    with pytest.raises(ProbeFailed, match=f"printed invalid output .{why}") as caught:
-        await ask(f"print({printed!r})")
+async def test_invalid_output_makes_the_status_unknown(printed: str, problem: str) -> None:
+    with pytest.raises(ProbeFailed, match=f"printed invalid output .{problem}") as caught:
+        await query(f"print({printed!r})")
     assert caught.value.failure.status is Status.UNKNOWN
 
 
-async def test_a_command_that_fails_is_a_provider_that_does_not_answer() -> None:
+async def test_failing_command_counts_as_an_unreachable_provider() -> None:
     with pytest.raises(ProbeFailed, match="exited with code 7") as caught:
-        await ask("raise SystemExit(7)")
+        await query("raise SystemExit(7)")
     assert caught.value.failure.status is Status.UNHEALTHY
 
 
-def test_a_command_is_a_list() -> None:
+def test_command_must_be_a_nonempty_list() -> None:
     for command in ([], "cat /etc/hostname"):
         with pytest.raises(ValidationError):
             ExecOptions.model_validate({"type": "exec", "command": command})

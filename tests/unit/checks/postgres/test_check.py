@@ -10,11 +10,11 @@ from checks.base import Level
 from checks.postgres.check import PostgresCheck, PostgresOptions, Role
 from checks.postgres.facts import ReceiverFacts, ReplicaFacts
 from checks.postgres.statistics import ActivityFacts, DeepFacts
-from tests.unit.checks.postgres.test_maintenance import WELL
+from tests.unit.checks.postgres.test_maintenance import HEALTHY_MAINTENANCE
 
 MIB = 1 << 20
-CALM = ActivityFacts(longest_query_s=0.0, connections=1, max_connections=100, receiver_timeout_s=60.0)
-LINK = ReceiverFacts("streaming", "192.0.2.1", 5432, 1, 100 * MIB, 100 * MIB, 1.0)
+IDLE = ActivityFacts(longest_query_s=0.0, connections=1, max_connections=100, receiver_timeout_s=60.0)
+RECEIVER = ReceiverFacts("streaming", "192.0.2.1", 5432, 1, 100 * MIB, 100 * MIB, 1.0)
 REPLICA = ReplicaFacts("pg2", "streaming", "async", 100 * MIB, 100 * MIB, 100 * MIB, 0, 0.1, 100, "12:00")
 
 
@@ -41,54 +41,54 @@ def facts(
         synchronous_standby_names="",
         default_read_only=False,
         sees_all=True,
-        activity=CALM,
-        maintenance=WELL,
+        activity=IDLE,
+        maintenance=HEALTHY_MAINTENANCE,
     )
 
 
-def complaints(seen: DeepFacts, activity: ActivityFacts = CALM) -> str:
+def problems(deep_facts: DeepFacts, activity: ActivityFacts = IDLE) -> str:
     check = PostgresCheck(Level.DEEP, PostgresOptions(dsn="host=192.0.2.1"))
-    return "; ".join(finding.sentence for finding in check._findings(replace(seen, activity=activity)))
+    return "; ".join(finding.sentence for finding in check._findings(replace(deep_facts, activity=activity)))
 
 
-def test_a_standby_that_streams_and_has_replayed_is_well() -> None:
-    assert complaints(facts(in_recovery=True, receiver=LINK)) == ""
+def test_streaming_standby_without_lag_is_healthy() -> None:
+    assert problems(facts(in_recovery=True, receiver=RECEIVER)) == ""
 
 
-def test_a_cut_link_is_told_although_no_byte_is_known_to_be_missing() -> None:
-    assert complaints(facts(in_recovery=True)) == "not streaming from its upstream, and the last replayed commit is 7.0 s old"
+def test_standby_that_is_not_streaming_is_reported_even_without_known_lag() -> None:
+    assert problems(facts(in_recovery=True)) == "not streaming from its upstream, and the last replayed commit is 7.0 s old"
 
 
-def test_a_silent_link_is_told() -> None:
+def test_long_silence_from_the_upstream_is_reported() -> None:
     silent = ReceiverFacts("streaming", "192.0.2.1", 5432, 1, 100 * MIB, 100 * MIB, 46.0)
-    assert "upstream for 46.0 s" in complaints(facts(in_recovery=True, receiver=silent))
+    assert "upstream for 46.0 s" in problems(facts(in_recovery=True, receiver=silent))
 
 
-def test_an_old_last_commit_alone_is_no_lag() -> None:
-    assert complaints(facts(in_recovery=True, receiver=LINK)) == ""
+def test_old_last_commit_alone_does_not_count_as_lag() -> None:
+    assert problems(facts(in_recovery=True, receiver=RECEIVER)) == ""
 
 
-def test_too_many_bytes_behind_is_told_by_the_standby_and_by_the_primary() -> None:
-    assert "replication lag is 20.0 MiB (max_lag: 16.0 MiB)" in complaints(facts(in_recovery=True, receiver=LINK, replayed=80 * MIB))
+def test_excessive_lag_is_reported_by_the_standby_and_by_the_primary() -> None:
+    assert "replication lag is 20.0 MiB (max_lag: 16.0 MiB)" in problems(facts(in_recovery=True, receiver=RECEIVER, replayed=80 * MIB))
     behind = ReplicaFacts("pg2", "streaming", "async", 0, 0, 0, 17 * MIB, 0.1, 100, "12:00")
-    assert "standby pg2 is 17.0 MiB (max_lag: 16.0 MiB)" in complaints(facts(in_recovery=False, replicas=(REPLICA, behind)))
+    assert "standby pg2 is 17.0 MiB (max_lag: 16.0 MiB)" in problems(facts(in_recovery=False, replicas=(REPLICA, behind)))
 
 
-def test_a_standby_that_catches_up_is_told() -> None:
-    assert "pg2 is not streaming yet" in complaints(
+def test_standby_that_is_still_catching_up_is_reported() -> None:
+    assert "pg2 is not streaming yet" in problems(
         facts(in_recovery=False, replicas=(ReplicaFacts("pg2", "catchup", "async", 0, 0, 0, 0, 0.1, 100, "12:00"),))
     )
 
 
-def test_a_slow_query_is_told() -> None:
+def test_slow_query_is_reported() -> None:
     busy = ActivityFacts(longest_query_s=5.1, connections=90, max_connections=100, receiver_timeout_s=60.0)
-    assert complaints(facts(in_recovery=False), busy) == "a query has been running for 5.1 s (slow_after: 5 s)"
+    assert problems(facts(in_recovery=False), busy) == "a query has been running for 5.1 s (slow_after: 5 s)"
 
 
 @pytest.mark.parametrize(
     "dsn", ["host", "host=a,b", "host=a port=0", "host=a port=http", "host=a,b port=1,2", "nonsense='", "host=a port=1,2"]
 )
-def test_a_connection_string_that_names_no_one_host_is_refused(dsn: str) -> None:
+def test_connection_string_without_exactly_one_valid_host_is_refused(dsn: str) -> None:
     with pytest.raises(ValidationError, match="expected"):
         PostgresOptions(dsn=dsn)
 

@@ -49,23 +49,23 @@ PREFIX = 'connection failed: connection to server at "127.0.0.1", port 5432 fail
         ('connection failed: connection to server at "ssl-certificate-db", port 1 failed: Connection refused', Reason.REFUSED),
     ],
 )
-def test_libpqs_words_have_a_reason(text: str, reason: Reason) -> None:
+def test_libpq_error_messages_are_mapped_to_reasons(text: str, reason: Reason) -> None:
     failure = explain_text(text, "x")
     assert failure is not None
     assert failure.reason is reason
 
 
-def test_words_in_another_language_are_not_guessed_at() -> None:
+def test_message_in_another_language_is_not_classified() -> None:
     assert explain_text(PREFIX + "FATAL:  das Datenbanksystem startet", "x") is None
 
 
-def error_response(code: bytes, words: bytes) -> bytes:
-    body = b"SFATAL\0C" + code + b"\0M" + words + b"\0\0"
+def error_response(code: bytes, message: bytes) -> bytes:
+    body = b"SFATAL\0C" + code + b"\0M" + message + b"\0\0"
     return b"E" + (len(body) + 4).to_bytes(4, "big") + body
 
 
 @pytest.mark.parametrize(
-    ("code", "words", "expected"),
+    ("code", "message", "expected"),
     [
         (b"57P03", "das Datenbanksystem startet", (False, Reason.STARTING)),
         (b"53300", "tut mir leid, schon zu viele Verbindungen", (None, Reason.FULL)),
@@ -73,16 +73,16 @@ def error_response(code: bytes, words: bytes) -> bytes:
         (b"XX000", "unbekannt", (None, Reason.LOGIN)),
     ],
 )
-async def test_a_server_that_speaks_another_language_is_understood_by_its_code(code: bytes, words: str, expected: object) -> None:
-    async with answering(error_response(code, words.encode()), after_bytes=8) as port:
-        seen = await is_writable(parse_target(f"host=127.0.0.1 port={port} user=u sslmode=disable"), 2.0)
-    assert (seen.writable, seen.reason) == expected
+async def test_error_in_another_language_is_classified_by_its_sqlstate(code: bytes, message: str, expected: object) -> None:
+    async with answering(error_response(code, message.encode()), after_bytes=8) as port:
+        result = await is_writable(parse_target(f"host=127.0.0.1 port={port} user=u sslmode=disable"), 2.0)
+    assert (result.writable, result.reason) == expected
 
 
-async def test_an_old_style_error_text_is_garbage() -> None:
+async def test_old_style_error_text_is_an_invalid_response() -> None:
     async with answering(b"EHLO, this is no Postgres\n\0", after_bytes=8) as port:
-        seen = await is_writable(parse_target(f"host=127.0.0.1 port={port} user=u sslmode=disable"), 2.0)
-    assert (seen.writable, seen.reason) == (False, Reason.GARBAGE)
+        result = await is_writable(parse_target(f"host=127.0.0.1 port={port} user=u sslmode=disable"), 2.0)
+    assert (result.writable, result.reason) == (False, Reason.GARBAGE)
 
 
 def test_a_target_never_shows_its_password() -> None:
@@ -92,7 +92,7 @@ def test_a_target_never_shows_its_password() -> None:
     assert "connect_timeout" not in target.conninfo
 
 
-def test_what_is_no_connection_string_is_told_without_repeating_it() -> None:
+def test_invalid_connection_string_is_rejected_without_echoing_it() -> None:
     with pytest.raises(ValueError, match="expected a libpq connection string"):
         parse_target("127.0.0.1:5432")
     with pytest.raises(ValueError, match="unknown libpq option sslmod"):
@@ -100,26 +100,26 @@ def test_what_is_no_connection_string_is_told_without_repeating_it() -> None:
 
 
 @pytest.mark.parametrize(
-    ("dsn", "words"),
+    ("dsn", "message"),
     [
         ("service=main dbname=app", "expected a host: service="),
         ("postgresql://pg1,pg2/app", "expected one host"),
         ("host=pg1 port=5432,5433", "expected one host"),
     ],
 )
-def test_a_string_that_names_no_server_or_several_is_refused(dsn: str, words: str) -> None:
-    with pytest.raises(ValueError, match=words):
+def test_a_string_that_names_no_server_or_several_is_refused(dsn: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         parse_target(dsn)
     assert parse_target("service=main host=pg1").host == "pg1"
 
 
-def test_a_socket_is_named_by_its_folder() -> None:
+def test_socket_target_is_named_by_its_directory() -> None:
     target = parse_target("host=/run/postgresql port=5433")
     assert target.is_socket
     assert target.name == "Postgres at /run/postgresql (port 5433)"
 
 
-async def test_a_name_with_several_addresses_is_tried_at_the_next_one_when_nobody_listens(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_next_address_of_a_name_is_tried_when_the_connection_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     async def resolve(_: str) -> list[str]:
         return ["127.0.0.2", "127.0.0.1"]
 
@@ -133,36 +133,38 @@ async def test_a_name_with_several_addresses_is_tried_at_the_next_one_when_nobod
     assert [line for line in log.lines if "127.0.0.1" in line]
 
 
-async def test_a_leader_whose_name_went_with_its_host_takes_no_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_dead_leader_whose_name_no_longer_resolves_is_not_writable(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the observers could not determine its state, and would never vote against it."""
-    names = NameService(monkeypatch)
-    gone, never = (parse_target(f"host={name}.example.test port=1 user=u") for name in ("gone", "never"))
-    seen = [await is_writable(gone, 5.0)]
-    names.is_away = True
-    seen += [await is_writable(target, 5.0) for target in (gone, never)]
-    assert [(each.writable, each.reason) for each in seen] == [(False, Reason.REFUSED), (False, Reason.REFUSED), (None, Reason.UNRESOLVED)]
+    resolver = NameService(monkeypatch)
+    once_resolved, never_resolved = (parse_target(f"host={name}.example.test port=1 user=u") for name in ("gone", "never"))
+    results = [await is_writable(once_resolved, 5.0)]
+    resolver.is_away = True
+    results += [await is_writable(target, 5.0) for target in (once_resolved, never_resolved)]
+    assert [(verdict.writable, verdict.reason) for verdict in results] == [
+        (False, Reason.REFUSED),
+        (False, Reason.REFUSED),
+        (None, Reason.UNRESOLVED),
+    ]
 
 
-@pytest.mark.parametrize(("in_recovery", "seen"), [(False, [True, None]), (True, [False, False])])
-async def test_a_primary_where_a_lost_name_led_may_be_a_stranger(
-    monkeypatch: pytest.MonkeyPatch, in_recovery: bool, seen: list[bool | None]
+@pytest.mark.parametrize(("in_recovery", "expected"), [(False, [True, None]), (True, [False, False])])
+async def test_primary_at_the_last_known_address_of_an_unresolvable_name_is_unknown(
+    monkeypatch: pytest.MonkeyPatch, in_recovery: bool, expected: list[bool | None]
 ) -> None:
     """The address may now belong to another server. Mistaken for the former leader, it would block every promotion and be fenced."""
-    names = NameService(monkeypatch)
+    resolver = NameService(monkeypatch)
     target = parse_target("host=db.example.test user=u")
     monkeypatch.setattr("checks.postgres.client._connect_once", AsyncMock())
     monkeypatch.setattr("checks.postgres.client.query_value", AsyncMock(return_value=in_recovery))
     before = await is_writable(target, 5.0)
-    names.is_away = True
+    resolver.is_away = True
     after = await is_writable(target, 5.0)
-    assert [before.writable, after.writable] == seen
+    assert [before.writable, after.writable] == expected
     assert after.reason is (Reason.READ_ONLY if in_recovery else Reason.UNRESOLVED)
 
 
 @pytest.mark.parametrize(("reason", "writable"), [(Reason.NO_ROUTE, False), (Reason.UNREACHABLE, False), (Reason.LOCAL, None)])
-async def test_a_leader_that_cannot_be_reached_takes_no_writes(
-    monkeypatch: pytest.MonkeyPatch, reason: Reason, writable: bool | None
-) -> None:
+async def test_unreachable_leader_is_not_writable(monkeypatch: pytest.MonkeyPatch, reason: Reason, writable: bool | None) -> None:
     async def connect(*_: object) -> None:
         raise ProbeFailed(reason, "words")
 
@@ -170,5 +172,5 @@ async def test_a_leader_that_cannot_be_reached_takes_no_writes(
     assert (await is_writable(parse_target("host=192.0.2.1 user=u"), 5.0)).writable is writable
 
 
-def test_an_answer_for_voters_is_a_plain_value() -> None:
+def test_writable_results_compare_by_value() -> None:
     assert Writable(None, Reason.LOGIN, "x") == Writable(None, Reason.LOGIN, "x")

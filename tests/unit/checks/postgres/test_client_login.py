@@ -14,25 +14,25 @@ from tests.servers.misbehaving import answering, blackhole, hung
 
 
 @asynccontextmanager
-async def unreached() -> AsyncIterator[int]:
+async def unreachable() -> AsyncIterator[int]:
     with blackhole() as port:
         yield port
 
 
 @pytest.mark.parametrize(
-    ("server", "awaits"),
+    ("server", "awaited_protocol"),
     [
         (hung, "Postgres"),
-        (unreached, ""),
+        (unreachable, ""),
         (lambda: answering(b"", after_bytes=8), "Postgres"),
         (lambda: answering(b"R\0\0\0\x08\0\0\0\0", after_bytes=8), ""),
     ],
     ids=["accepts and stays silent", "accepts no connection", "closes without a reply", "closes after its first message"],
 )
-async def test_it_is_known_whether_a_server_ever_said_a_word(server: object, awaits: str) -> None:
+async def test_progress_records_whether_the_server_ever_replied(server: object, awaited_protocol: str) -> None:
     progress = Progress(RunLog())
     async with server() as port:  # type: ignore[operator]
         with pytest.raises((TimeoutError, psycopg.OperationalError)):
             async with asyncio.timeout(0.3):
                 await log_in(f"host=127.0.0.1 port={port} user=u sslmode=disable", progress)
-    assert progress.awaited_protocol == awaits
+    assert progress.awaited_protocol == awaited_protocol

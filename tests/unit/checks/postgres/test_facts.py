@@ -6,17 +6,17 @@ from checks.network import ProbeFailed, Reason
 from checks.postgres.facts import _FACTS_TYPE, _parse, without_password
 
 
-def test_a_conninfo_loses_its_password_and_nothing_else() -> None:
-    kept = without_password("host=192.0.2.1 password=hunter2 user=replicator")
-    assert sorted(kept.split()) == ["host=192.0.2.1", "user=replicator"]
+def test_only_the_password_is_removed_from_a_conninfo() -> None:
+    redacted = without_password("host=192.0.2.1 password=hunter2 user=replicator")
+    assert sorted(redacted.split()) == ["host=192.0.2.1", "user=replicator"]
 
 
-def test_what_cannot_be_read_is_not_passed_on() -> None:
+def test_unparsable_conninfo_is_dropped_entirely() -> None:
     assert without_password("password='hunter2") == ""
 
 
-@pytest.mark.parametrize("answer", ["", "{}", '{"in_recovery": "perhaps"}', "null"])
-def test_facts_that_make_no_sense_are_garbage(answer: str) -> None:
+@pytest.mark.parametrize("reply", ["", "{}", '{"in_recovery": "perhaps"}', "null"])
+def test_invalid_facts_are_an_invalid_response(reply: str) -> None:
     with pytest.raises(ProbeFailed) as caught:
-        _parse(_FACTS_TYPE, answer, "x")
+        _parse(_FACTS_TYPE, reply, "x")
     assert caught.value.failure.reason is Reason.GARBAGE

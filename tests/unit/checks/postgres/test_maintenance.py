@@ -4,7 +4,7 @@ import pytest
 
 from checks.postgres.maintenance import MAX_RETAINED_BYTES, IdleSlot, MaintenanceFacts, maintenance_warnings
 
-WELL = MaintenanceFacts(
+HEALTHY_MAINTENANCE = MaintenanceFacts(
     archive_fails=False,
     archive_waits_s=0,
     idle_slots=(IdleSlot("starting", 1 << 20, "reserved"),),
@@ -14,21 +14,21 @@ WELL = MaintenanceFacts(
 )
 
 
-def test_nothing_is_wrong_with_a_server_that_is_well() -> None:
-    assert list(maintenance_warnings(WELL)) == []
+def test_healthy_server_has_no_maintenance_warnings() -> None:
+    assert list(maintenance_warnings(HEALTHY_MAINTENANCE)) == []
 
 
 @pytest.mark.parametrize(
-    ("facts", "words"),
+    ("facts", "expected"),
     [
-        (replace(WELL, archive_fails=True, archive_waits_s=99), "archive_command is failing"),
-        (replace(WELL, archive_waits_s=99), "archived for 99 s"),
-        (replace(WELL, idle_slots=(IdleSlot("dr", MAX_RETAINED_BYTES, "extended"),)), "slot dr retains 128.0 MiB"),
-        (replace(WELL, idle_slots=(IdleSlot("dr", 0, "lost"),)), "slot dr has lost WAL"),
-        (replace(WELL, oldest_transaction=2_100_000_000), "46 million transaction IDs"),
-        (replace(WELL, connections=90), "90 of 97 non-reserved connections"),
+        (replace(HEALTHY_MAINTENANCE, archive_fails=True, archive_waits_s=99), "archive_command is failing"),
+        (replace(HEALTHY_MAINTENANCE, archive_waits_s=99), "archived for 99 s"),
+        (replace(HEALTHY_MAINTENANCE, idle_slots=(IdleSlot("dr", MAX_RETAINED_BYTES, "extended"),)), "slot dr retains 128.0 MiB"),
+        (replace(HEALTHY_MAINTENANCE, idle_slots=(IdleSlot("dr", 0, "lost"),)), "slot dr has lost WAL"),
+        (replace(HEALTHY_MAINTENANCE, oldest_transaction=2_100_000_000), "46 million transaction IDs"),
+        (replace(HEALTHY_MAINTENANCE, connections=90), "90 of 97 non-reserved connections"),
     ],
 )
-def test_what_may_stop_it_tomorrow_is_told_with_what_to_do(facts: MaintenanceFacts, words: str) -> None:
-    (said,) = maintenance_warnings(facts)
-    assert words in said
+def test_each_impending_problem_causes_one_warning(facts: MaintenanceFacts, expected: str) -> None:
+    (warning,) = maintenance_warnings(facts)
+    assert expected in warning

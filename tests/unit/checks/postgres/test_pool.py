@@ -12,16 +12,16 @@ from checks.postgres.pool import _POOL, PooledConnection
 from tests.servers.misbehaving import refused
 
 
-async def never(_: Connection) -> int:
+async def must_not_run(_: Connection) -> int:
     raise AssertionError
 
 
 async def test_a_failed_login_keeps_nothing_and_closing_twice_is_harmless() -> None:
-    kept = PooledConnection(tests_new_connections=True)
+    connection = PooledConnection(tests_new_connections=True)
     with refused() as port:
         target = parse_target(f"host=127.0.0.1 port={port} user=quorate", SecretStr("x"))
         with pytest.raises(ProbeFailed, match="refuses connections"):
-            await kept.run(target, Progress(RunLog()), never)
+            await connection.run(target, Progress(RunLog()), must_not_run)
     assert _POOL.take(target) is None
-    await kept.close()
-    await kept.close()
+    await connection.close()
+    await connection.close()

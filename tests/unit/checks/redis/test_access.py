@@ -14,10 +14,10 @@ from checks.redis.access import AccessOptions
         ({"key": "/k"}, "key requires cert"),
     ],
 )
-def test_half_a_login_is_refused(options: dict[str, object], sentence: str) -> None:
+def test_incomplete_or_conflicting_credentials_are_rejected(options: dict[str, object], sentence: str) -> None:
     with pytest.raises(ValidationError, match=sentence):
         AccessOptions.model_validate(options)
 
 
-def test_no_login_is_one() -> None:
+def test_credentials_are_optional() -> None:
     assert AccessOptions().user is None

@@ -17,13 +17,13 @@ from tests.servers.streams import serving
 
 
 @asynccontextmanager
-async def answering(answer: bytes) -> AsyncIterator[Server]:
+async def answering(reply: bytes) -> AsyncIterator[Server]:
     """Run a server that sends this reply to every request, or never replies if it is empty."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError):
             while await reader.read(1000):
-                writer.write(answer)
+                writer.write(reply)
         writer.close()
 
     async with serving(serve) as port:
@@ -31,15 +31,15 @@ async def answering(answer: bytes) -> AsyncIterator[Server]:
 
 
 @pytest.mark.parametrize("login", [Login(), Login(password=SecretStr("secret"))])
-async def test_an_answer_of_a_gigabyte_is_not_read(login: Login) -> None:
+async def test_gigabyte_reply_is_not_read(login: Login) -> None:
     async with answering(b"$1000000000\r\n" + b"x" * (9 << 20)) as server:
-        with pytest.raises(ProbeFailed, match=r"^Redis at .* limit of 8 MiB") as failed:
+        with pytest.raises(ProbeFailed, match=r"^Redis at .* limit of 8 MiB") as caught:
             await execute_once(replace(server, login=login), 10.0, "INFO")
-    assert failed.value.failure.reason is Reason.GARBAGE
+    assert caught.value.failure.reason is Reason.GARBAGE
 
 
 @pytest.mark.parametrize(
-    ("answer", "writable", "sentence"),
+    ("reply", "writable", "sentence"),
     [
         (b":0\r\n", True, "accepts writes"),
         (b"-READONLY You can't write against a read only replica.\r\n", False, "is a replica and does not accept writes"),
@@ -54,61 +54,63 @@ async def test_an_answer_of_a_gigabyte_is_not_read(login: Login) -> None:
         (b"220 mail.example.test ESMTP\n", False, "did not send a valid Redis response"),
     ],
 )
-async def test_whether_it_takes_writes_each_with_its_own_sentence(answer: bytes, writable: bool | None, sentence: str) -> None:
-    async with answering(answer) as server:
-        said = await is_writable(server, 0.2 if not answer else 5.0)
-    assert (said[0], sentence in said[1]) == (writable, True), said
+async def test_each_reply_to_the_write_probe_has_its_verdict_and_message(reply: bytes, writable: bool | None, sentence: str) -> None:
+    async with answering(reply) as server:
+        result = await is_writable(server, 0.2 if not reply else 5.0)
+    assert (result[0], sentence in result[1]) == (writable, True), result
 
 
-async def test_a_leader_whose_name_went_with_its_host_takes_no_writes(monkeypatch: pytest.MonkeyPatch) -> None:
-    names = NameService(monkeypatch)
-    gone, never = (Server(network_target(f"{name}.redis.test", 1, tls=False, db=0), Login()) for name in ("gone", "never"))
-    seen = [await is_writable(gone, 5.0)]
-    names.is_away = True
-    seen += [await is_writable(server, 5.0) for server in (gone, never)]
-    assert [writable for writable, _ in seen] == [False, False, None]
+async def test_dead_leader_whose_name_no_longer_resolves_is_not_writable(monkeypatch: pytest.MonkeyPatch) -> None:
+    resolver = NameService(monkeypatch)
+    once_resolved, never_resolved = (
+        Server(network_target(f"{name}.redis.test", 1, tls=False, db=0), Login()) for name in ("gone", "never")
+    )
+    results = [await is_writable(once_resolved, 5.0)]
+    resolver.is_away = True
+    results += [await is_writable(server, 5.0) for server in (once_resolved, never_resolved)]
+    assert [writable for writable, _ in results] == [False, False, None]
 
 
 @pytest.mark.parametrize(
-    ("answer", "seen"), [(b":0\r\n", [True, None]), (b"-OOM no memory\r\n", [True, None]), (b"-READONLY no\r\n", [False, False])]
+    ("reply", "expected"), [(b":0\r\n", [True, None]), (b"-OOM no memory\r\n", [True, None]), (b"-READONLY no\r\n", [False, False])]
 )
-async def test_a_master_where_a_lost_name_led_may_be_a_stranger(
-    monkeypatch: pytest.MonkeyPatch, answer: bytes, seen: list[bool | None]
+async def test_master_at_the_last_known_address_of_an_unresolvable_name_is_unknown(
+    monkeypatch: pytest.MonkeyPatch, reply: bytes, expected: list[bool | None]
 ) -> None:
-    names = NameService(monkeypatch)
-    async with answering(answer) as server:
+    resolver = NameService(monkeypatch)
+    async with answering(reply) as server:
         named = Server(network_target("db.redis.test", server.target.port, tls=False, db=0), Login())
         before = await is_writable(named, 5.0)
-        names.is_away = True
+        resolver.is_away = True
         after = await is_writable(named, 5.0)
-    assert [before[0], after[0]] == seen
+    assert [before[0], after[0]] == expected
 
 
-@pytest.mark.parametrize(("number", "writable"), [(errno.ENETUNREACH, False), (errno.EHOSTUNREACH, False), (errno.EMFILE, None)])
-async def test_a_leader_that_cannot_be_reached_takes_no_writes(monkeypatch: pytest.MonkeyPatch, number: int, writable: bool | None) -> None:
+@pytest.mark.parametrize(("error_number", "writable"), [(errno.ENETUNREACH, False), (errno.EHOSTUNREACH, False), (errno.EMFILE, None)])
+async def test_unreachable_leader_is_not_writable(monkeypatch: pytest.MonkeyPatch, error_number: int, writable: bool | None) -> None:
     async def open_connection(*_: object) -> None:
-        raise OSError(number, "words")
+        raise OSError(error_number, "words")
 
     monkeypatch.setattr(asyncio, "open_connection", open_connection)
     assert (await is_writable(Server(network_target("127.0.0.1", 1, tls=False, db=0), Login()), 5.0))[0] is writable
 
 
-async def test_an_answer_or_why_there_is_none() -> None:
+async def test_execute_once_returns_the_reply_or_raises_with_a_reason() -> None:
     async with answering(b"$2\r\nhi\r\n") as server:
         assert await execute_once(server, 5.0, "INFO") == "hi"
-    with pytest.raises(ProbeFailed) as failed:
+    with pytest.raises(ProbeFailed) as caught:
         await execute_once(server, 5.0, "INFO")
-    assert failed.value.failure.reason is Reason.REFUSED
+    assert caught.value.failure.reason is Reason.REFUSED
 
 
-async def test_a_kept_connection_is_used_again_and_opened_anew_when_it_has_ended() -> None:
+async def test_pooled_connection_is_reused_and_reopened_after_it_closes() -> None:
     opened: list[asyncio.StreamWriter] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         opened.append(writer)
         with suppress(ConnectionError):
-            while asked := await reader.read(1000):
-                if b"WAIT" not in asked:
+            while request := await reader.read(1000):
+                if b"WAIT" not in request:
                     writer.write(b":%d\r\n" % len(opened))
         writer.close()
 

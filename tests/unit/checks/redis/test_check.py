@@ -12,10 +12,10 @@ from checks.redis.facts import LinkFacts, MemoryFacts, ReplicaFacts, Role
 from checks.redis.statistics import MeasuredFacts, parse_measured
 
 LINK = LinkFacts("192.0.2.1", 6379, is_up=True, down_s=None, is_syncing=False, silent_s=1.0, unapplied_bytes=0)
-REPLICA = ReplicaFacts("192.0.2.2:6379", "online", 100, 0, 1.0)
-ALONE = parse_measured("role:master\r\nmaster_repl_offset:100\r\nconnected_slaves:0\r\nused_memory:1\r\n")
-MASTER = replace(ALONE, replicas=(REPLICA,))
-OTHER = replace(MASTER, role=Role.REPLICA, link=LINK, replicas=())
+REPLICA_ENTRY = ReplicaFacts("192.0.2.2:6379", "online", 100, 0, 1.0)
+STANDALONE = parse_measured("role:master\r\nmaster_repl_offset:100\r\nconnected_slaves:0\r\nused_memory:1\r\n")
+MASTER = replace(STANDALONE, replicas=(REPLICA_ENTRY,))
+REPLICA_FACTS = replace(MASTER, role=Role.REPLICA, link=LINK, replicas=())
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
@@ -27,28 +27,28 @@ def check(**options: object) -> RedisCheck:
     return RedisCheck(Level.DEEP, RedisOptions.model_validate({"host": "192.0.2.1", **options}))
 
 
-def judged(facts: MeasuredFacts, **options: object) -> tuple[Status, str]:
+def readiness(facts: MeasuredFacts, **options: object) -> tuple[Status, str]:
     result = check(**options)._readiness_finding(facts)
     return result.status, result.sentence.removeprefix("Redis at 192.0.2.1:6379 ")
 
 
-def complaints(facts: MeasuredFacts, latency_s: float = 0.001, **options: object) -> str:
+def problems(facts: MeasuredFacts, latency_s: float = 0.001, **options: object) -> str:
     return "; ".join(finding.sentence for finding in check(**options)._findings(facts, latency_s))
 
 
-def test_roles() -> None:
-    assert judged(MASTER) == (Status.HEALTHY, "is a primary")
-    assert judged(OTHER, role="replica") == (Status.HEALTHY, "is a replica")
-    assert judged(OTHER, role="master") == (Status.UNHEALTHY, "is a replica (expected role: master)")
+def test_role_is_reported_and_compared_with_the_expected_one() -> None:
+    assert readiness(MASTER) == (Status.HEALTHY, "is a primary")
+    assert readiness(REPLICA_FACTS, role="replica") == (Status.HEALTHY, "is a replica")
+    assert readiness(REPLICA_FACTS, role="master") == (Status.UNHEALTHY, "is a replica (expected role: master)")
 
 
-def test_loading_goes_before_all() -> None:
-    words = "is loading its dataset and cannot serve requests yet (about 9 s left)"
-    assert judged(replace(MASTER, is_loading=True, loading_left_s=9.0), role="replica") == (Status.UNHEALTHY, words)
+def test_loading_takes_precedence_over_other_findings() -> None:
+    message = "is loading its dataset and cannot serve requests yet (about 9 s left)"
+    assert readiness(replace(MASTER, is_loading=True, loading_left_s=9.0), role="replica") == (Status.UNHEALTHY, message)
 
 
 @pytest.mark.parametrize(
-    ("link", "words"),
+    ("link", "message"),
     [
         (replace(LINK, is_up=False, down_s=7.0), "is a replica, but its link to its primary 192.0.2.1:6379 has been down for 7 s"),
         (replace(LINK, is_up=False), "is a replica, but it has never connected to its primary 192.0.2.1:6379"),
@@ -58,27 +58,27 @@ def test_loading_goes_before_all() -> None:
         ),
     ],
 )
-def test_a_replica_without_its_link_is_not_ready(link: LinkFacts, words: str) -> None:
-    assert judged(replace(OTHER, link=link)) == (Status.UNHEALTHY, words)
+def test_a_replica_without_its_link_is_not_ready(link: LinkFacts, message: str) -> None:
+    assert readiness(replace(REPLICA_FACTS, link=link)) == (Status.UNHEALTHY, message)
 
 
 def test_too_few_replicas_degrade_a_master_only() -> None:
-    copying = replace(REPLICA, state="send_bulk")
-    assert judged(MASTER, min_replicas=1)[0] is Status.HEALTHY
-    assert judged(replace(MASTER, replicas=(copying,)), min_replicas=1) == (
+    copying = replace(REPLICA_ENTRY, state="send_bulk")
+    assert readiness(MASTER, min_replicas=1)[0] is Status.HEALTHY
+    assert readiness(replace(MASTER, replicas=(copying,)), min_replicas=1) == (
         Status.DEGRADED,
         "is a primary with 0 replicas online (min_replicas: 1)",
     )
-    assert judged(OTHER, min_replicas=1)[0] is Status.HEALTHY
+    assert readiness(REPLICA_FACTS, min_replicas=1)[0] is Status.HEALTHY
 
 
-def test_lag_and_silence() -> None:
-    assert complaints(MASTER) == complaints(OTHER) == ""
-    assert "is not online yet (state send_bulk)" in complaints(replace(MASTER, replicas=(replace(REPLICA, state="send_bulk"),)))
-    assert "is 65 B (max_lag: 64 B)" in complaints(replace(MASTER, replicas=(replace(REPLICA, lag_bytes=65),)), max_lag="64B")
-    assert "no acknowledgement for 16 s" in complaints(replace(MASTER, replicas=(replace(REPLICA, silent_s=16.0),)))
-    assert "from the primary for 16 s (silent_after: 15 s)" in complaints(replace(OTHER, link=replace(LINK, silent_s=16.0)))
-    assert "65 B of received data" in complaints(replace(OTHER, link=replace(LINK, unapplied_bytes=65)), max_lag="64B")
+def test_replication_lag_and_silence_are_reported() -> None:
+    assert problems(MASTER) == problems(REPLICA_FACTS) == ""
+    assert "is not online yet (state send_bulk)" in problems(replace(MASTER, replicas=(replace(REPLICA_ENTRY, state="send_bulk"),)))
+    assert "is 65 B (max_lag: 64 B)" in problems(replace(MASTER, replicas=(replace(REPLICA_ENTRY, lag_bytes=65),)), max_lag="64B")
+    assert "no acknowledgement for 16 s" in problems(replace(MASTER, replicas=(replace(REPLICA_ENTRY, silent_s=16.0),)))
+    assert "from the primary for 16 s (silent_after: 15 s)" in problems(replace(REPLICA_FACTS, link=replace(LINK, silent_s=16.0)))
+    assert "65 B of received data" in problems(replace(REPLICA_FACTS, link=replace(LINK, unapplied_bytes=65)), max_lag="64B")
 
 
 @pytest.mark.parametrize(
@@ -88,12 +88,16 @@ def test_lag_and_silence() -> None:
         ("volatile-lru", {}, [(Status.UNHEALTHY, "out_of_memory")]),
         ("volatile-lru", {"expiring_keys": 1}, [(Status.DEGRADED, "memory_almost_full")]),
         ("noeviction", {"role": Role.REPLICA}, [(Status.DEGRADED, "memory_almost_full")]),
-        ("noeviction", {"statistics": replace(ALONE.statistics, mem_not_counted_for_evict=5)}, [(Status.DEGRADED, "memory_almost_full")]),
+        (
+            "noeviction",
+            {"statistics": replace(STANDALONE.statistics, mem_not_counted_for_evict=5)},
+            [(Status.DEGRADED, "memory_almost_full")],
+        ),
         ("allkeys-lru", {}, []),
-        ("allkeys-lru", {"statistics": replace(ALONE.statistics, min_slaves_good_slaves=0)}, [(Status.UNHEALTHY, "too_few_standbys")]),
+        ("allkeys-lru", {"statistics": replace(STANDALONE.statistics, min_slaves_good_slaves=0)}, [(Status.UNHEALTHY, "too_few_standbys")]),
         (
             "allkeys-lru",
-            {"statistics": replace(ALONE.statistics, connected_clients=91, maxclients=100)},
+            {"statistics": replace(STANDALONE.statistics, connected_clients=91, maxclients=100)},
             [(Status.DEGRADED, "connections_almost_exhausted")],
         ),
     ],
@@ -103,16 +107,16 @@ def test_only_a_primary_that_rejects_writes_is_unhealthy(policy: str, changes: d
     assert [(finding.status, finding.cause) for finding in check()._findings(facts, 0.0)] == expected
 
 
-def test_memory_disk_and_latency() -> None:
-    assert "91 B used, maxmemory 100 B, policy noeviction" in complaints(replace(MASTER, memory=MemoryFacts(91, 100, "noeviction")))
-    assert complaints(replace(MASTER, memory=MemoryFacts(90, 100, "noeviction"))) == ""
-    assert complaints(replace(MASTER, memory=MemoryFacts(100, 100, "allkeys-lru"))) == ""
-    assert complaints(replace(MASTER, failed_saves=("its snapshot",))) == "its snapshot could not be written to disk"
-    assert complaints(MASTER, latency_s=0.6) == "PING took 600 ms (slow_after: 500 ms)"
+def test_memory_disk_and_latency_problems_are_reported() -> None:
+    assert "91 B used, maxmemory 100 B, policy noeviction" in problems(replace(MASTER, memory=MemoryFacts(91, 100, "noeviction")))
+    assert problems(replace(MASTER, memory=MemoryFacts(90, 100, "noeviction"))) == ""
+    assert problems(replace(MASTER, memory=MemoryFacts(100, 100, "allkeys-lru"))) == ""
+    assert problems(replace(MASTER, failed_saves=("its snapshot",))) == "its snapshot could not be written to disk"
+    assert problems(MASTER, latency_s=0.6) == "PING took 600 ms (slow_after: 500 ms)"
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
+    ("options", "message"),
     [
         ({}, "expected either url or host"),
         ({"url": "redis://h", "host": "h"}, "expected either url or host"),
@@ -127,6 +131,6 @@ def test_memory_disk_and_latency() -> None:
         ({"host": "h", "max_lag": 5}, "a size with a unit"),
     ],
 )
-def test_wrong_options_are_refused(options: dict[str, object], words: str) -> None:
-    with pytest.raises(ValidationError, match=words):
+def test_wrong_options_are_refused(options: dict[str, object], message: str) -> None:
+    with pytest.raises(ValidationError, match=message):
         RedisOptions.model_validate(options)

@@ -18,7 +18,7 @@ from checks.redis.client import Refused, Target, explain, parse_url
         ("unix:///run/redis.sock", Target("Redis at /run/redis.sock", "", socket="/run/redis.sock")),
     ],
 )
-def test_addresses(url: str, target: Target) -> None:
+def test_urls_are_parsed_into_targets(url: str, target: Target) -> None:
     assert parse_url(url) == target
 
 
@@ -26,20 +26,20 @@ def test_addresses(url: str, target: Target) -> None:
     "url",
     ["", "h:1", "http://h", "redis://", "redis:///0", "redis://h/x", "redis://h:99999", "redis://h?a=b", "unix://h/x", "redis://[::1"],
 )
-def test_other_addresses_are_refused(url: str) -> None:
+def test_invalid_urls_are_refused(url: str) -> None:
     with pytest.raises(ValueError, match="expected a URL such as redis://"):
         parse_url(url)
 
 
 @pytest.mark.parametrize("url", ["redis://me:secret@h", "redis://:secret@h"])
-def test_a_login_in_an_address_is_refused_without_repeating_it(url: str) -> None:
+def test_url_with_credentials_is_refused_without_echoing_them(url: str) -> None:
     with pytest.raises(ValueError, match="without credentials") as caught:
         parse_url(url)
     assert "secret" not in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("error", "reason", "words"),
+    ("error", "reason", "message"),
     [
         (ErrorReply("LOADING Redis is loading the dataset in memory"), Reason.STARTING, "is loading its data"),
         (ErrorReply("NOAUTH Authentication required."), Reason.LOGIN, "requires a password"),
@@ -53,12 +53,12 @@ def test_a_login_in_an_address_is_refused_without_repeating_it(url: str) -> None
         (ErrorReply("ERR what\nnow"), Reason.FAILED, "returned an error: ERR what now"),
     ],
 )
-def test_the_servers_own_words_have_their_meaning(error: ErrorReply, reason: Reason, words: str) -> None:
-    failed = explain(error, "x")
-    assert isinstance(failed, Refused)
-    assert failed.failure.reason is reason
-    assert failed.failure.sentence.startswith("x ")
-    assert words in failed.failure.sentence
+def test_error_replies_are_mapped_to_reasons_and_messages(error: ErrorReply, reason: Reason, message: str) -> None:
+    refusal = explain(error, "x")
+    assert isinstance(refusal, Refused)
+    assert refusal.failure.reason is reason
+    assert refusal.failure.sentence.startswith("x ")
+    assert message in refusal.failure.sentence
 
 
 def test_invalid_reply_is_reported_as_garbage() -> None:

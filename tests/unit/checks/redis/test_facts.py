@@ -36,7 +36,7 @@ connected_slaves:0
 """
 
 
-def test_a_master_and_its_replicas() -> None:
+def test_info_of_a_master_with_replicas_is_parsed() -> None:
     facts = parse_info(MASTER)
     assert (facts.version, facts.role, facts.offset_bytes, facts.link) == ("7.0.15", Role.MASTER, 100, None)
     assert facts.replicas == (
@@ -48,29 +48,29 @@ def test_a_master_and_its_replicas() -> None:
     assert facts.memory == MemoryFacts(1000, 2000, "noeviction")
 
 
-def test_a_replica_and_its_link() -> None:
+def test_info_of_a_replica_and_its_link_is_parsed() -> None:
     up = parse_info(REPLICA.format(status="up", io="3", more=""))
     assert (up.role, up.offset_bytes) == (Role.REPLICA, 100)
     assert up.link == LinkFacts("192.0.2.1", 6379, is_up=True, down_s=None, is_syncing=False, silent_s=3.0, unapplied_bytes=20)
     down = parse_info(REPLICA.format(status="down", io="-1", more="master_link_down_since_seconds:7")).link
     assert down is not None
     assert (down.is_up, down.down_s, down.silent_s) == (False, 7.0, None)
-    never = parse_info(REPLICA.format(status="down", io="-1", more="master_link_down_since_seconds:-1")).link
-    assert never is not None
-    assert never.down_s is None
+    never_connected = parse_info(REPLICA.format(status="down", io="-1", more="master_link_down_since_seconds:-1")).link
+    assert never_connected is not None
+    assert never_connected.down_s is None
 
 
-def test_loading_has_its_time_left() -> None:
+def test_remaining_loading_time_is_parsed() -> None:
     facts = parse_info(MASTER.replace("loading:0", "loading:1\nloading_eta_seconds:9"))
     assert (facts.is_loading, facts.loading_left_s) == (True, 9.0)
 
 
 @pytest.mark.parametrize(("policy", "evicts"), [("allkeys-lru", True), ("volatile-lru", False), ("noeviction", False)])
-def test_only_a_cache_of_all_keys_makes_room(policy: str, evicts: bool) -> None:
+def test_only_an_allkeys_policy_counts_as_evicting(policy: str, evicts: bool) -> None:
     assert MemoryFacts(1, 1, policy).evicts is evicts
 
 
 @pytest.mark.parametrize("text", ["", "role:master", "role:sentinel\n", MASTER.replace("offset=90", "offset=x"), "a:b:c\nrole"])
-def test_what_is_no_info_is_an_error(text: str) -> None:
+def test_invalid_info_is_an_error(text: str) -> None:
     with pytest.raises((ValueError, KeyError)):
         parse_info(text)

@@ -17,12 +17,12 @@ from tests.servers.streams import serving
 
 
 @asynccontextmanager
-async def saying(answers: bytes) -> AsyncIterator[int]:
+async def replying(replies: bytes) -> AsyncIterator[int]:
     """Run a server that sends all of these replies to the first request."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(4096)
-        writer.write(answers)
+        writer.write(replies)
         await writer.drain()
         writer.close()
 
@@ -30,15 +30,15 @@ async def saying(answers: bytes) -> AsyncIterator[int]:
         yield port
 
 
-async def facts_in(answers: bytes) -> SentinelFacts:
-    async with saying(answers) as port, asyncio.timeout(60):
+async def facts_from(replies: bytes) -> SentinelFacts:
+    async with replying(replies) as port, asyncio.timeout(60):
         target = target_at("127.0.0.1", port, tls=False)
         async with connected(target, Login(), None, Progress(RunLog())) as session:
             return await read_facts(session, "mymaster")
 
 
 @pytest.mark.parametrize(
-    ("answers", "reason", "words"),
+    ("replies", "reason", "message"),
     [
         (
             b"*-1\r\n" + b"-ERR No such master with that name\r\n" * 2 + b"$0\r\n\r\n-ERR No such master\r\n",
@@ -51,7 +51,7 @@ async def facts_in(answers: bytes) -> SentinelFacts:
         (b"*-1\r\n", Reason.CLOSED, "closed the connection"),
     ],
 )
-async def test_what_is_no_good_answer(answers: bytes, reason: Reason, words: str) -> None:
+async def test_error_or_invalid_reply_has_its_reason_and_message(replies: bytes, reason: Reason, message: str) -> None:
     with pytest.raises(ProbeFailed) as caught:
-        await facts_in(answers)
-    assert (caught.value.failure.reason, words in caught.value.failure.sentence) == (reason, True), caught.value.failure
+        await facts_from(replies)
+    assert (caught.value.failure.reason, message in caught.value.failure.sentence) == (reason, True), caught.value.failure

@@ -13,39 +13,39 @@ HTTP = ("http://127.0.0.1:8500",)
 HTTPS = ("https://127.0.0.1:8501",)
 
 
-def write(file: Path, text: str) -> Path:
+def replace_file(file: Path, text: str) -> Path:
     """Replace the file atomically, as a tool that rotates secrets does."""
     (file.parent / "new").write_text(text, encoding="utf-8")
     os.replace(file.parent / "new", file)  # noqa: PTH105 - clearer than Path.replace here
     return file
 
 
-def test_a_token_that_is_written_down() -> None:
+def test_inline_token_is_used_and_hidden_from_repr() -> None:
     assert Access(ConsulConfig(HTTP)).token() is None
     assert Access(ConsulConfig(HTTP, token="abc")).token() == "abc"
     assert "abc" not in repr(ConsulConfig(HTTP, token="abc"))
 
 
 def test_a_token_file_is_read_again_when_it_changes(tmp_path: Path) -> None:
-    file = write(tmp_path / "token", "first\n")
+    file = replace_file(tmp_path / "token", "first\n")
     access = Access(ConsulConfig(HTTP, token_file=file))
     assert access.token() == "first"
-    write(file, "second\n")
+    replace_file(file, "second\n")
     assert access.token() == "second"
 
 
-def test_half_a_renewal_changes_nothing(tmp_path: Path) -> None:
-    file = write(tmp_path / "token", "first\n")
+def test_last_token_is_kept_while_the_file_is_missing_or_empty(tmp_path: Path) -> None:
+    file = replace_file(tmp_path / "token", "first\n")
     access = Access(ConsulConfig(HTTP, token_file=file))
     file.unlink()
     assert access.token() == "first"
-    write(file, "")
+    replace_file(file, "")
     assert access.token() == "first"
-    write(file, "second\n")
+    replace_file(file, "second\n")
     assert access.token() == "second"
 
 
-def test_a_token_file_that_is_not_there_at_the_start_is_a_mistake(tmp_path: Path) -> None:
+def test_missing_token_file_at_startup_is_a_configuration_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationError, match=f"cannot read {tmp_path}/token"):
         Access(ConsulConfig(HTTP, token_file=tmp_path / "token"))
 

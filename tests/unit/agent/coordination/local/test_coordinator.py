@@ -23,7 +23,7 @@ from tests.polling import eventually_async
 pytestmark = pytest.mark.slow
 
 
-async def begin_wait(coordinator: LocalCoordinator) -> asyncio.Task[Snapshot]:
+async def start_wait(coordinator: LocalCoordinator) -> asyncio.Task[Snapshot]:
     """Start a wait and return its task once it is blocked.
 
     There is only one reader thread, so the wait's first read has finished when the later reads return.
@@ -51,21 +51,21 @@ async def coordinator(path: Path) -> AsyncIterator[LocalCoordinator]:
     await coordinator.close()
 
 
-async def test_it_is_a_coordinator_and_says_what_it_does_not_survive(coordinator: LocalCoordinator) -> None:
+async def test_description_warns_that_the_store_does_not_survive_host_loss(coordinator: LocalCoordinator) -> None:
     contract: Coordinator = coordinator
     assert "does not survive the loss of the host" in contract.description
 
 
-async def test_the_identity_is_the_files_and_outlives_all_clients(coordinator: LocalCoordinator, path: Path) -> None:
+async def test_identity_is_stored_in_the_file_and_survives_reopening(coordinator: LocalCoordinator, path: Path) -> None:
     identity = await coordinator.identity()
     assert len(identity) == 32
     await coordinator.close()
-    again = await LocalCoordinator.open(path, SystemClock())
-    assert await again.identity() == identity
-    await again.close()
+    reopened = await LocalCoordinator.open(path, SystemClock())
+    assert await reopened.identity() == identity
+    await reopened.close()
 
 
-async def test_a_path_that_cannot_be_used_is_refused_in_one_sentence(tmp_path: Path) -> None:
+async def test_unusable_path_is_refused_with_a_clear_message(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(CoordinationRefused, match="cannot create"):
         await LocalCoordinator.open(tmp_path / "file" / "store.db", SystemClock())
@@ -74,7 +74,7 @@ async def test_a_path_that_cannot_be_used_is_refused_in_one_sentence(tmp_path: P
         await LocalCoordinator.open(tmp_path / "text", SystemClock())
 
 
-async def test_a_deadline_that_passes_before_the_turn_comes_means_nothing_is_ever_done(coordinator: LocalCoordinator, path: Path) -> None:
+async def test_transaction_that_times_out_in_the_queue_is_never_applied(coordinator: LocalCoordinator, path: Path) -> None:
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
         late = [asyncio.create_task(coordinator.transact(PUT, 0.1)) for _ in range(3)]
@@ -87,26 +87,26 @@ async def test_a_deadline_that_passes_before_the_turn_comes_means_nothing_is_eve
     assert set((await coordinator.read("", 5)).entries) == {"pg/else"}
 
 
-async def test_a_hung_store_does_not_stop_the_loop(coordinator: LocalCoordinator, path: Path) -> None:
+async def test_locked_store_does_not_block_the_event_loop(coordinator: LocalCoordinator, path: Path) -> None:
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
         task = asyncio.create_task(coordinator.transact(PUT, 2.0))
-        turns = 0
+        poll_count = 0
 
-        def note_turn() -> bool:
-            nonlocal turns
-            turns += 1
+        def count_poll() -> bool:
+            nonlocal poll_count
+            poll_count += 1
             return task.done()
 
-        await eventually_async(note_turn)
+        await eventually_async(count_poll)
         with pytest.raises(CoordinationError):
             await task
-    assert turns > 3, "the event loop was blocked while the store was locked"
+    assert poll_count > 3, "the event loop was blocked while the store was locked"
 
 
 @pytest.mark.parametrize("ticks", range(5))
-async def test_a_cancel_that_meets_a_ringing_bell_is_not_lost(coordinator: LocalCoordinator, ticks: int) -> None:
-    task = await begin_wait(coordinator)
+async def test_cancellation_that_races_with_a_wakeup_is_not_lost(coordinator: LocalCoordinator, ticks: int) -> None:
+    task = await start_wait(coordinator)
     next(iter(coordinator._watcher._waiters))[1].set()
     for _ in range(ticks):
         await asyncio.sleep(0)
@@ -116,8 +116,8 @@ async def test_a_cancel_that_meets_a_ringing_bell_is_not_lost(coordinator: Local
             await task
 
 
-async def test_a_wait_on_a_cancelled_task_leaves_no_bell(coordinator: LocalCoordinator) -> None:
-    task = await begin_wait(coordinator)
+async def test_cancelled_wait_removes_its_waiter(coordinator: LocalCoordinator) -> None:
+    task = await start_wait(coordinator)
     assert coordinator._watcher._waiters
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
@@ -126,15 +126,13 @@ async def test_a_wait_on_a_cancelled_task_leaves_no_bell(coordinator: LocalCoord
     assert not coordinator._watcher._has_waiters.is_set(), "the watcher polls although there are no waiters"
 
 
-async def test_a_change_right_after_a_look_is_not_missed(
-    coordinator: LocalCoordinator, path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_change_right_after_a_read_is_not_missed(coordinator: LocalCoordinator, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     writer = await LocalCoordinator.open(path, SystemClock())
     read = coordinator.read
     index = (await coordinator.read("pg/", 5)).index
 
-    async def read_then_change(folder: str, timeout_s: float) -> Snapshot:
-        snapshot = await read(folder, timeout_s)
+    async def read_then_change(prefix: str, timeout_s: float) -> Snapshot:
+        snapshot = await read(prefix, timeout_s)
         if not snapshot.entries:
             await writer.transact(PUT, 5)
             await next(iter(coordinator._watcher._waiters))[1].wait()
@@ -146,12 +144,12 @@ async def test_a_change_right_after_a_look_is_not_missed(
     await writer.close()
 
 
-@pytest.mark.parametrize("how", ["deleted", "replaced"])
-async def test_a_file_that_is_taken_away_is_an_error_for_every_call(coordinator: LocalCoordinator, path: Path, how: str) -> None:
+@pytest.mark.parametrize("removal", ["deleted", "replaced"])
+async def test_every_call_fails_after_the_file_is_deleted_or_replaced(coordinator: LocalCoordinator, path: Path, removal: str) -> None:
     session = await coordinator.open_session("one")
     await coordinator.wait("pg/", (await coordinator.read("pg/", 5)).index, 0.1)  # lets the watcher see all earlier changes
-    waiting = await begin_wait(coordinator)
-    if how == "deleted":
+    waiting = await start_wait(coordinator)
+    if removal == "deleted":
         path.unlink()
     else:
         create_if_absent(path.with_name("other.db"), "other", "draft")
@@ -175,15 +173,15 @@ async def test_a_file_that_is_taken_away_is_an_error_for_every_call(coordinator:
 async def test_a_wait_notices_a_session_whose_process_is_gone(coordinator: LocalCoordinator, path: Path) -> None:
     session = await coordinator.open_session("one")
     await coordinator.transact((Operation(Verb.LOCK, "pg/key", session=session, value=b"1"),), 5)
-    waiting = await begin_wait(coordinator)
+    waiting = await start_wait(coordinator)
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("UPDATE sessions SET started = 1")  # as if another process had reused the PID
     async with asyncio.timeout(60):
         assert (await waiting).entries["pg/key"].session is None
 
 
-async def test_closing_under_a_wait_ends_the_watching_thread(coordinator: LocalCoordinator) -> None:
-    waiting = await begin_wait(coordinator)
+async def test_close_during_a_wait_stops_the_watcher_thread(coordinator: LocalCoordinator) -> None:
+    waiting = await start_wait(coordinator)
     await coordinator.close()
     waiting.cancel()
     await asyncio.gather(waiting, return_exceptions=True)
@@ -191,7 +189,7 @@ async def test_closing_under_a_wait_ends_the_watching_thread(coordinator: LocalC
     assert not coordinator._watcher._thread.is_alive()
 
 
-async def test_a_disk_that_hangs_at_the_start_is_one_sentence(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_timeout_while_opening_gives_a_clear_error(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local, "DEFAULT_TIMEOUT_S", 0.0)
     with pytest.raises(CoordinationError, match="timed out after 0 s opening"):
         await LocalCoordinator.open(path, SystemClock())
@@ -199,13 +197,13 @@ async def test_a_disk_that_hangs_at_the_start_is_one_sentence(path: Path, monkey
 
 async def test_a_wait_wakes_when_another_process_writes(coordinator: LocalCoordinator, path: Path) -> None:
     writer = await LocalCoordinator.open(path, SystemClock())
-    waiting = await begin_wait(coordinator)
+    waiting = await start_wait(coordinator)
     await writer.transact((Operation(Verb.SET, "pg/key", value=b"1"),), 5)
     assert (await waiting).entries["pg/key"].value == b"1"
     await writer.close()
 
 
-async def test_an_idle_wait_is_no_busy_loop(coordinator: LocalCoordinator) -> None:
+async def test_idle_wait_uses_almost_no_cpu(coordinator: LocalCoordinator) -> None:
     index = (await coordinator.read("pg/", 5)).index
     before = time.process_time()
     started = time.monotonic()
@@ -213,20 +211,20 @@ async def test_an_idle_wait_is_no_busy_loop(coordinator: LocalCoordinator) -> No
     assert (time.process_time() - before) / (time.monotonic() - started) < 0.05
 
 
-async def test_session_names_are_bounded(coordinator: LocalCoordinator) -> None:
+async def test_empty_or_overlong_session_name_is_refused(coordinator: LocalCoordinator) -> None:
     for name in ("", "x" * 201):
         with pytest.raises(CoordinationRefused, match="1 to 200"):
             await coordinator.open_session(name)
 
 
-async def test_a_closed_client_says_so_and_may_be_closed_twice(coordinator: LocalCoordinator) -> None:
+async def test_close_is_idempotent_and_later_calls_are_refused(coordinator: LocalCoordinator) -> None:
     await coordinator.close()
     await coordinator.close()
     with pytest.raises(CoordinationRefused, match="closed"):
         await coordinator.read("pg/", 5)
 
 
-async def test_closing_gives_all_descriptors_back(path: Path) -> None:
+async def test_close_releases_all_file_descriptors(path: Path) -> None:
     before = len(list(DESCRIPTORS.iterdir()))
     coordinator = await LocalCoordinator.open(path, SystemClock())
     await coordinator.transact(PUT, 5)

@@ -20,35 +20,35 @@ def path(tmp_path: Path) -> Path:
     return path
 
 
-def identity(path: Path) -> str:
+def read_identity(path: Path) -> str:
     with closing(connect(path, 5)) as db:
         return str(db.execute("SELECT identity FROM store").fetchone()[0])
 
 
-def test_a_store_is_made_once_for_this_user_only_and_leaves_no_draft(path: Path) -> None:
+def test_store_is_created_once_with_mode_0600_and_leaves_no_temporary_file(path: Path) -> None:
     create_if_absent(path, "another", "draft")
-    assert identity(path) == "identity"
+    assert read_identity(path) == "identity"
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert [file.name for file in path.parent.iterdir()] == ["store.db"]
 
 
-def test_of_many_who_make_it_at_once_all_find_one_store(tmp_path: Path) -> None:
+def test_concurrent_creators_all_see_the_same_store(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
-    seen = []
-    start = threading.Barrier(8)
+    identities = []
+    barrier = threading.Barrier(8)
 
-    def make(number: int) -> None:
-        start.wait()
+    def create(number: int) -> None:
+        barrier.wait()
         create_if_absent(path, f"identity-{number}", f"draft-{number}")
-        seen.append(identity(path))
+        identities.append(read_identity(path))
 
-    threads = [threading.Thread(target=make, args=(number,)) for number in range(8)]
+    threads = [threading.Thread(target=create, args=(number,)) for number in range(8)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
-    assert len(seen) == 8
-    assert len(set(seen)) == 1
+    assert len(identities) == 8
+    assert len(set(identities)) == 1
 
 
 def test_wal_and_full_fsync_are_on(path: Path) -> None:
@@ -64,12 +64,12 @@ def test_a_missing_directory_is_created_for_this_user_only(tmp_path: Path) -> No
     assert path.parent.stat().st_mode & 0o777 == 0o700
 
 
-def test_a_folder_that_takes_no_files_is_one_sentence() -> None:
+def test_unwritable_directory_gives_a_clear_error() -> None:
     with pytest.raises(CoordinationRefused, match=r"cannot create"):
         create_if_absent(Path("/proc/store.db"), "identity", "draft")
 
 
-def test_a_full_disk_is_one_sentence_and_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_gives_a_clear_error_and_leaves_no_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_file, "SCHEMA", "PRAGMA max_page_count = 2;" + local_file.SCHEMA)
     with pytest.raises(CoordinationRefused, match=r"the disk .*store\.db is full"):
         create_if_absent(tmp_path / "store.db", "identity", "draft")
@@ -77,7 +77,7 @@ def test_a_full_disk_is_one_sentence_and_leaves_nothing(tmp_path: Path, monkeypa
 
 
 @pytest.mark.parametrize("content", [b"", b"x" * 5000, b"SQLite format 3\0" + b"\xff" * 5000], ids=["empty", "text", "damaged"])
-def test_a_file_that_is_no_store_is_refused_and_left_alone(tmp_path: Path, content: bytes) -> None:
+def test_file_that_is_not_a_store_is_refused_and_left_unchanged(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "store.db"
     path.write_bytes(content)
     create_if_absent(path, "identity", "draft")
@@ -86,7 +86,7 @@ def test_a_file_that_is_no_store_is_refused_and_left_alone(tmp_path: Path, conte
     assert path.read_bytes() == content
 
 
-def test_the_database_of_another_program_is_refused_and_left_alone(tmp_path: Path) -> None:
+def test_database_of_another_program_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "other.db"
     with closing(sqlite3.connect(path)) as db:
         db.execute("CREATE TABLE theirs (one)")
@@ -94,7 +94,7 @@ def test_the_database_of_another_program_is_refused_and_left_alone(tmp_path: Pat
         connect(path, 5)
 
 
-def test_a_store_that_is_gone_is_not_made_by_connecting(tmp_path: Path) -> None:
+def test_connecting_does_not_create_a_missing_store(tmp_path: Path) -> None:
     with pytest.raises(CoordinationRefused, match="cannot open"):
         connect(tmp_path / "store.db", 5)
     assert [file.name for file in tmp_path.iterdir()] == []
@@ -111,7 +111,7 @@ def test_a_store_that_is_gone_is_not_made_by_connecting(tmp_path: Path) -> None:
         (sqlite3.SQLITE_ERROR, "/x: boom"),
     ],
 )
-def test_each_error_of_sqlite_has_its_sentence(code: int, expected: str) -> None:
+def test_each_sqlite_error_has_its_own_message(code: int, expected: str) -> None:
     error = sqlite3.OperationalError("boom")
     error.sqlite_errorcode = code
     assert expected in describe_error(error, Path("/x"))
@@ -120,7 +120,7 @@ def test_each_error_of_sqlite_has_its_sentence(code: int, expected: str) -> None
 # ---------------------------------------------------------------------------------------------------- network file systems
 
 
-def test_a_disk_of_this_host_is_accepted(tmp_path: Path) -> None:
+def test_local_disk_is_accepted(tmp_path: Path) -> None:
     require_local_disk(tmp_path)
     assert file_system_type(Path("/proc")) == 0x9FA0
     with pytest.raises(FileNotFoundError):
@@ -135,7 +135,7 @@ def test_a_network_file_system_is_refused_by_name(tmp_path: Path, monkeypatch: p
     assert [file.name for file in tmp_path.iterdir()] == []
 
 
-def test_a_file_system_is_told_by_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_system_type_is_read_from_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(local_file.NETWORK_FILE_SYSTEMS, 0x9FA0, "procfs")
     with pytest.raises(CoordinationRefused, match=r"\(procfs\)"):
         require_local_disk(Path("/proc"))
@@ -144,12 +144,12 @@ def test_a_file_system_is_told_by_the_kernel(monkeypatch: pytest.MonkeyPatch) ->
 # ---------------------------------------------------------------------------------------------------- FileGuard
 
 
-def test_the_guard_is_quiet_while_the_files_are_the_same(path: Path) -> None:
+def test_guard_passes_while_the_files_are_not_replaced(path: Path) -> None:
     with closing(connect(path, 5)) as db:
         guard = FileGuard.of(path)
         db.execute("UPDATE store SET idx = idx + 1")
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
-        identity(path)
+        read_identity(path)
         guard.check()
 
 

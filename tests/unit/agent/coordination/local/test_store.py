@@ -32,21 +32,21 @@ def store(path: Path) -> Iterator[Store]:
         yield store
 
 
-def claim() -> None:
+def allow_commit() -> None:
     """Allow the commit, as if the caller were still waiting."""
 
 
 def put(store: Store, key: str, value: bytes = b"v") -> int:
-    outcome = store.transact((Operation(Verb.SET, key, value=value),), 5, claim)
+    outcome = store.transact((Operation(Verb.SET, key, value=value),), 5, allow_commit)
     assert isinstance(outcome, Committed)
     return outcome.index
 
 
-def test_an_index_of_0_differs_from_that_of_any_folder(store: Store) -> None:
+def test_index_of_an_empty_prefix_is_greater_than_zero(store: Store) -> None:
     assert store.read("pg/").index > 0
 
 
-def test_a_change_that_nobody_waits_for_is_not_made(store: Store) -> None:
+def test_withdrawn_change_is_not_committed(store: Store) -> None:
     def withdrawn() -> None:
         raise Withdrawn
 
@@ -60,17 +60,17 @@ def test_a_change_that_nobody_waits_for_is_not_made(store: Store) -> None:
     assert put(store, "pg/key") > before.index
 
 
-def test_a_store_that_is_locked_for_too_long_changed_nothing(store: Store, path: Path) -> None:
+def test_lock_timeout_changes_nothing(store: Store, path: Path) -> None:
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
         with pytest.raises(CoordinationError, match=r"another process to unlock .* nothing was changed") as error:
-            store.transact((Operation(Verb.SET, "pg/key", value=b"1"),), 0.05, claim)
+            store.transact((Operation(Verb.SET, "pg/key", value=b"1"),), 0.05, allow_commit)
         assert not isinstance(error.value, CoordinationRefused)
         assert store.read("pg/").entries == {}, "reading never waits for a writer"
     put(store, "pg/key")
 
 
-def test_a_full_disk_changes_nothing_and_says_so(store: Store) -> None:
+def test_full_disk_is_reported_and_changes_nothing(store: Store) -> None:
     store._db.execute("PRAGMA max_page_count = 12")
     with pytest.raises(CoordinationRefused, match=r"the disk .* is full; nothing was changed"):
         put(store, "pg/large", b"x" * 100_000)
@@ -83,7 +83,7 @@ def read_all(path: Path) -> None:
         store.read("")
 
 
-def test_a_damaged_file_is_one_sentence(path: Path) -> None:
+def test_corrupt_file_gives_a_clear_error(path: Path) -> None:
     with closing(Store(path, 5)) as store:
         for number in range(50):
             put(store, f"pg/{number}", b"x" * 4000)
@@ -108,70 +108,70 @@ def test_a_disk_that_fails_at_commit_leaves_the_outcome_unknown(store: Store, pa
     put(store, "pg/other")
 
 
-def test_a_store_that_cannot_be_read_is_one_sentence(path: Path) -> None:
-    with closing(Store(path, 5)) as keeper:
-        store = Store(path, 5, keeper.guard)
+def test_read_error_names_the_store_file(path: Path) -> None:
+    with closing(Store(path, 5)) as open_store:
+        store = Store(path, 5, open_store.guard)
         store.close()
         for call in (store.version, store.identity, store.has_dead_sessions):
             with pytest.raises(CoordinationError, match=r"store\.db: "):
                 call()
 
 
-def test_folder_indexes_count_deletions_and_stay_with_their_folder(store: Store) -> None:
+def test_deletion_advances_only_the_index_of_its_own_prefix(store: Store) -> None:
     put(store, "a/key")
     index = put(store, "b/key")
     assert store.read("b/").index == index
     assert store.read("a/").index < index
-    store.transact((Operation(Verb.DELETE_CAS, "b/key", index=index),), 5, claim)
+    store.transact((Operation(Verb.DELETE_CAS, "b/key", index=index),), 5, allow_commit)
     assert store.read("b/").index > index
     assert store.read("a/").index < index
 
 
-def test_remembered_deletions_are_bounded_and_no_folder_goes_back(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tombstones_are_bounded_and_no_prefix_index_decreases(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_store, "MAX_TOMBSTONES", 10)
-    seen: dict[str, int] = {}
-    for folder in (f"f{number}/" for number in range(25)):
-        index = put(store, f"{folder}key")
-        store.transact((Operation(Verb.DELETE_CAS, f"{folder}key", index=index),), 5, claim)
-        seen[folder] = store.read(folder).index
-        assert seen[folder] > index
+    indexes: dict[str, int] = {}
+    for prefix in (f"f{number}/" for number in range(25)):
+        index = put(store, f"{prefix}key")
+        store.transact((Operation(Verb.DELETE_CAS, f"{prefix}key", index=index),), 5, allow_commit)
+        indexes[prefix] = store.read(prefix).index
+        assert indexes[prefix] > index
         assert store._db.execute("SELECT count(*) FROM tombstones").fetchone()[0] <= 10
-        assert all(store.read(earlier).index >= before for earlier, before in seen.items())
+        assert all(store.read(earlier).index >= before for earlier, before in indexes.items())
 
 
-def test_a_key_made_anew_needs_no_tombstone(store: Store) -> None:
+def test_recreating_a_key_removes_its_tombstone(store: Store) -> None:
     index = put(store, "pg/key")
-    store.transact((Operation(Verb.DELETE_CAS, "pg/key", index=index),), 5, claim)
+    store.transact((Operation(Verb.DELETE_CAS, "pg/key", index=index),), 5, allow_commit)
     put(store, "pg/key")
     assert store._db.execute("SELECT count(*) FROM tombstones").fetchone()[0] == 0
 
 
-def test_deleting_what_is_not_there_succeeds_as_in_consul(store: Store) -> None:
-    assert isinstance(store.transact((Operation(Verb.DELETE_CAS, "pg/key", index=7),), 5, claim), Committed)
+def test_deleting_a_missing_key_succeeds_as_in_consul(store: Store) -> None:
+    assert isinstance(store.transact((Operation(Verb.DELETE_CAS, "pg/key", index=7),), 5, allow_commit), Committed)
 
 
 def test_sessions_are_bounded(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_store, "MAX_SESSIONS", 2)
-    store.open_session("1", "name", 5, claim)
-    store.open_session("2", "name", 5, claim)
+    store.open_session("1", "name", 5, allow_commit)
+    store.open_session("2", "name", 5, allow_commit)
     with pytest.raises(CoordinationRefused, match="has 2 sessions"):
-        store.open_session("3", "name", 5, claim)
-    store.close_session("1", 5, claim)
-    store.open_session("3", "name", 5, claim)
+        store.open_session("3", "name", 5, allow_commit)
+    store.close_session("1", 5, allow_commit)
+    store.open_session("3", "name", 5, allow_commit)
 
 
-def kill(store: Store, session: str) -> None:
+def mark_process_dead(store: Store, session: str) -> None:
     """Make the session's process appear dead by changing its start time, as if its PID had been reused."""
     store._db.execute("UPDATE sessions SET started = 1 WHERE id = ?", (session,))
 
 
-def test_a_refused_transaction_still_releases_the_locks_of_the_dead(store: Store) -> None:
-    store.open_session("dead", "name", 5, claim)
-    store.transact((Operation(Verb.LOCK, "pg/key", session="dead", value=b"1"),), 5, claim)
+def test_refused_transaction_still_releases_the_locks_of_dead_sessions(store: Store) -> None:
+    store.open_session("dead", "name", 5, allow_commit)
+    store.transact((Operation(Verb.LOCK, "pg/key", session="dead", value=b"1"),), 5, allow_commit)
     locked = store.read("pg/key").entries["pg/key"]
-    kill(store, "dead")
+    mark_process_dead(store, "dead")
     assert store.has_dead_sessions()
-    refused = store.transact((Operation(Verb.CHECK_INDEX, "pg/key", index=locked.index),), 5, claim)
+    refused = store.transact((Operation(Verb.CHECK_INDEX, "pg/key", index=locked.index),), 5, allow_commit)
     assert isinstance(refused, Refused)
     released = store.read("pg/key").entries["pg/key"]
     assert (released.session, released.value) == (None, b"1")
@@ -179,48 +179,48 @@ def test_a_refused_transaction_still_releases_the_locks_of_the_dead(store: Store
     assert not store.has_dead_sessions()
 
 
-def test_a_refused_transaction_leaves_nothing_behind_when_a_dead_session_is_released_with_it(store: Store) -> None:
-    store.open_session("dead", "name", 5, claim)
-    kill(store, "dead")
+def test_refused_transaction_writes_nothing_even_if_it_releases_a_dead_session(store: Store) -> None:
+    store.open_session("dead", "name", 5, allow_commit)
+    mark_process_dead(store, "dead")
     write = Operation(Verb.SET, "pg/key", value=b"1")
     fail = Operation(Verb.CHECK_INDEX, "pg/absent", index=1)
-    assert isinstance(store.transact((write, fail), 5, claim), Refused)
+    assert isinstance(store.transact((write, fail), 5, allow_commit), Refused)
     assert not store.has_dead_sessions()
     assert store.read("").entries == {}
 
 
-def test_a_change_holds_the_write_lock_from_its_first_reading_on(store: Store, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    store.open_session("alive", "name", 5, claim)
-    looked: list[bool] = []
+def test_transaction_holds_the_write_lock_from_its_first_read(store: Store, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store.open_session("alive", "name", 5, allow_commit)
+    lock_checks: list[bool] = []
 
-    def look(*_: object) -> bool:
+    def assert_locked(*_: object) -> bool:
         with (
             closing(sqlite3.connect(path, isolation_level=None, timeout=0)) as other,
             pytest.raises(sqlite3.OperationalError, match="locked"),
         ):
             other.execute("BEGIN IMMEDIATE")
-        looked.append(True)
+        lock_checks.append(True)
         return False
 
-    monkeypatch.setattr(local_store, "has_exited", look)
+    monkeypatch.setattr(local_store, "has_exited", assert_locked)
     put(store, "pg/key")
-    assert looked
+    assert lock_checks
 
 
-def test_a_sweep_moves_no_index_when_nobody_died(store: Store) -> None:
-    store.open_session("alive", "name", 5, claim)
+def test_sweep_without_dead_sessions_changes_no_index(store: Store) -> None:
+    store.open_session("alive", "name", 5, allow_commit)
     before = store.read("")
-    store.sweep(5, claim)
+    store.sweep(5, allow_commit)
     assert store.read("") == before
 
 
-def test_a_sweep_releases_each_key_of_the_dead(store: Store) -> None:
-    store.open_session("dead", "name", 5, claim)
+def test_sweep_releases_every_key_of_a_dead_session(store: Store) -> None:
+    store.open_session("dead", "name", 5, allow_commit)
     for key in ("pg/one", "pg/two"):
-        store.transact((Operation(Verb.LOCK, key, session="dead", value=b"1"),), 5, claim)
-    kill(store, "dead")
+        store.transact((Operation(Verb.LOCK, key, session="dead", value=b"1"),), 5, allow_commit)
+    mark_process_dead(store, "dead")
     before = store.read("pg/").index
-    store.sweep(5, claim)
+    store.sweep(5, allow_commit)
     after = store.read("pg/")
     assert {entry.session for entry in after.entries.values()} == {None}
     assert {entry.index for entry in after.entries.values()} == {after.index}

@@ -5,7 +5,7 @@ import pytest
 from agent.engines.postgres.backups import missing_settings
 
 COMMAND = "pgbackrest '--config=/a b' --stanza=main archive-push %p"
-RIGHT = {"archive_mode": "on", "archive_command": COMMAND, "archive_timeout": "60", "wal_keep_size": "1024"}
+CORRECT_SETTINGS = {"archive_mode": "on", "archive_command": COMMAND, "archive_timeout": "60", "wal_keep_size": "1024"}
 COMMAND_LINE = "archive_command = 'pgbackrest ''--config=/a b'' --stanza=main archive-push %p'"
 
 
@@ -21,5 +21,5 @@ COMMAND_LINE = "archive_command = 'pgbackrest ''--config=/a b'' --stanza=main ar
         ({}, 30, ["archive_timeout = 15"]),
     ],
 )
-def test_the_lines_that_postgresql_conf_needs(settings, rpo_s, lines):
-    assert [" = ".join(setting) for setting in missing_settings(RIGHT | settings, COMMAND, "main", rpo_s)] == lines
+def test_missing_settings_lists_the_lines_to_add_to_postgresql_conf(settings, rpo_s, lines):
+    assert [" = ".join(setting) for setting in missing_settings(CORRECT_SETTINGS | settings, COMMAND, "main", rpo_s)] == lines

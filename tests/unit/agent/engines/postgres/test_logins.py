@@ -7,18 +7,18 @@ from tests.servers.misbehaving import hung
 from tests.unit.actions.examples import instance
 
 
-def test_a_follower_needs_replication_and_its_rewind_role_at_each_other_member() -> None:
-    own = instance(replication=Login("replicator", "hunter2"), rewind=Login("rewinder"))
-    doors = list(standby_logins(own, {"n2": Upstream("n2", "192.0.2.12", 5433), "n3": Upstream("n3", "192.0.2.13", 5433)}))
-    assert [(one.member, one.user, one.purpose) for one in doors] == [
+def test_standby_needs_a_replication_and_a_rewind_login_at_each_other_member() -> None:
+    local_instance = instance(replication=Login("replicator", "hunter2"), rewind=Login("rewinder"))
+    logins = list(standby_logins(local_instance, {"n2": Upstream("n2", "192.0.2.12", 5433), "n3": Upstream("n3", "192.0.2.13", 5433)}))
+    assert [(login.member, login.user, login.purpose) for login in logins] == [
         *(("n2", "replicator", "replication"), ("n2", "rewinder", "pg_rewind")),
         *(("n3", "replicator", "replication"), ("n3", "rewinder", "pg_rewind")),
     ]
-    assert conninfo_to_dict(doors[0].target.conninfo)["replication"] == "true"
-    assert "hunter2" not in repr(doors)
+    assert conninfo_to_dict(logins[0].target.conninfo)["replication"] == "true"
+    assert "hunter2" not in repr(logins)
 
 
-async def test_who_is_not_there_or_says_nothing_refuses_nobody() -> None:
+async def test_unreachable_or_hanging_server_is_not_reported_as_rejecting_the_login() -> None:
     assert await login_rejection(login_target("n2", Login("r"), "replication", "host=127.0.0.1 port=1 user=r")) == ""
     async with hung() as port:
         assert await login_rejection(login_target("n2", Login("r"), "replication", f"host=127.0.0.1 port={port} user=r")) == ""

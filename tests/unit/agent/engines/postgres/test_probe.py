@@ -11,7 +11,7 @@ from agent.configuration.loader import parse
 from agent.engines.postgres.probe import PostgresProbe
 from agent.toolkit.errors import ConfigurationError
 
-TEXT = """\
+CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: /var/lib/q.sqlite}}}}
 nodes:
   pg1: {{api: 127.0.0.1:8481}}
@@ -30,21 +30,21 @@ groups:
 
 
 @pytest.fixture
-def silent() -> Iterator[socket.socket]:
+def silent_listener() -> Iterator[socket.socket]:
     """Yield a socket that accepts connections but never responds."""
     listener = socket.create_server(("127.0.0.1", 0))
     yield listener
     listener.close()
 
 
-def probe_of(tmp_path: Path, port: int) -> PostgresProbe:
+def make_probe(tmp_path: Path, port: int) -> PostgresProbe:
     file = tmp_path / "password"
     file.write_text("pw'\\ with = all\n")
-    return PostgresProbe(parse(TEXT.format(port=port, file=file), "f", {}), "pg-main")
+    return PostgresProbe(parse(CONFIG_TEMPLATE.format(port=port, file=file), "f", {}), "pg-main")
 
 
-def test_each_member_is_asked_where_the_nodes_reach_it(tmp_path: Path) -> None:
-    probe = probe_of(tmp_path, 5433)
+def test_probe_targets_each_members_address_with_the_current_monitor_credentials(tmp_path: Path) -> None:
+    probe = make_probe(tmp_path, 5433)
     targets = {name: probe.target(name) for name in ("pg1", "pg2")}
     assert {name: (target.host, target.port) for name, target in targets.items()} == {"pg1": ("127.0.0.1", 5433), "pg2": ("::1", 5434)}
     password = targets["pg1"].password
@@ -58,29 +58,29 @@ def test_each_member_is_asked_where_the_nodes_reach_it(tmp_path: Path) -> None:
     assert renewed.get_secret_value() == "renewed"
 
 
-async def test_a_port_that_refuses_takes_no_writes(tmp_path: Path) -> None:
+async def test_server_that_refuses_connections_is_not_writable(tmp_path: Path) -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         port = unused.getsockname()[1]
-    writable, sentence = await probe_of(tmp_path, port).probe_writable("pg1", 5.0)
+    writable, sentence = await make_probe(tmp_path, port).probe_writable("pg1", 5.0)
     assert (writable, sentence) == (False, f"Postgres at 127.0.0.1:{port} refuses connections")
 
 
-async def test_a_silent_one_ends_in_time(tmp_path: Path, silent: socket.socket) -> None:
+async def test_unresponsive_server_times_out_and_is_not_writable(tmp_path: Path, silent_listener: socket.socket) -> None:
     async with asyncio.timeout(60):
-        writable, sentence = await probe_of(tmp_path, silent.getsockname()[1]).probe_writable("pg1", 0.1)
+        writable, sentence = await make_probe(tmp_path, silent_listener.getsockname()[1]).probe_writable("pg1", 0.1)
     assert writable is False
     assert sentence
 
 
-async def test_of_a_member_that_this_file_does_not_name_nobody_can_tell(tmp_path: Path) -> None:
+async def test_writability_of_an_unconfigured_member_is_unknown(tmp_path: Path) -> None:
     """The holder's name comes from the lease, and this node's configuration file may be out of date."""
-    writable, sentence = await probe_of(tmp_path, 5433).probe_writable("pg9", 1.0)
+    writable, sentence = await make_probe(tmp_path, 5433).probe_writable("pg9", 1.0)
     assert (writable, sentence) == (None, "pg9 is not a member of group pg-main in this node's configuration")
 
 
-def test_a_password_that_cannot_be_read_is_one_line(tmp_path: Path) -> None:
-    text = TEXT.format(port=5433, file=tmp_path / "none")
+def test_unreadable_password_file_gives_one_configuration_error(tmp_path: Path) -> None:
+    text = CONFIG_TEMPLATE.format(port=5433, file=tmp_path / "none")
     with pytest.raises(ConfigurationError) as caught:
         PostgresProbe(parse(text, "f", {}), "pg-main")
     assert caught.value.problems == (f"cannot read {tmp_path}/none: No such file or directory",)

@@ -23,7 +23,7 @@ from checks.network import ProbeFailed, Reason
 from checks.postgres.client import Connection
 from checks.postgres.facts import PostgresFacts, ReceiverFacts, ReplicaFacts
 from tests.unit.actions.examples import instance
-from tests.unit.agent.reporting.samples import StillClock
+from tests.unit.agent.reporting.samples import ManualClock
 
 FACTS = PostgresFacts(
     server_version=160000,
@@ -45,34 +45,34 @@ OFFLINE = OfflineStatus(Position(2, 480), (Branch(1, 90),), "7")
 
 
 @dataclass
-class Server:
+class FakeServer:
     """Fakes what the reader observes: a data directory, a postmaster process, and the server's replies."""
 
     data_dir: Path
     answer: PostgresFacts | Exception = FACTS
-    oldest_s: float | None = None
+    oldest_process_age_s: float | None = None
     offline: OfflineStatus = OFFLINE
-    offline_asked: int = 0
+    offline_reads: int = 0
     newest_timeline: int = 0
-    is_ours: bool | None = True
+    is_started_by_agent: bool | None = True
     settings: dict[str, int] = field(default_factory=lambda: {"max_connections": 100, "max_wal_senders": 10})
-    found: str = ""
-    ends_first: bool = False
+    warning: str = ""
+    drops_next_connection: bool = False
     process: subprocess.Popen[bytes] | None = None
-    clock: StillClock = field(default_factory=StillClock)
+    clock: ManualClock = field(default_factory=ManualClock)
     reader: PostgresReader = field(init=False)
 
     def __post_init__(self) -> None:
         upstreams = {name: Upstream(name, "127.0.0.1", 5433 if name == "pg2" else 1) for name in ("pg2", "pg3", "pg4")}
-        self.reader = PostgresReader(instance(node="pg1", data_dir=self.data_dir), upstreams, lambda _: self.found, self.clock)
+        self.reader = PostgresReader(instance(node="pg1", data_dir=self.data_dir), upstreams, lambda _: self.warning, self.clock)
         for name in ("_connect", "_minimum_settings", "_read_files"):
             setattr(self.reader, name, getattr(self, name))
-        self.reader._oldest_process_age_s = lambda: self.oldest_s
+        self.reader._oldest_process_age_s = lambda: self.oldest_process_age_s
         self.reader._history = lambda t: (Branch(t - 1, 90),)
 
     async def _connect(self) -> Connection:
-        if self.ends_first:
-            self.ends_first = False
+        if self.drops_next_connection:
+            self.drops_next_connection = False
             raise ProbeFailed(Reason.CLOSED, "it was idle for too long")
         if isinstance(self.answer, ProbeFailed):
             raise self.answer
@@ -84,10 +84,10 @@ class Server:
         return {"max_connections": 100, "max_wal_senders": 10}
 
     async def _read_files(self) -> OfflineStatus:
-        self.offline_asked += 1
+        self.offline_reads += 1
         return self.offline
 
-    def run(self) -> int:
+    def start(self) -> int:
         """Start a process in the data directory, record it in postmaster.pid, and return its PID."""
         self.stop()
         self.process = subprocess.Popen(["/bin/sleep", "60"], cwd=self.data_dir)
@@ -101,44 +101,44 @@ class Server:
 
 
 @pytest.fixture
-def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
+def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeServer]:
     (tmp_path / "PG_VERSION").write_text("16\n")
-    one = Server(tmp_path)
+    fake_server = FakeServer(tmp_path)
 
     async def read_facts(connection: Any, _timeout_s: float) -> PostgresFacts:
         assert isinstance(connection.answer, PostgresFacts)
         return connection.answer
 
-    async def read_numbers(connection: Any, names: tuple[str, ...], _timeout_s: float) -> dict[str, int]:
+    async def read_integer_settings(connection: Any, names: tuple[str, ...], _timeout_s: float) -> dict[str, int]:
         return {name: connection.settings[name] for name in names}
 
     monkeypatch.setattr(postgres_reader, "read_facts", read_facts)
-    monkeypatch.setattr(postgres_reader, "read_integer_settings", read_numbers)
-    monkeypatch.setattr(postgres_reader, "reachable_timeline", lambda _, timeline, _lsn: max(timeline, one.newest_timeline))
-    monkeypatch.setattr(postgres_reader, "was_started_with", lambda *_: one.is_ours)
-    yield one
-    one.stop()
+    monkeypatch.setattr(postgres_reader, "read_integer_settings", read_integer_settings)
+    monkeypatch.setattr(postgres_reader, "reachable_timeline", lambda _, timeline, _lsn: max(timeline, fake_server.newest_timeline))
+    monkeypatch.setattr(postgres_reader, "was_started_with", lambda *_: fake_server.is_started_by_agent)
+    yield fake_server
+    fake_server.stop()
 
 
 # ---------------------------------------------------------------------------------------------------- finding the postmaster
 
 
-async def test_the_postmaster_is_who_the_lock_file_names_and_stands_there(server: Server, tmp_path: Path) -> None:
+async def test_main_pid_is_the_process_in_the_pid_file_if_it_runs_in_the_data_directory(server: FakeServer, tmp_path: Path) -> None:
     assert server.reader.main_pid() is None
-    pid = server.run()
+    pid = server.start()
     assert server.reader.main_pid() == pid
     (tmp_path / "postmaster.pid").write_text(f"{os.getpid()}\n")
     assert server.reader.main_pid() is None, "a process in another directory has reused the PID"
 
 
 @pytest.mark.parametrize("content", ["", "\n", "none\n", "-7\n", "999999999\n", "\udcff"])
-async def test_a_lock_file_that_names_nobody(server: Server, tmp_path: Path, content: str) -> None:
+async def test_invalid_pid_file_gives_no_main_pid(server: FakeServer, tmp_path: Path, content: str) -> None:
     (tmp_path / "postmaster.pid").write_text(content, errors="surrogateescape")
     assert server.reader.main_pid() is None
 
 
-def test_a_dead_postmaster_that_nobody_has_reaped_is_none(server: Server) -> None:
-    server.run()
+def test_zombie_postmaster_gives_no_main_pid(server: FakeServer) -> None:
+    server.start()
     assert server.process is not None
     server.process.kill()
     os.waitid(os.P_PID, server.process.pid, os.WEXITED | os.WNOWAIT)
@@ -148,60 +148,62 @@ def test_a_dead_postmaster_that_nobody_has_reaped_is_none(server: Server) -> Non
 # ---------------------------------------------------------------------------------------------------- stopped
 
 
-async def test_a_stopped_server_is_read_from_its_files_once(server: Server, tmp_path: Path) -> None:
+async def test_a_stopped_server_is_read_from_its_files_once(server: FakeServer, tmp_path: Path) -> None:
     for _ in range(2):
-        seen = await server.reader.read(1.0)
-        assert (seen.state, seen.position, seen.history, seen.system_identifier) == (ServiceState.DOWN, *vars_of(OFFLINE))
-        assert (seen.sealed, seen.initialised) == (False, True)
-    assert server.offline_asked == 1
+        status = await server.reader.read(1.0)
+        assert (status.state, status.position, status.history, status.system_identifier) == (ServiceState.DOWN, *offline_fields(OFFLINE))
+        assert (status.sealed, status.initialised) == (False, True)
+    assert server.offline_reads == 1
     (tmp_path / "standby.signal").touch()
     assert (await server.reader.read(1.0)).sealed
-    server.run()
+    server.start()
     await server.reader.read(1.0)
     server.stop()
     await server.reader.read(1.0)
-    assert server.offline_asked == 2, "the server ran in between"
+    assert server.offline_reads == 2, "the server ran in between"
 
 
-async def test_data_that_a_rewind_left_half_done_is_none(server: Server) -> None:
+async def test_data_directory_of_an_interrupted_rewind_counts_as_uninitialised(server: FakeServer) -> None:
     """Regression test: after an agent died at the end of a rewind, its member stayed down, because nothing triggered a new base backup."""
     server.offline = OfflineStatus(None, (), None, initialised=False)
-    seen = await server.reader.read(1.0)
-    assert (seen.state, seen.initialised, seen.position) == (ServiceState.DOWN, False, None)
+    status = await server.reader.read(1.0)
+    assert (status.state, status.initialised, status.position) == (ServiceState.DOWN, False, None)
 
 
-def vars_of(offline: OfflineStatus) -> tuple[object, ...]:
+def offline_fields(offline: OfflineStatus) -> tuple[object, ...]:
     return offline.position, offline.history, offline.system_identifier
 
 
-async def test_files_that_could_not_be_read_are_asked_again(server: Server) -> None:
+async def test_unreadable_files_are_read_again_on_the_next_poll(server: FakeServer) -> None:
     server.offline = OfflineStatus(None, (), None)
     assert (await server.reader.read(1.0)).position is None
     server.offline = OFFLINE
     assert (await server.reader.read(1.0)).position == OFFLINE.position
 
 
-async def test_an_empty_folder_holds_no_data(server: Server, tmp_path: Path) -> None:
+async def test_empty_data_directory_is_uninitialised(server: FakeServer, tmp_path: Path) -> None:
     (tmp_path / "PG_VERSION").unlink()
-    seen = await server.reader.read(1.0)
-    assert (seen.state, seen.initialised, seen.sentence) == (ServiceState.DOWN, False, "the data directory is not initialised")
-    assert server.offline_asked == 0
+    status = await server.reader.read(1.0)
+    assert (status.state, status.initialised, status.sentence) == (ServiceState.DOWN, False, "the data directory is not initialised")
+    assert server.offline_reads == 0
 
 
-@pytest.mark.parametrize(("oldest_s", "state"), [(0.2, ServiceState.STARTING), (1.0, ServiceState.CRASHED), (60.0, ServiceState.CRASHED)])
-async def test_processes_without_a_postmaster_are_remains_unless_they_are_young(
-    server: Server, oldest_s: float, state: ServiceState
+@pytest.mark.parametrize(
+    ("oldest_process_age_s", "state"), [(0.2, ServiceState.STARTING), (1.0, ServiceState.CRASHED), (60.0, ServiceState.CRASHED)]
+)
+async def test_processes_without_a_postmaster_mean_a_crash_unless_they_just_started(
+    server: FakeServer, oldest_process_age_s: float, state: ServiceState
 ) -> None:
-    server.oldest_s = oldest_s
+    server.oldest_process_age_s = oldest_process_age_s
     assert (await server.reader.read(1.0)).state is state
-    assert server.offline_asked == 0
+    assert server.offline_reads == 0
 
 
 # ---------------------------------------------------------------------------------------------------- missing permissions
 
 
 @contextmanager
-def as_nobody() -> Iterator[None]:
+def as_unprivileged_user() -> Iterator[None]:
     """Switch temporarily to the user `nobody` if running as root, because root bypasses file permissions."""
     if os.geteuid() != 0:
         yield
@@ -213,54 +215,54 @@ def as_nobody() -> Iterator[None]:
         os.seteuid(0)
 
 
-async def test_a_folder_that_may_not_be_read_is_unknown(tmp_path: Path) -> None:
-    inner = tmp_path / "closed"
-    inner.mkdir()
-    (inner / "data").mkdir()
-    inner.chmod(0)
-    one = Server(inner / "data")
-    with as_nobody():
-        seen = await one.reader.read(1.0)
-        assert one.reader.main_pid() is None
-    inner.chmod(0o700)
-    assert (seen.state, "no permission" in seen.sentence) == (ServiceState.UNKNOWN, True)
+async def test_state_is_unknown_if_the_data_directory_is_unreadable(tmp_path: Path) -> None:
+    unreadable_dir = tmp_path / "closed"
+    unreadable_dir.mkdir()
+    (unreadable_dir / "data").mkdir()
+    unreadable_dir.chmod(0)
+    fake_server = FakeServer(unreadable_dir / "data")
+    with as_unprivileged_user():
+        status = await fake_server.reader.read(1.0)
+        assert fake_server.reader.main_pid() is None
+    unreadable_dir.chmod(0o700)
+    assert (status.state, "no permission" in status.sentence) == (ServiceState.UNKNOWN, True)
 
 
-async def test_a_postmaster_that_may_not_be_looked_at_is_not_taken_for_none() -> None:
+async def test_postmaster_that_cannot_be_inspected_is_not_reported_as_down() -> None:
     """`down` counts as proof that the server accepts no writes, and there is no such proof here."""
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder).chmod(0o755)
-        (Path(folder) / "PG_VERSION").write_text("16\n")
-        (Path(folder) / "postmaster.pid").write_text("1\n")
-        one = Server(Path(folder), ProbeFailed(Reason.REFUSED, "it refuses"))
-        with as_nobody():
-            seen = await one.reader.read(1.0)
-    assert seen.state not in (ServiceState.DOWN, ServiceState.STANDBY)
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory).chmod(0o755)
+        (Path(directory) / "PG_VERSION").write_text("16\n")
+        (Path(directory) / "postmaster.pid").write_text("1\n")
+        fake_server = FakeServer(Path(directory), ProbeFailed(Reason.REFUSED, "it refuses"))
+        with as_unprivileged_user():
+            status = await fake_server.reader.read(1.0)
+    assert status.state not in (ServiceState.DOWN, ServiceState.STANDBY)
 
 
 # ---------------------------------------------------------------------------------------------------- running
 
 
-async def test_a_standby_is_what_it_says(server: Server, tmp_path: Path) -> None:
-    server.run()
+async def test_standby_status_has_its_position_history_and_upstream(server: FakeServer, tmp_path: Path) -> None:
+    server.start()
     (tmp_path / "standby.signal").touch()
-    seen = await server.reader.read(1.0)
-    assert (seen.state, seen.position, seen.history) == (ServiceState.STANDBY, Position(2, 500), (Branch(1, 90),))
-    assert (seen.upstream, seen.receiving, seen.sealed, seen.system_identifier) == ("pg2", True, True, "7")
+    status = await server.reader.read(1.0)
+    assert (status.state, status.position, status.history) == (ServiceState.STANDBY, Position(2, 500), (Branch(1, 90),))
+    assert (status.upstream, status.receiving, status.sealed, status.system_identifier) == ("pg2", True, True, "7")
 
 
-async def test_a_full_disk_is_told_whether_it_runs_or_not(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_full_disk_is_reported_for_a_stopped_and_a_running_server(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=1, f_frsize=4096))
-    full = f"the file system of {server.data_dir} is full (4.0 KiB free)"
-    assert (await server.reader.read(1)).unhealthy_reason == full
-    server.run()
-    assert (await server.reader.read(1)).unhealthy_reason == full
+    expected_reason = f"the file system of {server.data_dir} is full (4.0 KiB free)"
+    assert (await server.reader.read(1)).unhealthy_reason == expected_reason
+    server.start()
+    assert (await server.reader.read(1)).unhealthy_reason == expected_reason
 
 
-@pytest.mark.parametrize(("newest", "timeline"), [(0, 2), (2, 2), (3, 3)])
-async def test_a_standby_is_on_the_timeline_that_it_received_last(server: Server, newest: int, timeline: int) -> None:
-    server.run()
-    server.newest_timeline = newest
+@pytest.mark.parametrize(("newest_timeline", "timeline"), [(0, 2), (2, 2), (3, 3)])
+async def test_standby_reports_the_newest_timeline_that_it_received(server: FakeServer, newest_timeline: int, timeline: int) -> None:
+    server.start()
+    server.newest_timeline = newest_timeline
     assert (await server.reader.read(1.0)).position == Position(timeline, 500)
     server.answer = replace(FACTS, in_recovery=False, receiver=None)
     assert (await server.reader.read(1.0)).position == Position(2, 500), "a primary reports its own timeline"
@@ -279,16 +281,16 @@ async def test_a_standby_is_on_the_timeline_that_it_received_last(server: Server
         (None, None),
     ],
 )
-async def test_whom_it_receives_from(server: Server, conninfo: str | None, upstream: str | None) -> None:
-    server.run()
+async def test_upstream_is_derived_from_primary_conninfo(server: FakeServer, conninfo: str | None, upstream: str | None) -> None:
+    server.start()
     server.answer = replace(FACTS, primary_conninfo=conninfo)
-    seen = await server.reader.read(1.0)
-    assert (seen.state, seen.upstream) == (ServiceState.STANDBY, upstream)
+    status = await server.reader.read(1.0)
+    assert (status.state, status.upstream) == (ServiceState.STANDBY, upstream)
 
 
 @pytest.mark.parametrize("receiver", [None, replace(cast("ReceiverFacts", FACTS.receiver), status="waiting")])
-async def test_a_receiver_that_does_not_stream_receives_nothing(server: Server, receiver: ReceiverFacts | None) -> None:
-    server.run()
+async def test_standby_without_a_streaming_wal_receiver_is_not_receiving(server: FakeServer, receiver: ReceiverFacts | None) -> None:
+    server.start()
     server.answer = replace(FACTS, receiver=receiver)
     assert not (await server.reader.read(1.0)).receiving
 
@@ -297,8 +299,8 @@ def replica(name: str, state: str | None, sync: str | None, flushed: int | None 
     return ReplicaFacts(name, state, sync, 9, flushed, 5, 4, 0.1, 100, "12:00")
 
 
-async def test_a_primary_shows_its_standbys_and_whom_commits_wait_for(server: Server) -> None:
-    server.run()
+async def test_primary_reports_its_replicas_and_synchronous_standbys(server: FakeServer) -> None:
+    server.start()
     server.answer = replace(
         FACTS,
         in_recovery=False,
@@ -312,29 +314,29 @@ async def test_a_primary_shows_its_standbys_and_whom_commits_wait_for(server: Se
         ),
         synchronous_standby_names='FIRST 1 ("quorate/pg2")',
     )
-    seen = await server.reader.read(1.0)
-    assert seen.state is ServiceState.PRIMARY
-    assert [(r.name, r.streaming, r.flushed_lsn, r.is_sync) for r in seen.replicas] == [
+    status = await server.reader.read(1.0)
+    assert status.state is ServiceState.PRIMARY
+    assert [(row.name, row.streaming, row.flushed_lsn, row.is_sync) for row in status.replicas] == [
         ("pg2", True, 7, True),
         ("pg3", False, 0, False),
         ("pg4", True, 7, True),
     ]
-    assert {(r.sender_pid, r.reply_stamp, r.last_alive_at) for r in seen.replicas} == {(100, "12:00", None)}
-    assert (seen.sync_names, seen.sync_effective_lsn) == (("pg2",), None)
+    assert {(row.sender_pid, row.reply_stamp, row.last_alive_at) for row in status.replicas} == {(100, "12:00", None)}
+    assert (status.sync_names, status.sync_effective_lsn) == (("pg2",), None)
     server.reader.effective_sync = (("pg2",), 77)
     assert (await server.reader.read(1.0)).sync_effective_lsn == 77
     server.reader.effective_sync = (("pg3",), 77)
     assert (await server.reader.read(1.0)).sync_effective_lsn is None
-    assert seen.unknown_replicas == ("pg4 from this host", "walreceiver from this host"), "a copy of a member's data is not a member"
+    assert status.unknown_replicas == ("pg4 from this host", "walreceiver from this host"), "a copy of a member's data is not a member"
 
 
-async def test_a_member_whose_agent_is_of_an_older_version_streams_as_its_node(server: Server) -> None:
-    server.run()
+async def test_member_with_an_older_agent_streams_under_its_plain_node_name(server: FakeServer) -> None:
+    server.start()
     server.reader.streams = replace(server.reader.streams, reported_names={"pg2": "", "pg3": "quorate/pg3"})
     streams = (replica("pg2", "streaming", "sync"), replica("pg3", "streaming", "async"))
     server.answer = replace(FACTS, in_recovery=False, receiver=None, replicas=streams, synchronous_standby_names="pg2, pg3")
-    seen = await server.reader.read(1.0)
-    assert ([r.name for r in seen.replicas], seen.sync_names) == (["pg2"], ("pg2", "?pg3"))
+    status = await server.reader.read(1.0)
+    assert ([row.name for row in status.replicas], status.sync_names) == (["pg2"], ("pg2", "?pg3"))
     server.answer = replace(FACTS, primary_conninfo="host=127.0.0.1 port=5433 application_name=pg1")
     assert (await server.reader.read(1.0)).upstream == "pg2", "the older agent knows only the plain name"
 
@@ -342,39 +344,41 @@ async def test_a_member_whose_agent_is_of_an_older_version_streams_as_its_node(s
 # ---------------------------------------------------------------------------------------------------- health problems
 
 
-async def test_a_standby_whose_settings_are_too_low_has_to_be_started_anew(server: Server) -> None:
+async def test_standby_with_settings_below_the_primarys_must_be_restarted(server: FakeServer) -> None:
     """Regression test: such a standby appeared healthy, but crashed when it was promoted."""
-    server.run()
+    server.start()
     server.answer = replace(FACTS, is_replay_paused=True)
     server.settings["max_connections"] = 50
-    seen = await server.reader.read(1.0)
-    assert seen.restart_reason == seen.unhealthy_reason == "max_connections is 50, lower than the primary's 100"
+    status = await server.reader.read(1.0)
+    assert status.restart_reason == status.unhealthy_reason == "max_connections is 50, lower than the primary's 100"
     server.settings["max_connections"] = 100
-    server.run()
-    seen = await server.reader.read(1.0)
-    assert (seen.restart_reason, seen.unhealthy_reason) == ("", "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
+    server.start()
+    status = await server.reader.read(1.0)
+    assert (status.restart_reason, status.unhealthy_reason) == ("", "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
 
 
-@pytest.mark.parametrize(("is_ours", "must"), [(True, False), (False, True), (None, False)])
-async def test_a_standby_that_somebody_else_started_has_no_name_that_counts(server: Server, is_ours: bool | None, must: bool) -> None:
-    server.run()
-    server.is_ours = is_ours
-    assert bool((await server.reader.read(1.0)).restart_reason) is must
+@pytest.mark.parametrize(("is_started_by_agent", "must_restart"), [(True, False), (False, True), (None, False)])
+async def test_standby_not_started_by_the_agent_must_be_restarted(
+    server: FakeServer, is_started_by_agent: bool | None, must_restart: bool
+) -> None:
+    server.start()
+    server.is_started_by_agent = is_started_by_agent
+    assert bool((await server.reader.read(1.0)).restart_reason) is must_restart
     server.answer = replace(FACTS, in_recovery=False, receiver=None)
     assert not (await server.reader.read(1.0)).restart_reason, "a primary needs no restart"
 
 
-async def test_what_somebody_should_look_at_lets_nobody_else_lead(server: Server) -> None:
-    server.run()
-    server.found = "it could not follow pg2"
-    seen = await server.reader.read(1.0)
-    assert (seen.warning, seen.unhealthy_reason) == ("it could not follow pg2", "")
+async def test_warning_does_not_make_the_server_unhealthy(server: FakeServer) -> None:
+    server.start()
+    server.warning = "it could not follow pg2"
+    status = await server.reader.read(1.0)
+    assert (status.warning, status.unhealthy_reason) == ("it could not follow pg2", "")
 
 
-async def test_a_connection_that_somebody_ended_says_nothing_of_the_server(server: Server) -> None:
+async def test_closed_connection_is_reopened_without_affecting_the_state(server: FakeServer) -> None:
     """idle_session_timeout or an operator may close the connection, so only the reply on a new connection counts."""
-    server.run()
-    server.ends_first = True
+    server.start()
+    server.drops_next_connection = True
     assert (await server.reader.read(1.0)).state is ServiceState.STANDBY
 
 
@@ -382,7 +386,7 @@ async def test_a_connection_that_somebody_ended_says_nothing_of_the_server(serve
 
 
 @pytest.mark.parametrize(
-    ("reason", "before", "after"),
+    ("reason", "state_without_reply", "state_after_reply"),
     [
         (Reason.TIMEOUT, ServiceState.STARTING, ServiceState.HUNG),
         (Reason.FULL, ServiceState.UNKNOWN, ServiceState.UNKNOWN),
@@ -396,64 +400,71 @@ async def test_a_connection_that_somebody_ended_says_nothing_of_the_server(serve
         (Reason.TLS, ServiceState.UNKNOWN, ServiceState.UNKNOWN),
     ],
 )
-async def test_what_a_silence_means(server: Server, reason: Reason, before: ServiceState, after: ServiceState) -> None:
+async def test_state_after_a_failed_probe_depends_on_the_reason_and_on_earlier_replies(
+    server: FakeServer, reason: Reason, state_without_reply: ServiceState, state_after_reply: ServiceState
+) -> None:
     """A server counts as hung only if this same postmaster responded before, and then stops responding without giving a reason."""
-    server.run()
+    server.start()
     server.answer = ProbeFailed(reason, "it says so")
-    seen = await server.reader.read(1.0)
-    assert (seen.state, seen.sentence) == (before, "it says so")
+    status = await server.reader.read(1.0)
+    assert (status.state, status.sentence) == (state_without_reply, "it says so")
     server.answer = FACTS
     await server.reader.read(1.0)
     server.answer = ProbeFailed(reason, "it says so")
-    assert (await server.reader.read(1.0)).state is after
-    server.run()
-    assert (await server.reader.read(1.0)).state is before, "the new postmaster has not responded yet"
+    assert (await server.reader.read(1.0)).state is state_after_reply
+    server.start()
+    assert (await server.reader.read(1.0)).state is state_without_reply, "the new postmaster has not responded yet"
 
 
-async def test_no_answer_in_time_is_told_with_the_time(server: Server) -> None:
-    server.run()
+async def test_timeout_is_reported_as_hung_with_its_duration(server: FakeServer) -> None:
+    server.start()
     await server.reader.read(1.0)
     server.answer = TimeoutError()
-    seen = await server.reader.read(0.02)
-    assert (seen.state, seen.sentence) == (ServiceState.HUNG, "Postgres did not respond within 0.02 s")
+    status = await server.reader.read(0.02)
+    assert (status.state, status.sentence) == (ServiceState.HUNG, "Postgres did not respond within 0.02 s")
 
 
-WAITS = replace(FACTS, in_recovery=False, receiver=None, awaits_wal=True)
+WAITING_FOR_WAL = replace(FACTS, in_recovery=False, receiver=None, awaits_wal=True)
 
 
-async def stalls(server: Server, *looks: tuple[float, PostgresFacts]) -> list[bool]:
+async def unhealthy_after_each(server: FakeServer, *polls: tuple[float, PostgresFacts]) -> list[bool]:
     """For each pair, advance the clock by its seconds and poll with its facts. Return whether each poll found the server unhealthy."""
-    seen = []
-    for seconds, answer in looks:
+    results = []
+    for seconds, facts in polls:
         server.clock.instant = server.clock.instant.after(seconds)
-        server.answer = answer
-        seen.append(bool((await server.reader.read(1.0)).unhealthy_reason))
-    return seen
+        server.answer = facts
+        results.append(bool((await server.reader.read(1.0)).unhealthy_reason))
+    return results
 
 
-async def test_a_primary_whose_wal_disk_hangs_had_better_not_lead(server: Server) -> None:
+async def test_primary_with_stalled_wal_writes_becomes_unhealthy_after_10_seconds(server: FakeServer) -> None:
     """Regression test: clients waited indefinitely, and nothing detected it.
 
     The server does not count as hung, because without a failover candidate it should keep serving reads, and the disk may recover.
     """
-    server.run()
-    assert await stalls(server, (0, WAITS), (5, WAITS), (4.9, WAITS), (0.1, WAITS), (1, WAITS)) == [False, False, False, True, True]
-    seen = await server.reader.read(1.0)
-    assert (seen.state, seen.unhealthy_reason) == (
+    server.start()
+    assert await unhealthy_after_each(
+        server, (0, WAITING_FOR_WAL), (5, WAITING_FOR_WAL), (4.9, WAITING_FOR_WAL), (0.1, WAITING_FOR_WAL), (1, WAITING_FOR_WAL)
+    ) == [False, False, False, True, True]
+    status = await server.reader.read(1.0)
+    assert (status.state, status.unhealthy_reason) == (
         ServiceState.PRIMARY,
         "WAL writes have been stalled for 10 s while sessions are waiting for them",
     )
-    assert await stalls(server, (0, replace(WAITS, lsn=501)), (9, replace(WAITS, lsn=501))) == [False, False], "WAL advances again"
+    assert await unhealthy_after_each(server, (0, replace(WAITING_FOR_WAL, lsn=501)), (9, replace(WAITING_FOR_WAL, lsn=501))) == [
+        False,
+        False,
+    ], "WAL advances again"
 
 
 @pytest.mark.parametrize(
-    "between",
-    [replace(WAITS, awaits_wal=False), replace(WAITS, lsn=501), replace(FACTS, awaits_wal=True)],
+    "intermediate",
+    [replace(WAITING_FOR_WAL, awaits_wal=False), replace(WAITING_FOR_WAL, lsn=501), replace(FACTS, awaits_wal=True)],
     ids=["no session waits", "WAL advances", "was a standby"],
 )
-async def test_a_slow_or_idle_disk_does_not_hang(server: Server, between: PostgresFacts) -> None:
-    server.run()
-    assert not any(await stalls(server, (0, WAITS), (9, between), (9, WAITS), (9, WAITS)))
+async def test_slow_or_idle_disk_does_not_count_as_stalled(server: FakeServer, intermediate: PostgresFacts) -> None:
+    server.start()
+    assert not any(await unhealthy_after_each(server, (0, WAITING_FOR_WAL), (9, intermediate), (9, WAITING_FOR_WAL), (9, WAITING_FOR_WAL)))
 
 
 # ---------------------------------------------------------------------------------------------------- commits and positions
@@ -469,18 +480,18 @@ async def test_a_slow_or_idle_disk_does_not_hang(server: Server, between: Postgr
         ("FIRST 1 ()", ()),
     ],
 )
-def test_the_names_that_commits_wait_for(setting: str, names: tuple[str, ...]) -> None:
+def test_sync_names_are_parsed_from_first_and_any_lists(setting: str, names: tuple[str, ...]) -> None:
     assert parse_sync_names(setting) == names
 
 
-def test_the_setting_may_be_of_the_users_own_making() -> None:
+def test_sync_names_are_parsed_from_hand_written_forms() -> None:
     assert parse_sync_names("pg2") == ("pg2",)
     assert parse_sync_names('"pg2", pg3') == ("pg2", "pg3")
     assert parse_sync_names("*") == ("*",)
 
 
 @pytest.mark.parametrize(
-    ("in_recovery", "offline", "shown"),
+    ("in_recovery", "offline", "expected"),
     [
         (False, Position(2, 480), Position(2, 500)),
         (False, Position(2, 520), Position(2, 520)),
@@ -488,33 +499,33 @@ def test_the_setting_may_be_of_the_users_own_making() -> None:
         (True, Position(2, 480), Position(2, 480)),
     ],
 )
-async def test_a_crashed_primary_has_at_least_what_it_was_seen_to_have(
-    server: Server, in_recovery: bool, offline: Position, shown: Position
+async def test_crashed_primary_reports_at_least_its_last_observed_position(
+    server: FakeServer, in_recovery: bool, offline: Position, expected: Position
 ) -> None:
     """pg_control can be a whole checkpoint behind. A gap of 22 MB was measured, whereas a standby may lag by only 1 MB."""
     server.answer = replace(FACTS, in_recovery=in_recovery, timeline=2, lsn=500)
-    server.run()
+    server.start()
     await server.reader.read(1.0)
     server.stop()
     server.offline = OfflineStatus(offline, (), "7")
-    assert (await server.reader.read(1.0)).position == shown
+    assert (await server.reader.read(1.0)).position == expected
 
 
 @pytest.mark.parametrize(("flushed_lsn", "cause"), [(500, "standby_replay"), (499, "standby_flush")])
-async def test_commits_are_blocked_only_when_the_same_one_keeps_waiting(server: Server, flushed_lsn: int, cause: str) -> None:
-    server.run()
+async def test_commits_count_as_blocked_only_if_the_same_commit_keeps_waiting(server: FakeServer, flushed_lsn: int, cause: str) -> None:
+    server.start()
     standby = ReplicaFacts("quorate/pg2", "streaming", "sync", 500, flushed_lsn, 400, 100, 0.1, 9, "")
-    seen = []
+    causes = []
     for commit in ("a", "b", "c", "c", "c", None):
         server.answer = replace(FACTS, in_recovery=False, replicas=(standby,), waiting_commit=commit)
-        seen.append((await server.reader.read(1.0)).refusal_cause)
+        causes.append((await server.reader.read(1.0)).refusal_cause)
         server.clock.instant = server.clock.instant.after(2.0)
-    assert seen == ["", "", "", "", cause, ""]
+    assert causes == ["", "", "", "", cause, ""]
 
 
 @pytest.mark.parametrize(("age", "cause"), [(2_144_483_646, ""), (2_144_483_647, "wraparound")])
-async def test_writes_are_refused_from_the_age_at_which_postgres_stops_assigning_ids(server: Server, age: int, cause: str) -> None:
-    server.run()
+async def test_writes_are_refused_from_the_age_at_which_postgres_stops_assigning_ids(server: FakeServer, age: int, cause: str) -> None:
+    server.start()
     server.answer = replace(FACTS, in_recovery=False)
     server.reader.refusals.transaction_age = age
     assert (await server.reader.read(1.0)).refusal_cause == cause

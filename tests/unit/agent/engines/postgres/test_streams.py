@@ -4,21 +4,21 @@ from agent.engines.postgres.streams import Streams
 from checks.postgres.facts import ReplicaFacts
 
 STREAMS = Streams(("pg1", "pg2", "pg3"), {"pg3": ""})
-COPY = ReplicaFacts("quorate/pg2", "streaming", "async", 9, 7, 5, 4, 0.1, 100, "12:00", "192.0.2.13")
+REPLICA = ReplicaFacts("quorate/pg2", "streaming", "async", 9, 7, 5, 4, 0.1, 100, "12:00", "192.0.2.13")
 
 
-def test_a_name_is_a_members_or_a_strangers() -> None:
+def test_stream_names_map_to_members_and_unknown_names_are_marked() -> None:
     names = ["quorate/PG2", "pg2", "quorate/pg3", "pg3", "walreceiver"]
     assert [STREAMS.member_of(name) for name in names] == ["pg2", "?pg2", "?quorate/pg3", "pg3", "?walreceiver"]
     assert [STREAMS.name_of(member) for member in ("pg2", "pg3")] == ["quorate/pg2", "pg3"], "pg3 runs an older agent"
     assert (STREAMS.uses_stream_name("pg2"), STREAMS.uses_stream_name("pg3")) == (True, False)
 
 
-def test_two_that_stream_as_one_member_are_told() -> None:
-    one, other, again = (replace(COPY, address=f"192.0.2.{at}") for at in (12, 13, 12))
-    assert STREAMS.unexpected_replicas((one, again)) == ()
-    assert STREAMS.unexpected_replicas((one, other)) == ("pg2 from 192.0.2.12 and 192.0.2.13",)
-    assert STREAMS.unexpected_replicas((replace(one, application_name="dr", address=None),)) == ("dr from this host",)
+def test_two_replicas_with_the_same_member_name_are_reported() -> None:
+    first, other_address, same_address = (replace(REPLICA, address=f"192.0.2.{last_octet}") for last_octet in (12, 13, 12))
+    assert STREAMS.unexpected_replicas((first, same_address)) == ()
+    assert STREAMS.unexpected_replicas((first, other_address)) == ("pg2 from 192.0.2.12 and 192.0.2.13",)
+    assert STREAMS.unexpected_replicas((replace(first, application_name="dr", address=None),)) == ("dr from this host",)
 
 
 def test_stored_text_never_becomes_a_name_in_synchronous_standby_names() -> None:

@@ -16,7 +16,7 @@ from agent.engines.redis.adapter import RedisAdapter, SyncSource, redis_service
 from checks.redis.facts import LinkFacts
 from tests.guards import GUARD
 
-TEXT = """\
+CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: /var/lib/q.sqlite}}}}
 nodes: {{r1: {{}}, r2: {{api: 127.0.0.1:8481}}}}
 groups:
@@ -31,13 +31,13 @@ groups:
 
 @pytest.fixture
 def service(tmp_path: Path) -> RedisAdapter:
-    return redis_service(parse(TEXT.format(folder=tmp_path), "f", {}), "cache", "r1")
+    return redis_service(parse(CONFIG_TEMPLATE.format(folder=tmp_path), "f", {}), "cache", "r1")
 
 
-async def test_one_that_does_not_run(service: RedisAdapter, tmp_path: Path) -> None:
+async def test_stopped_server_can_be_read_sealed_and_fenced(service: RedisAdapter, tmp_path: Path) -> None:
     assert (service.data_dir, service.owner_uid, service.main_pid()) == (tmp_path, os.geteuid(), None)
-    seen = await service.read(1.0)
-    assert (seen.state, seen.sealed, seen.position) == (ServiceState.DOWN, False, None)
+    status = await service.read(1.0)
+    assert (status.state, status.sealed, status.position) == (ServiceState.DOWN, False, None)
     (tmp_path / "redis.conf").write_text("port 1\n")
     await service.seal(GUARD)
     assert (await service.read(1.0)).sealed
@@ -45,7 +45,7 @@ async def test_one_that_does_not_run(service: RedisAdapter, tmp_path: Path) -> N
     await service.close()
 
 
-async def test_no_write_can_wait_for_a_standby(service: RedisAdapter) -> None:
+async def test_synchronous_standbys_are_refused(service: RedisAdapter) -> None:
     await service.set_sync_names((), GUARD)
     with pytest.raises(ActionError, match="acknowledges a write before any replica has it"):
         await service.set_sync_names(("r2",), GUARD)
@@ -55,11 +55,11 @@ def link_to(host: str, port: int) -> LinkFacts:
     return LinkFacts(host, port, is_up=False, down_s=None, is_syncing=False, silent_s=None, unapplied_bytes=0)
 
 
-def test_whose_data_a_replica_has_when_the_leader_died_right_after_the_copy() -> None:
-    life = (17, 4711)
-    copied = SyncSource(life, "aa", Upstream("r2", "192.0.2.2", 6379), HistoryEntry("xx", 4, 3, 500))
-    assert copied.entry_for("bb", link_to("192.0.2.2", 6379), life) == HistoryEntry("bb", 4, 3, 500)
-    assert copied.entry_for("bb", link_to(*NO_UPSTREAM), life) == HistoryEntry("bb", 4, 3, 500)
-    assert copied.entry_for("bb", link_to("192.0.2.9", 6379), life) is None, "it was pointed at another upstream"
-    assert copied.entry_for("aa", link_to("192.0.2.2", 6379), life) is None, "no data was received"
-    assert copied.entry_for("bb", link_to(*NO_UPSTREAM), (18, 4712)) is None, "it was restarted, perhaps empty"
+def test_replicas_history_is_inferred_when_the_leader_dies_right_after_a_full_sync() -> None:
+    process_id = (17, 4711)
+    sync_source = SyncSource(process_id, "aa", Upstream("r2", "192.0.2.2", 6379), HistoryEntry("xx", 4, 3, 500))
+    assert sync_source.entry_for("bb", link_to("192.0.2.2", 6379), process_id) == HistoryEntry("bb", 4, 3, 500)
+    assert sync_source.entry_for("bb", link_to(*NO_UPSTREAM), process_id) == HistoryEntry("bb", 4, 3, 500)
+    assert sync_source.entry_for("bb", link_to("192.0.2.9", 6379), process_id) is None, "it was pointed at another upstream"
+    assert sync_source.entry_for("aa", link_to("192.0.2.2", 6379), process_id) is None, "no data was received"
+    assert sync_source.entry_for("bb", link_to(*NO_UPSTREAM), (18, 4712)) is None, "it was restarted, perhaps empty"

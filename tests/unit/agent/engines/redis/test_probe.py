@@ -8,7 +8,7 @@ from agent.configuration.loader import parse
 from agent.engines.redis.probe import RedisProbe
 from agent.toolkit.errors import ConfigurationError
 
-TEXT = """\
+CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: /var/lib/q.sqlite}}}}
 nodes: {{r1: {{}}}}
 groups:
@@ -19,9 +19,9 @@ groups:
 """
 
 
-async def test_whom_it_can_ask(tmp_path: Path) -> None:
+async def test_probe_needs_its_password_file_and_probes_only_configured_members(tmp_path: Path) -> None:
     file = tmp_path / "password"
-    text = TEXT.format(file=file)
+    text = CONFIG_TEMPLATE.format(file=file)
     with pytest.raises(ConfigurationError, match="No such file"):
         RedisProbe(parse(text, "f", {}), "cache")
     file.write_text("hunter2\n")

@@ -22,7 +22,7 @@ from tests.polling import eventually_async
 from tests.unit.actions.examples import redis
 from tests.unit.agent.stage import ShiftedClock
 
-REPLICA = """\
+REPLICA_INFO = """\
 redis_version:7.0.15
 used_memory:1000
 loading:0
@@ -39,7 +39,7 @@ master_replid:aa
 master_repl_offset:500
 db0:keys=1,expires=0,avg_ttl=0
 """
-MASTER = """\
+MASTER_INFO = """\
 redis_version:7.0.15
 used_memory:1000
 loading:0
@@ -50,66 +50,66 @@ slave1:ip=::1,port=1,state=wait_bgsave,offset=0,lag=0
 master_replid:bb
 master_repl_offset:500
 """
-ROLE = pytest.mark.parametrize
+parametrize = pytest.mark.parametrize
 
 
 @dataclass
-class Server:
+class FakeServer:
     """Fakes what the reader observes: the server's process, its INFO output and its files."""
 
-    answer: str | Exception = REPLICA
-    life: tuple[int, int] | None = (7, 70)
-    oldest_s: float | None = None
-    known: dict[str, HistoryEntry] = field(default_factory=lambda: {"aa": HistoryEntry("aa", 3, 2, 90)})
-    learnt: list[str] = field(default_factory=list)
+    reply: str | Exception = REPLICA_INFO
+    process_id: tuple[int, int] | None = (7, 70)
+    oldest_process_age_s: float | None = None
+    known_history: dict[str, HistoryEntry] = field(default_factory=lambda: {"aa": HistoryEntry("aa", 3, 2, 90)})
+    resolved_ids: list[str] = field(default_factory=list)
     refusal: str = ""
-    noted: list[tuple[int, int, int]] = field(default_factory=list)
-    date: AofPosition | None = None
+    recorded_positions: list[tuple[int, int, int]] = field(default_factory=list)
+    aof_position: AofPosition | None = None
     reader: RedisReader = field(init=False)
 
     def __post_init__(self) -> None:
-        self.reader = RedisReader(redis(Path("/nowhere")), {("192.0.2.1", 6379): "r1"}, self._learn)
+        self.reader = RedisReader(redis(Path("/nowhere")), {("192.0.2.1", 6379): "r1"}, self._resolve_timeline)
         self.reader.info = self._info
         self.reader._connection.execute = self._write
-        self.reader._find_server = lambda: self.life
-        self.reader._oldest_process_age_s = lambda: self.oldest_s
+        self.reader._find_server = lambda: self.process_id
+        self.reader._oldest_process_age_s = lambda: self.oldest_process_age_s
         self.reader._is_sealed = lambda: True
-        self.reader._aof = AofTracker(lambda *place: self.noted.append(place), lambda: self.date, ShiftedClock())
-        self.reader._acl_probe = SimpleNamespace(denied_command=self._refusal)
+        self.reader._aof = AofTracker(lambda *position: self.recorded_positions.append(position), lambda: self.aof_position, ShiftedClock())
+        self.reader._acl_probe = SimpleNamespace(denied_command=self._denied_command)
 
     async def _info(self, timeout_s: float) -> str:
         assert timeout_s == 1.0
-        if isinstance(self.answer, Exception):
-            raise self.answer
-        return self.answer
+        if isinstance(self.reply, Exception):
+            raise self.reply
+        return self.reply
 
     async def _write(self, *_: object) -> str:
         raise Refused(Failure(Reason.FAILED, "it cannot save"), "MISCONF")
 
-    async def _refusal(self, life: tuple[int, int], timeout_s: float) -> str:
-        assert (life, timeout_s) == (self.life, 1.0)
+    async def _denied_command(self, process_id: tuple[int, int], timeout_s: float) -> str:
+        assert (process_id, timeout_s) == (self.process_id, 1.0)
         return self.refusal
 
-    async def _learn(self, facts: RedisFacts) -> HistoryEntry | None:
-        self.learnt.append(facts.replication_id)
-        return self.known.get(facts.replication_id)
+    async def _resolve_timeline(self, facts: RedisFacts) -> HistoryEntry | None:
+        self.resolved_ids.append(facts.replication_id)
+        return self.known_history.get(facts.replication_id)
 
 
-@ROLE(
+@parametrize(
     ("answer", "refuses"),
-    [(MASTER, ""), (MASTER + "rdb_last_bgsave_status:err\n", "cannot_save"), (REPLICA + "rdb_last_bgsave_status:err\n", "")],
+    [(MASTER_INFO, ""), (MASTER_INFO + "rdb_last_bgsave_status:err\n", "cannot_save"), (REPLICA_INFO + "rdb_last_bgsave_status:err\n", "")],
 )
-async def test_only_a_master_that_could_not_save_is_asked_whether_it_takes_writes(answer: str, refuses: str) -> None:
-    assert (await Server(answer, known={"bb": HistoryEntry("bb", 3, 2, 90)}).reader.read(1.0)).refusal_cause == refuses
+async def test_only_a_master_whose_save_failed_is_checked_for_refusing_writes(answer: str, refuses: str) -> None:
+    assert (await FakeServer(answer, known_history={"bb": HistoryEntry("bb", 3, 2, 90)}).reader.read(1.0)).refusal_cause == refuses
 
 
-async def test_a_master_that_dies_while_its_timeline_is_asked_is_none() -> None:
+async def test_master_that_dies_during_the_timeline_lookup_is_not_reported_as_primary() -> None:
     """Otherwise its replicas would discard their data to follow a leader with an unknown history."""
-    server = Server(MASTER)
+    server = FakeServer(MASTER_INFO)
     assert (await server.reader.read(1.0)).state is ServiceState.PRIMARY, "it is alive, and was promoted outside quorate"
 
     async def die(_: RedisFacts) -> HistoryEntry | None:
-        server.answer = ProbeFailed(Reason.REFUSED, "it refuses connections")
+        server.reply = ProbeFailed(Reason.REFUSED, "it refuses connections")
         return None
 
     server.reader._resolve_timeline = die
@@ -117,22 +117,22 @@ async def test_a_master_that_dies_while_its_timeline_is_asked_is_none() -> None:
     assert (await server.reader.read(1.0)).state is ServiceState.STARTING
 
 
-async def test_a_replica() -> None:
-    server = Server()
-    seen = await server.reader.read(1.0)
-    assert (seen.state, seen.position, seen.history) == (ServiceState.STANDBY, Position(3, 500), (Branch(2, 90),))
-    assert (seen.upstream, seen.receiving, seen.sealed) == ("r1", True, True)
+async def test_replica_status_has_its_position_history_and_upstream() -> None:
+    server = FakeServer()
+    status = await server.reader.read(1.0)
+    assert (status.state, status.position, status.history) == (ServiceState.STANDBY, Position(3, 500), (Branch(2, 90),))
+    assert (status.upstream, status.receiving, status.sealed) == ("r1", True, True)
     await server.reader.read(1.0)
-    assert server.learnt == ["aa"], "a known replication ID is not looked up again"
+    assert server.resolved_ids == ["aa"], "a known replication ID is not looked up again"
 
 
-async def test_a_master_and_its_replicas() -> None:
-    server = Server(MASTER)
-    seen = await server.reader.read(1.0)
-    assert (seen.state, seen.position, seen.sentence) == (ServiceState.PRIMARY, Position(0, 0), "accepts writes")
-    assert [(r.name, r.streaming, r.flushed_lsn) for r in seen.replicas] == [("r1", True, 490)]
-    assert seen.unknown_replicas == ("[::1]:1",), "a non-member is reported but never counted"
-    server.known["bb"] = HistoryEntry("bb", 4, 3, 400)
+async def test_master_status_lists_member_replicas_and_unknown_replicas() -> None:
+    server = FakeServer(MASTER_INFO)
+    status = await server.reader.read(1.0)
+    assert (status.state, status.position, status.sentence) == (ServiceState.PRIMARY, Position(0, 0), "accepts writes")
+    assert [(replica.name, replica.streaming, replica.flushed_lsn) for replica in status.replicas] == [("r1", True, 490)]
+    assert status.unknown_replicas == ("[::1]:1",), "a non-member is reported but never counted"
+    server.known_history["bb"] = HistoryEntry("bb", 4, 3, 400)
     assert (await server.reader.read(1.0)).position == Position(4, 500)
 
 
@@ -145,39 +145,41 @@ async def test_a_master_and_its_replicas() -> None:
         (("master_repl_offset:500\ndb0:keys=1", "master_repl_offset:0\nx"), Position(3, 1)),
     ],
 )
-async def test_data_without_a_known_history_counts_more_than_none(change: tuple[str, str], position: Position) -> None:
-    seen = await Server(REPLICA.replace(*change)).reader.read(1.0)
-    assert seen.position == position
-    assert bool(seen.replication_id) is (position != Position(0, 0)), "an empty server has no data to compare"
+async def test_data_with_an_unknown_history_ranks_above_an_empty_server(change: tuple[str, str], position: Position) -> None:
+    status = await FakeServer(REPLICA_INFO.replace(*change)).reader.read(1.0)
+    assert status.position == position
+    assert bool(status.replication_id) is (position != Position(0, 0)), "an empty server has no data to compare"
 
 
-async def test_what_it_loads_from_its_append_only_file_is_as_old_as_the_note_says() -> None:
-    appends = REPLICA + "aof_enabled:1\naof_rewrite_in_progress:0\naof_rewrite_scheduled:0\n"
-    server = Server(appends)
-    seen = await server.reader.read(1.0)
-    assert (seen.position, seen.is_reloaded) == (Position(3, 500), False)
-    await eventually_async(lambda: server.noted == [(3, 500, 0)], 5, "the position is recorded")
-    server.answer = appends.replace("replid:aa", "replid:zz")
-    server.life = (8, 80)
-    server.date = AofPosition(1, 100, 3, 490)
-    seen = await server.reader.read(1.0)
-    assert (seen.position, seen.is_reloaded, seen.is_position_final) == (Position(3, 490), True, False)
-    server.life = (8, 85)
-    server.date = AofPosition(1, 100, 3, 495, is_final=True)
-    seen = await server.reader.read(1.0)
-    assert (seen.position, seen.is_reloaded, seen.is_position_final) == (Position(3, 495), True, True)
-    server.life = (9, 90)
-    server.date = None
-    seen = await server.reader.read(1.0)
-    assert (seen.position, seen.is_reloaded) == (Position(0, 500), True)
+async def test_position_after_loading_the_aof_is_the_recorded_one() -> None:
+    info_with_aof = REPLICA_INFO + "aof_enabled:1\naof_rewrite_in_progress:0\naof_rewrite_scheduled:0\n"
+    server = FakeServer(info_with_aof)
+    status = await server.reader.read(1.0)
+    assert (status.position, status.is_reloaded) == (Position(3, 500), False)
+    await eventually_async(lambda: server.recorded_positions == [(3, 500, 0)], 5, "the position is recorded")
+    server.reply = info_with_aof.replace("replid:aa", "replid:zz")
+    server.process_id = (8, 80)
+    server.aof_position = AofPosition(1, 100, 3, 490)
+    status = await server.reader.read(1.0)
+    assert (status.position, status.is_reloaded, status.is_position_final) == (Position(3, 490), True, False)
+    server.process_id = (8, 85)
+    server.aof_position = AofPosition(1, 100, 3, 495, is_final=True)
+    status = await server.reader.read(1.0)
+    assert (status.position, status.is_reloaded, status.is_position_final) == (Position(3, 495), True, True)
+    server.process_id = (9, 90)
+    server.aof_position = None
+    status = await server.reader.read(1.0)
+    assert (status.position, status.is_reloaded) == (Position(0, 500), True)
 
 
-async def test_a_replica_of_nobody_has_no_upstream() -> None:
-    nobody = REPLICA.replace("192.0.2.1\nmaster_port:6379\nmaster_link_status:up", "127.0.0.1\nmaster_port:0\nmaster_link_status:down")
-    seen = await Server(nobody).reader.read(1.0)
-    assert (seen.upstream, seen.receiving) == (None, False)
-    stranger = await Server(REPLICA.replace("192.0.2.1", "192.0.2.9")).reader.read(1.0)
-    assert stranger.upstream == "an unknown server"
+async def test_detached_replica_has_no_upstream_and_a_foreign_master_is_unknown() -> None:
+    detached_info = REPLICA_INFO.replace(
+        "192.0.2.1\nmaster_port:6379\nmaster_link_status:up", "127.0.0.1\nmaster_port:0\nmaster_link_status:down"
+    )
+    status = await FakeServer(detached_info).reader.read(1.0)
+    assert (status.upstream, status.receiving) == (None, False)
+    unknown_upstream = await FakeServer(REPLICA_INFO.replace("192.0.2.1", "192.0.2.9")).reader.read(1.0)
+    assert unknown_upstream.upstream == "an unknown server"
 
 
 @pytest.mark.parametrize(
@@ -190,75 +192,77 @@ async def test_a_replica_of_nobody_has_no_upstream() -> None:
         (("loading:0", "loading:0\nmaster_replid2:ab"), "partial resync"),
     ],
 )
-async def test_each_ailment_has_its_own_sentence(change: tuple[str, str], sentence: str) -> None:
-    seen = await Server(REPLICA.replace(*change)).reader.read(1.0)
-    assert (seen.state, sentence in seen.sentence) == (ServiceState.STANDBY, True), seen.sentence
+async def test_each_problem_has_its_own_message(change: tuple[str, str], sentence: str) -> None:
+    status = await FakeServer(REPLICA_INFO.replace(*change)).reader.read(1.0)
+    assert (status.state, sentence in status.sentence) == (ServiceState.STANDBY, True), status.sentence
 
 
-async def test_one_that_loads_is_on_its_way() -> None:
-    seen = await Server(REPLICA.replace("loading:0", "loading:1\nloading_eta_seconds:9")).reader.read(1.0)
-    assert (seen.state, seen.sentence) == (
+async def test_server_that_is_loading_its_dataset_is_starting() -> None:
+    status = await FakeServer(REPLICA_INFO.replace("loading:0", "loading:1\nloading_eta_seconds:9")).reader.read(1.0)
+    assert (status.state, status.sentence) == (
         ServiceState.STARTING,
         "Redis is loading its dataset and cannot serve requests yet (about 9 s left)",
     )
 
 
-def failed(reason: Reason) -> Callable[[], Exception]:
+def probe_failure(reason: Reason) -> Callable[[], Exception]:
     return lambda: ProbeFailed(reason, "so it is")
 
 
 @pytest.mark.parametrize(
-    ("error", "before", "after"),
+    ("error", "state_without_reply", "state_after_reply"),
     [
-        (failed(Reason.TIMEOUT), ServiceState.STARTING, ServiceState.HUNG),
-        (failed(Reason.REFUSED), ServiceState.STARTING, ServiceState.STARTING),
-        (failed(Reason.LOCAL), ServiceState.STARTING, ServiceState.STARTING),
-        (failed(Reason.LOGIN), ServiceState.UNKNOWN, ServiceState.UNKNOWN),
-        (failed(Reason.FULL), ServiceState.UNKNOWN, ServiceState.UNKNOWN),
-        (failed(Reason.CLOSED), ServiceState.UNKNOWN, ServiceState.UNKNOWN),
+        (probe_failure(Reason.TIMEOUT), ServiceState.STARTING, ServiceState.HUNG),
+        (probe_failure(Reason.REFUSED), ServiceState.STARTING, ServiceState.STARTING),
+        (probe_failure(Reason.LOCAL), ServiceState.STARTING, ServiceState.STARTING),
+        (probe_failure(Reason.LOGIN), ServiceState.UNKNOWN, ServiceState.UNKNOWN),
+        (probe_failure(Reason.FULL), ServiceState.UNKNOWN, ServiceState.UNKNOWN),
+        (probe_failure(Reason.CLOSED), ServiceState.UNKNOWN, ServiceState.UNKNOWN),
         (lambda: Refused(Failure(Reason.FAILED, "busy with a script"), "BUSY"), ServiceState.HUNG, ServiceState.HUNG),
     ],
 )
-async def test_what_silence_means(error: Callable[[], Any], before: ServiceState, after: ServiceState) -> None:
-    server = Server(error())
-    assert (await server.reader.read(1.0)).state is before
-    server.answer = REPLICA
+async def test_state_after_a_failed_probe_depends_on_the_reason_and_on_earlier_replies(
+    error: Callable[[], Any], state_without_reply: ServiceState, state_after_reply: ServiceState
+) -> None:
+    server = FakeServer(error())
+    assert (await server.reader.read(1.0)).state is state_without_reply
+    server.reply = REPLICA_INFO
     await server.reader.read(1.0)
-    server.answer = error()
-    assert (await server.reader.read(1.0)).state is after
-    server.life = (8, 80)
-    assert (await server.reader.read(1.0)).state is before, "the new process has not responded yet"
+    server.reply = error()
+    assert (await server.reader.read(1.0)).state is state_after_reply
+    server.process_id = (8, 80)
+    assert (await server.reader.read(1.0)).state is state_without_reply, "the new process has not responded yet"
 
 
-async def test_a_silent_server_is_busy_if_it_says_so_or_uses_the_cpu() -> None:
+async def test_unresponsive_server_is_busy_if_it_replies_busy_or_uses_the_cpu() -> None:
     running = (os.getpid(), 1)
     gone = (2**22 + 1, 1)
-    says_busy = Refused(Failure(Reason.FAILED, "busy with a script"), "BUSY")
-    for life, answer, is_busy in (
-        (gone, says_busy, True),
-        (running, failed(Reason.TIMEOUT)(), True),
-        (gone, failed(Reason.TIMEOUT)(), False),
+    busy_reply = Refused(Failure(Reason.FAILED, "busy with a script"), "BUSY")
+    for process_id, reply, is_busy in (
+        (gone, busy_reply, True),
+        (running, probe_failure(Reason.TIMEOUT)(), True),
+        (gone, probe_failure(Reason.TIMEOUT)(), False),
     ):
-        server = Server(life=life)
+        server = FakeServer(process_id=process_id)
         await server.reader.read(1.0)
-        server.answer = answer
-        seen = await server.reader.read(1.0)
-        assert (seen.state, seen.is_busy) == (ServiceState.HUNG, is_busy)
+        server.reply = reply
+        status = await server.reader.read(1.0)
+        assert (status.state, status.is_busy) == (ServiceState.HUNG, is_busy)
 
 
-async def test_nonsense_is_no_reason_to_act() -> None:
-    assert (await Server("role:slave").reader.read(1.0)).state is ServiceState.UNKNOWN
+async def test_incomplete_info_output_gives_an_unknown_state() -> None:
+    assert (await FakeServer("role:slave").reader.read(1.0)).state is ServiceState.UNKNOWN
 
 
-async def test_one_that_does_not_run() -> None:
-    server = Server(life=None)
+async def test_state_and_position_of_a_server_without_a_main_process() -> None:
+    server = FakeServer(process_id=None)
     assert (await server.reader.read(1.0)).state is ServiceState.DOWN
     server.reader.final_position = Position(3, 600)
     assert (await server.reader.read(1.0)).position == Position(3, 600)
-    server.oldest_s = 0.5
+    server.oldest_process_age_s = 0.5
     assert (await server.reader.read(1.0)).state is ServiceState.STARTING
-    server.oldest_s = 5.0
+    server.oldest_process_age_s = 5.0
     assert (await server.reader.read(1.0)).state is ServiceState.CRASHED
-    server.life = (7, 70)
+    server.process_id = (7, 70)
     await server.reader.read(1.0)
     assert server.reader.final_position is None

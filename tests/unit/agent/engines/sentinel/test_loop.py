@@ -21,7 +21,7 @@ from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
 from tests.unit.agent.stage import WRITER, ShiftedClock
 
-FILE = """
+CONFIG_TEXT = """
 coordination: {local: {path: /nowhere}}
 nodes:
   r1: {address: 192.0.2.1, api: "127.0.0.1:1"}
@@ -34,87 +34,89 @@ groups:
     witnesses: [eye]
     sentinel: {sentinels: ["192.0.2.1:26379", "192.0.2.2:26379", "192.0.2.3:26379"]}
 """
-R1 = "192.0.2.1:6379"
-R2 = "redis2.example.test:6380"
+R1_ADDRESS = "192.0.2.1:6379"
+R2_ADDRESS = "redis2.example.test:6380"
 
 
-class Played:
+class SentinelHarness:
     """The loop of node r1, not started. The test sets the Sentinels' replies."""
 
-    def __init__(self, states: StateDirectory) -> None:
+    def __init__(self, state_dir: StateDirectory) -> None:
         self.clock = ShiftedClock()
         self.audit = EventLog(self.clock, structlog.get_logger())
-        self.loop = SentinelLoop(parse(FILE, "f", {}), "cache", "r1", self.clock, self.audit, PersistentGroupState(states, "cache"), ())
+        self.loop = SentinelLoop(
+            parse(CONFIG_TEXT, "f", {}), "cache", "r1", self.clock, self.audit, PersistentGroupState(state_dir, "cache"), ()
+        )
 
-    def say(self, *masters: str | None, epoch: int = 1) -> None:
+    def report_masters(self, *masters: str | None, epoch: int = 1) -> None:
         """Set the master that each Sentinel reports. None represents an unreachable Sentinel."""
         now = self.clock.now()
         for watch, master in zip(self.loop._watches, masters, strict=True):
-            hearing = PollOutcome.UNREACHABLE if master is None else PollOutcome.RESPONDED
+            outcome = PollOutcome.UNREACHABLE if master is None else PollOutcome.RESPONDED
             problem = "no answer" if master is None else ""
             watch.view = replace(
-                watch.view, outcome=hearing, problem=problem, queried_at=now, since=now, master=master or "", epoch=epoch, sentinels=3
+                watch.view, outcome=outcome, problem=problem, queried_at=now, since=now, master=master or "", epoch=epoch, sentinels=3
             )
         self.loop._update_verdict()
 
-    def told(self, kind: EventKind) -> list[str]:
+    def messages(self, kind: EventKind) -> list[str]:
         return [event.sentence for event in self.audit.recent() if event.kind is kind]
 
 
 @pytest.fixture
-def played(tmp_path: Path) -> Iterator[Played]:
-    states = StateDirectory.open(tmp_path, WRITER)
-    yield Played(states)
-    states.close()
+def harness(tmp_path: Path) -> Iterator[SentinelHarness]:
+    state_dir = StateDirectory.open(tmp_path, WRITER)
+    yield SentinelHarness(state_dir)
+    state_dir.close()
 
 
-def test_members_are_known_by_what_the_sentinels_call_them() -> None:
-    assert members_of(parse(FILE, "f", {}), "cache") == {R1: "r1", R2: "r2"}
+def test_members_are_keyed_by_the_address_that_the_sentinels_report() -> None:
+    assert members_of(parse(CONFIG_TEXT, "f", {}), "cache") == {R1_ADDRESS: "r1", R2_ADDRESS: "r2"}
 
 
-def test_it_tells_what_changes_once(played: Played) -> None:
-    assert played.loop.status().situation == "unheard"
-    played.say(R1, R1, R1)
-    played.say(R1, R1, R1)
-    assert played.told(EventKind.LEADER_CHANGED) == [f"Sentinel reports {R1} (r1) as the master"]
-    assert [sentence.rpartition("state: ")[2] for sentence in played.told(EventKind.SITUATION_CHANGED)] == ["unheard -> agreed)"]
-    assert played.loop.serves().leader
-    assert played.loop.explain().situation == "agreed"
+def test_each_change_of_master_or_state_is_logged_once(harness: SentinelHarness) -> None:
+    assert harness.loop.status().situation == "unheard"
+    harness.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
+    harness.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
+    assert harness.messages(EventKind.LEADER_CHANGED) == [f"Sentinel reports {R1_ADDRESS} (r1) as the master"]
+    assert [sentence.rpartition("state: ")[2] for sentence in harness.messages(EventKind.SITUATION_CHANGED)] == ["unheard -> agreed)"]
+    assert harness.loop.serves().leader
+    assert harness.loop.explain().situation == "agreed"
 
 
-def test_during_a_failover_it_asks_more_often(played: Played) -> None:
-    played.say(R1, R1, R1)
-    assert played.loop._poll_interval_s() == played.loop.settings.every
-    played.say(R2, R1, None, epoch=2)
-    assert (played.loop.verdict.situation, played.loop._poll_interval_s()) == (SentinelSituation.SWITCHING, FAILOVER_POLL_S)
+def test_sentinels_are_polled_more_often_during_a_failover(harness: SentinelHarness) -> None:
+    harness.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
+    assert harness.loop._poll_interval_s() == harness.loop.settings.every
+    harness.report_masters(R2_ADDRESS, R1_ADDRESS, None, epoch=2)
+    assert (harness.loop.verdict.situation, harness.loop._poll_interval_s()) == (SentinelSituation.SWITCHING, FAILOVER_POLL_S)
 
 
-def test_it_says_how_long_everything_took_to_follow(played: Played) -> None:
-    played.loop._on_switch_master("s", R1)
-    played.loop._on_switch_master("other", R1)
-    assert all(watch._wakeup.is_set() for watch in played.loop._watches)
-    played.say(R1, R1, R1)
-    played.clock.shift_s += 0.25
-    played.loop._on_routed(1)
-    (sentence,) = played.told(EventKind.LEADER_FOLLOWED)
-    where, _, took = sentence.partition(", ")
-    assert (where, float(took.removesuffix(" s after +switch-master")) >= 0.25) == ("all client routing points to r1", True)
-    assert len(played.told(EventKind.SENTINEL_SPOKE)) == 1
+def test_event_reports_how_long_client_routing_took_to_follow_the_switch(harness: SentinelHarness) -> None:
+    harness.loop._on_switch_master("s", R1_ADDRESS)
+    harness.loop._on_switch_master("other", R1_ADDRESS)
+    assert all(watch._wakeup.is_set() for watch in harness.loop._watches)
+    harness.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
+    harness.clock.shift_s += 0.25
+    harness.loop._on_routed(1)
+    (sentence,) = harness.messages(EventKind.LEADER_FOLLOWED)
+    routing, _, duration = sentence.partition(", ")
+    assert (routing, float(duration.removesuffix(" s after +switch-master")) >= 0.25) == ("all client routing points to r1", True)
+    assert len(harness.messages(EventKind.SENTINEL_SPOKE)) == 1
 
 
-def test_each_change_of_a_route_is_an_event(played: Played) -> None:
-    played.loop.vips_changed((VipView("vip x", present=True),))
-    played.loop.vips_changed((VipView("vip x", present=True),))
-    played.loop.vips_changed((VipView("vip x", present=True, conflicting_mac="m", sentence="answers elsewhere"),))
-    assert played.told(EventKind.ROUTE_CHANGED) == ["vip x: unknown -> present", "vip x: present -> conflict: answers elsewhere"]
+def test_each_change_of_a_vip_is_logged_as_an_event(harness: SentinelHarness) -> None:
+    harness.loop.vips_changed((VipView("vip x", present=True),))
+    harness.loop.vips_changed((VipView("vip x", present=True),))
+    harness.loop.vips_changed((VipView("vip x", present=True, conflicting_mac="m", sentence="answers elsewhere"),))
+    assert harness.messages(EventKind.ROUTE_CHANGED) == ["vip x: unknown -> present", "vip x: present -> conflict: answers elsewhere"]
 
 
-async def test_a_switchover_needs_somebody_to_relieve(played: Played) -> None:
+async def test_switchover_is_refused_while_the_master_is_unknown(harness: SentinelHarness) -> None:
     with pytest.raises(CoordinationRefused, match="master is unknown"):
-        await played.loop.submit(IntentKind.SWITCHOVER, None, "me", "")
+        await harness.loop.submit(IntentKind.SWITCHOVER, None, "me", "")
 
 
-def test_a_sentinels_script_brings_the_next_question_forward(played: Played) -> None:
-    played.loop.on_script_event("Sentinel: +odown master m")
-    assert played.told(EventKind.SENTINEL_SPOKE) == ["Sentinel: +odown master m"]
-    assert all(watch._wakeup.is_set() for watch in played.loop._watches)
+def test_sentinel_script_event_triggers_an_immediate_poll(harness: SentinelHarness) -> None:
+    harness.loop.on_script_event("Sentinel: +odown master m")
+    assert harness.messages(EventKind.SENTINEL_SPOKE) == ["Sentinel: +odown master m"]
+    assert all(watch._wakeup.is_set() for watch in harness.loop._watches)

@@ -17,7 +17,7 @@ def look_up(host: str) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("members", "said", "listed"),
+    ("members", "reported", "expected"),
     [
         (["redis1:6379", "redis2:6379"], "192.0.2.2:6379", "redis2:6379"),
         (["192.0.2.1:6379", "192.0.2.2:6379"], "redis1:6379", "192.0.2.1:6379"),
@@ -28,11 +28,11 @@ def look_up(host: str) -> list[str]:
         (["redis1:6379"], "gone:6379", "gone:6379"),
     ],
 )
-async def test_a_member_is_known_by_any_of_its_names(members: list[str], said: str, listed: str) -> None:
-    assert await MemberNames(members, FallbackResolver(0.1, look_up)).normalise(said) == listed
+async def test_member_is_recognised_by_any_of_its_names_or_addresses(members: list[str], reported: str, expected: str) -> None:
+    assert await MemberNames(members, FallbackResolver(0.1, look_up)).normalise(reported) == expected
 
 
-async def test_a_name_service_that_hangs_keeps_no_answer_away() -> None:
+async def test_address_is_returned_unchanged_when_dns_hangs() -> None:
     resolver = FallbackResolver(0.1)
 
     async def hang(host: str) -> list[str]:

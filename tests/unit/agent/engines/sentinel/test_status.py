@@ -12,83 +12,89 @@ from tests.unit.agent.reporting.samples import document
 
 NOW = Instant(100 * NANOSECONDS, 100 * NANOSECONDS)
 MEMBERS = {"a:1": "r1", "b:1": "r2"}
-REDIS = tuple(RedisView(address, is_down=False, is_linked=True, priority=100, offset_bytes=0, last_reply_s=0.2) for address in MEMBERS)
-VIEW = SentinelView("s1:1", PollOutcome.RESPONDED, NOW, NOW, master="a:1", epoch=3, instances=REDIS)
-GONE = SentinelView("s2:1", PollOutcome.REJECTED, NOW, NOW, "it refuses connections", master="a:1")
+INSTANCES = tuple(RedisView(address, is_down=False, is_linked=True, priority=100, offset_bytes=0, last_reply_s=0.2) for address in MEMBERS)
+VIEW = SentinelView("s1:1", PollOutcome.RESPONDED, NOW, NOW, master="a:1", epoch=3, instances=INSTANCES)
+REFUSING_VIEW = SentinelView("s2:1", PollOutcome.REJECTED, NOW, NOW, "it refuses connections", master="a:1")
 
 
-def observed_lease(
-    *views: SentinelView, node: str = "r1", left_s: float | None = 4.0, routes: tuple[VipView, ...] = ()
+def make_snapshot(
+    *views: SentinelView, node: str = "r1", remaining_s: float | None = 4.0, vips: tuple[VipView, ...] = ()
 ) -> SentinelSnapshot:
     views = views or (VIEW,)
-    return SentinelSnapshot("cache", node, MEMBERS, ("eye",), views, evaluate(views, MEMBERS, None, NOW), routes, left_s)
+    return SentinelSnapshot("cache", node, MEMBERS, ("eye",), views, evaluate(views, MEMBERS, None, NOW), vips, remaining_s)
 
 
-def told(seen: SentinelSnapshot, now: Instant = NOW) -> GroupStatus:
-    return status_of(seen, next_availability(None, writes_of(seen, now)), now)
+def group_status(snapshot: SentinelSnapshot, now: Instant = NOW) -> GroupStatus:
+    return status_of(snapshot, next_availability(None, writes_of(snapshot, now)), now)
 
 
-def test_the_groups_part_of_the_document() -> None:
-    status = told(observed_lease(routes=(VipView("vip x", present=True),)), NOW.after(1))
+def test_group_status_has_leader_members_and_sentinels_and_round_trips_as_json() -> None:
+    status = group_status(make_snapshot(vips=(VipView("vip x", present=True),)), NOW.after(1))
     assert (status.leader, status.epoch, status.situation, status.lease_remaining_s) == ("r1", 3, "agreed", 4.0)
-    assert [(m.name, m.role, m.state, m.healthy) for m in status.members] == [
+    assert [(member.name, member.role, member.state, member.healthy) for member in status.members] == [
         ("r1", Role.LEADER, ServiceState.PRIMARY, True),
         ("r2", Role.STANDBY, ServiceState.STANDBY, True),
         ("eye", Role.WITNESS, ServiceState.UNKNOWN, True),
     ]
     assert (status.members[1].upstream, status.members[1].receiving) == ("r1", True)
     assert (status.sentinels[0].agrees, status.sentinels[0].age_s) == (True, 1.0)
-    whole: StatusDocument = replace(document(), groups=(status,))
-    assert from_json(to_json(whole)) == whole
+    status_document: StatusDocument = replace(document(), groups=(status,))
+    assert from_json(to_json(status_document)) == status_document
 
 
-def test_a_sentinel_without_an_answer_says_why_and_nothing_else() -> None:
-    (_, gone) = told(observed_lease(VIEW, GONE), NOW).sentinels
-    assert (gone.answers, gone.agrees, gone.master, gone.epoch, gone.problem) == (False, False, None, None, "it refuses connections")
+def test_unreachable_sentinel_shows_only_its_problem() -> None:
+    (_, refusing) = group_status(make_snapshot(VIEW, REFUSING_VIEW), NOW).sentinels
+    assert (refusing.answers, refusing.agrees, refusing.master, refusing.epoch, refusing.problem) == (
+        False,
+        False,
+        None,
+        None,
+        "it refuses connections",
+    )
 
 
-def test_what_is_wrong_with_a_member() -> None:
-    down = replace(VIEW, instances=(REDIS[0], replace(REDIS[1], is_down=True)))
-    assert told(observed_lease(down), NOW).members[1].problem == "the Sentinels cannot reach it"
-    unlinked = replace(VIEW, instances=(REDIS[0], replace(REDIS[1], is_linked=False)))
-    assert told(observed_lease(unlinked), NOW).members[1].problem == "its link to the master is down"
-    unknown = replace(VIEW, instances=REDIS[:1])
-    assert "no Sentinel lists it" in told(observed_lease(unknown), NOW).members[1].problem
-    stray = observed_lease(node="r2", left_s=None, routes=(VipView("vip x", present=True),))
-    assert told(stray, NOW).members[1].problem == "it holds vip x but is not the master's host"
-    missing = observed_lease(routes=(VipView("vip x", present=False),))
-    assert told(missing, NOW).members[0].problem == "vip x is not assigned"
+def test_member_problems_are_described() -> None:
+    down = replace(VIEW, instances=(INSTANCES[0], replace(INSTANCES[1], is_down=True)))
+    assert group_status(make_snapshot(down), NOW).members[1].problem == "the Sentinels cannot reach it"
+    unlinked = replace(VIEW, instances=(INSTANCES[0], replace(INSTANCES[1], is_linked=False)))
+    assert group_status(make_snapshot(unlinked), NOW).members[1].problem == "its link to the master is down"
+    unknown = replace(VIEW, instances=INSTANCES[:1])
+    assert "no Sentinel lists it" in group_status(make_snapshot(unknown), NOW).members[1].problem
+    stray = make_snapshot(node="r2", remaining_s=None, vips=(VipView("vip x", present=True),))
+    assert group_status(stray, NOW).members[1].problem == "it holds vip x but is not the master's host"
+    missing = make_snapshot(vips=(VipView("vip x", present=False),))
+    assert group_status(missing, NOW).members[0].problem == "vip x is not assigned"
 
 
-def test_whom_sentinel_would_choose() -> None:
-    explained = explanation_of(observed_lease())
+def test_explanation_lists_the_candidates_or_what_blocks_a_failover() -> None:
+    explained = explanation_of(make_snapshot())
     assert (explained.failover_possible, explained.heirs, explained.rejected) == (True, ("r2",), ())
-    down = explanation_of(observed_lease(replace(VIEW, instances=REDIS[:1])))
+    down = explanation_of(make_snapshot(replace(VIEW, instances=INSTANCES[:1])))
     assert (down.failover_possible, down.blocking) == (False, ("no replica is eligible for promotion",))
 
 
-def test_as_what_a_redis_may_be_used() -> None:
-    assert serves_of(observed_lease()).leader
-    assert serves_of(observed_lease(node="r2", left_s=None)).replica
-    dead = replace(VIEW, instances=(replace(REDIS[0], is_down=True), REDIS[1]))
-    assert told(observed_lease(dead), NOW).lease_remaining_s is None
-    for nothing in (
-        observed_lease(dead),
-        observed_lease(left_s=None),
-        observed_lease(node="eye", left_s=None),
-        observed_lease(GONE, node="r2", left_s=None),
+def test_node_serves_as_leader_as_replica_or_not_at_all() -> None:
+    assert serves_of(make_snapshot()).leader
+    assert serves_of(make_snapshot(node="r2", remaining_s=None)).replica
+    dead = replace(VIEW, instances=(replace(INSTANCES[0], is_down=True), INSTANCES[1]))
+    assert group_status(make_snapshot(dead), NOW).lease_remaining_s is None
+    for snapshot in (
+        make_snapshot(dead),
+        make_snapshot(remaining_s=None),
+        make_snapshot(node="eye", remaining_s=None),
+        make_snapshot(REFUSING_VIEW, node="r2", remaining_s=None),
     ):
-        served = serves_of(nothing)
+        served = serves_of(snapshot)
         assert (served.leader, served.replica) == (False, False)
         assert served.sentence
 
 
-def test_whether_the_master_takes_writes() -> None:
-    well = told(observed_lease())
-    assert (well.writes.taken, well.writes.node, well.heirs) == (True, "r1", ("r2",))  # type: ignore[union-attr]
-    assert well.verdict is not None
-    assert well.verdict.sentence == "cache: healthy (primary: r1)"
-    dead = told(observed_lease(replace(VIEW, instances=(replace(REDIS[0], is_down=True), REDIS[1])))).verdict
+def test_status_shows_whether_the_master_accepts_writes() -> None:
+    healthy = group_status(make_snapshot())
+    assert (healthy.writes.taken, healthy.writes.node, healthy.heirs) == (True, "r1", ("r2",))  # type: ignore[union-attr]
+    assert healthy.verdict is not None
+    assert healthy.verdict.sentence == "cache: healthy (primary: r1)"
+    dead = group_status(make_snapshot(replace(VIEW, instances=(replace(INSTANCES[0], is_down=True), INSTANCES[1])))).verdict
     assert dead is not None
     assert dead.line.startswith("cache: WRITE OUTAGE for 0 s; r1: the Sentinels cannot reach it")
-    assert told(observed_lease(GONE)).writes.taken is None  # type: ignore[union-attr]
+    assert group_status(make_snapshot(REFUSING_VIEW)).writes.taken is None  # type: ignore[union-attr]

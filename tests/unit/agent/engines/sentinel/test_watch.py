@@ -22,19 +22,19 @@ from tests.polling import eventually_async
 from tests.servers.misbehaving import answering, hung, refused
 
 NOW = Instant(10, 10)
-REDIS = InstanceFacts("a:1", is_down=False, is_linked=True, priority=0, offset_bytes=0, heard_s=0.1)
-FACTS = SentinelFacts("a:1", 4, is_down=True, is_failing_over=False, is_tilted=False, others=2, quorum=2, refusal="", instances=(REDIS,))
+INSTANCE = InstanceFacts("a:1", is_down=False, is_linked=True, priority=0, offset_bytes=0, heard_s=0.1)
+FACTS = SentinelFacts("a:1", 4, is_down=True, is_failing_over=False, is_tilted=False, others=2, quorum=2, refusal="", instances=(INSTANCE,))
 
 
 @pytest.mark.parametrize(
     ("text", "address"),
     [("m 192.0.2.1 1 192.0.2.2 2", "192.0.2.2:2"), ("other 192.0.2.1 1 192.0.2.2 2", None), ("m 1", None), (7, None)],
 )
-def test_where_a_master_went(text: object, address: str | None) -> None:
+def test_switch_master_message_gives_the_new_address_of_this_master(text: object, address: str | None) -> None:
     assert parse_switch_master(text, "m") == address
 
 
-def test_since_when_it_names_this_master() -> None:
+def test_view_keeps_the_time_at_which_the_master_was_first_reported() -> None:
     first = view_of(FACTS, SentinelView("s", PollOutcome.UNREACHABLE, NOW, NOW, "no answer"), NOW.after(1))
     assert (first.outcome, first.problem, first.master, first.epoch, first.sentinels, first.is_down) == (
         PollOutcome.RESPONDED,
@@ -48,13 +48,13 @@ def test_since_when_it_names_this_master() -> None:
     assert view_of(FACTS, first, NOW.after(2)).since == NOW.after(1)
 
 
-def test_a_password_that_cannot_be_read_keeps_nobody_from_asking() -> None:
+def test_unreadable_password_file_falls_back_to_no_credentials() -> None:
     settings = Sentinel(sentinels=("127.0.0.1:1",), user="u", password_file=Path("/nowhere"))
     assert login_of(settings) == Login()
 
 
 @asynccontextmanager
-async def watched(port: int) -> AsyncIterator[SentinelWatch]:
+async def running_watch(port: int) -> AsyncIterator[SentinelWatch]:
     settings = Sentinel(sentinels=(f"127.0.0.1:{port}",), every=0.05)
     watch = SentinelWatch(settings.sentinels[0], settings, SystemClock(), lambda: None, lambda _: None, lambda: 0.05, MemberNames(()))
     task = asyncio.create_task(watch.run())
@@ -67,19 +67,19 @@ async def watched(port: int) -> AsyncIterator[SentinelWatch]:
             await task
 
 
-async def test_a_process_that_is_gone_refuses() -> None:
+async def test_refused_connection_counts_as_rejected() -> None:
     with refused() as port:
-        async with watched(port) as watch:
+        async with running_watch(port) as watch:
             await eventually_async(lambda: watch.view.outcome is PollOutcome.REJECTED)
             assert "refuses connections" in watch.view.problem
 
 
-async def test_whoever_says_nothing_is_silent() -> None:
-    async with hung() as port, watched(port) as watch:
+async def test_hanging_sentinel_counts_as_unreachable() -> None:
+    async with hung() as port, running_watch(port) as watch:
         await eventually_async(lambda: "did not respond within" in watch.view.problem)
         assert watch.view.outcome is PollOutcome.UNREACHABLE
 
 
-async def test_something_else_refuses_too() -> None:
-    async with answering(b"HTTP/1.1 400 Bad Request\r\n\r\n") as port, watched(port) as watch:
+async def test_server_that_speaks_another_protocol_counts_as_rejected() -> None:
+    async with answering(b"HTTP/1.1 400 Bad Request\r\n\r\n") as port, running_watch(port) as watch:
         await eventually_async(lambda: watch.view.outcome is PollOutcome.REJECTED)

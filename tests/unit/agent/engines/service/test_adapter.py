@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from agent.configuration.instances import Service as Section
+from agent.configuration.instances import Service as ServiceSection
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.contract import SupportsHealthChecks
 from agent.engines.service.adapter import ServiceAdapter
@@ -24,40 +24,40 @@ from checks.base import Status
 from tests.polling import eventually
 
 
-async def _step(_: str) -> None:
+async def _ignore_step(_: str) -> None:
     """Discard the progress message."""
 
 
-GUARD = Guard(lambda: None, _step)
+GUARD = Guard(lambda: None, _ignore_step)
 
 
 @pytest.fixture
-def made() -> Iterator[list[ServiceAdapter]]:
+def adapters() -> Iterator[list[ServiceAdapter]]:
     """Yield a list of adapters whose processes are killed after the test."""
     services: list[ServiceAdapter] = []
     yield services
     for service in services:
-        place = service._target
-        for pid in () if place is None else pids_of(place):
+        target = service._target
+        for pid in () if target is None else pids_of(target):
             os.kill(pid, signal.SIGKILL)
         for child in service._children:
             child.wait()
 
 
-def service_of(tmp_path: Path, made: list[ServiceAdapter], runs: str, **keys: object) -> ServiceAdapter:
-    folder = tmp_path / "own"
-    folder.mkdir(exist_ok=True)
-    section = Section.model_validate({"runs": runs, "program": ["/bin/sleep", "60"], "directory": folder, **keys})
-    made.append(ServiceAdapter(section, target_of(section, 0.5), tmp_path / "g.leads", SystemClock()))
-    return made[-1]
+def make_adapter(tmp_path: Path, adapters: list[ServiceAdapter], runs: str, **options: object) -> ServiceAdapter:
+    directory = tmp_path / "own"
+    directory.mkdir(exist_ok=True)
+    section = ServiceSection.model_validate({"runs": runs, "program": ["/bin/sleep", "60"], "directory": directory, **options})
+    adapters.append(ServiceAdapter(section, target_of(section, 0.5), tmp_path / "g.leads", SystemClock()))
+    return adapters[-1]
 
 
 async def read(service: ServiceAdapter) -> ServiceView:
     return await service.read(1.0)
 
 
-async def test_alone_it_stands_by_without_a_process_and_a_crash_is_told(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "leader")
+async def test_singleton_is_standby_without_a_process_and_down_after_a_crash(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    service = make_adapter(tmp_path, adapters, "leader")
     assert (await read(service)).state is ServiceState.DOWN
     await service.start(GUARD)
     assert (await read(service)).state is ServiceState.STANDBY
@@ -71,8 +71,8 @@ async def test_alone_it_stands_by_without_a_process_and_a_crash_is_told(tmp_path
     assert (await read(service)).state is ServiceState.DOWN, "a crashed service is not a standby"
 
 
-async def test_alone_it_is_stopped_cleanly_and_fenced(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "leader")
+async def test_singleton_can_be_stopped_cleanly_and_fenced(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    service = make_adapter(tmp_path, adapters, "leader")
     await service.promote(None, (), GUARD)
     assert await service.stop(GUARD) == FIXED_POSITION
     await service.promote(None, (), GUARD)
@@ -81,115 +81,119 @@ async def test_alone_it_is_stopped_cleanly_and_fenced(tmp_path: Path, made: list
     assert (service.guarded_as, service.data_dir) == (TargetKind.FOLDER, tmp_path / "own")
 
 
-async def test_an_agent_that_restarts_finds_it(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    await service_of(tmp_path, made, "leader").promote(None, (), GUARD)
-    heir = service_of(tmp_path, made, "leader")
-    assert (await read(heir)).state is ServiceState.PRIMARY
-    assert await heir.stop(GUARD) == FIXED_POSITION
+async def test_restarted_agent_finds_the_running_service(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    await make_adapter(tmp_path, adapters, "leader").promote(None, (), GUARD)
+    after_restart = make_adapter(tmp_path, adapters, "leader")
+    assert (await read(after_restart)).state is ServiceState.PRIMARY
+    assert await after_restart.stop(GUARD) == FIXED_POSITION
 
 
-async def test_it_does_not_outlive_a_permission_that_ended_meanwhile(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "leader")
-    asked = []
+async def test_service_is_killed_if_the_permission_expires_during_promotion(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    service = make_adapter(tmp_path, adapters, "leader")
+    permit_calls = []
 
     def permit() -> None:
-        asked.append(1)
-        if len(asked) > 1:
+        permit_calls.append(1)
+        if len(permit_calls) > 1:
             raise ActionTooLate("the lease ran out")
 
     with pytest.raises(ActionTooLate):
-        await service.promote(None, (), Guard(permit, _step))
+        await service.promote(None, (), Guard(permit, _ignore_step))
     assert service.main_pid() is None
 
 
-async def test_what_runs_everywhere_leads_by_a_mark_and_lives_on_after_a_fence(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "everywhere")
+async def test_service_that_runs_everywhere_leads_by_a_marker_file_and_survives_fencing(
+    tmp_path: Path, adapters: list[ServiceAdapter]
+) -> None:
+    service = make_adapter(tmp_path, adapters, "everywhere")
     assert (await read(service)).state is ServiceState.DOWN
     await service.start(GUARD)
     pid = service.main_pid()
     assert pid is not None
     assert (await read(service)).state is ServiceState.STANDBY
     await service.promote(None, (), GUARD)
-    assert (await read(service_of(tmp_path, made, "everywhere"))).state is ServiceState.PRIMARY, "also for an agent that restarted"
+    assert (await read(make_adapter(tmp_path, adapters, "everywhere"))).state is ServiceState.PRIMARY, "also for an agent that restarted"
     await service.fence(GUARD)
     assert (await read(service)).state is ServiceState.DOWN
     assert service.main_pid() == pid
     assert (service.guarded_as, service.data_dir) == (TargetKind.ADDRESSES, None)
 
 
-async def test_a_mark_of_another_boot_is_none(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "everywhere")
+async def test_leader_marker_from_another_boot_is_ignored(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    service = make_adapter(tmp_path, adapters, "everywhere")
     await service.start(GUARD)
     (tmp_path / "g.leads").write_text("another", encoding="ascii")
     assert (await read(service)).state is ServiceState.STANDBY
 
 
-async def test_it_says_what_its_checks_say(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "everywhere", health=["edge"], program=None, directory=None)
+async def test_failing_health_check_makes_the_service_unhealthy(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    service = make_adapter(tmp_path, adapters, "everywhere", health=["edge"], program=None, directory=None)
     assert isinstance(service, SupportsHealthChecks)
     await service.start(GUARD)
     service.on_check_result("edge", Status.UNHEALTHY, "returned HTTP 502")
     assert (await read(service)).unhealthy_reason == "edge: returned HTTP 502"
 
 
-async def test_what_nobody_can_start_says_so(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "everywhere", program=None)
+async def test_start_fails_if_no_start_method_is_configured(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    service = make_adapter(tmp_path, adapters, "everywhere", program=None)
     with pytest.raises(ActionError, match="no way to start it"):
         await service.start(GUARD)
 
 
-NAP = f"60.{os.getpid()}"
+UNIQUE_SLEEP_S = f"60.{os.getpid()}"
 """A sleep duration unique to this process, so that processes of tests that run in parallel are not mistaken for ours."""
-STRAYS = {
+ESCAPING_SERVICES = {
     "daemon of a start command": {
         "program": None,
-        "start": ["/bin/sh", "-c", f"cd /; exec sleep {NAP} >/dev/null 2>&1 &"],
+        "start": ["/bin/sh", "-c", f"cd /; exec sleep {UNIQUE_SLEEP_S} >/dev/null 2>&1 &"],
         "stop": ["/bin/true"],
     },
-    "program that changes directory": {"program": ["/bin/sh", "-c", f"cd /; exec sleep {NAP}"]},
-    "a program in the background": {"program": ["/bin/sh", "-c", f"cd /; exec sleep {NAP} & exit 0"]},
+    "program that changes directory": {"program": ["/bin/sh", "-c", f"cd /; exec sleep {UNIQUE_SLEEP_S}"]},
+    "a program in the background": {"program": ["/bin/sh", "-c", f"cd /; exec sleep {UNIQUE_SLEEP_S} & exit 0"]},
 }
 
 
-@pytest.mark.parametrize("keys", STRAYS.values(), ids=STRAYS.keys())
-async def test_what_no_fence_finds_is_never_called_over(
-    tmp_path: Path, made: list[ServiceAdapter], strays: Callable[[], list[int]], keys: dict[str, object]
+@pytest.mark.parametrize("options", ESCAPING_SERVICES.values(), ids=ESCAPING_SERVICES.keys())
+async def test_process_that_fencing_cannot_find_is_never_reported_as_stopped(
+    tmp_path: Path, adapters: list[ServiceAdapter], escaped_pids: Callable[[], list[int]], options: dict[str, object]
 ) -> None:
-    service = service_of(tmp_path, made, "leader", **keys)
+    service = make_adapter(tmp_path, adapters, "leader", **options)
     await service.start(GUARD)
     with contextlib.suppress(ActionError):  # a program may be seen in its directory before it changes to another
         await service.promote(None, (), GUARD)
     eventually(lambda: service.main_pid() is None)
-    seen = await read(service)
-    assert (seen.state, "fencing cannot find it" in seen.unhealthy_reason) == (ServiceState.PRIMARY, True), (
+    status = await read(service)
+    assert (status.state, "fencing cannot find it" in status.unhealthy_reason) == (ServiceState.PRIMARY, True), (
         "no other node may start a second instance"
     )
     with pytest.raises(ActionError, match="fencing cannot find it"):
         await service.fence(GUARD)
     with pytest.raises(ActionError, match="fencing cannot find it"):
         await service.stop(GUARD)
-    assert len(strays()) <= 1
+    assert len(escaped_pids()) <= 1
 
 
 @pytest.fixture
-def strays() -> Iterator[Callable[[], list[int]]]:
+def escaped_pids() -> Iterator[Callable[[], list[int]]]:
     """Yield a function that lists this test's processes that escaped to the root directory. They are killed after the test."""
 
-    def living() -> list[int]:
-        found = []
+    def find_pids() -> list[int]:
+        pids = []
         for process in Path("/proc").iterdir():
             with contextlib.suppress(OSError):
-                is_it = (process / "cmdline").read_bytes() == f"sleep\0{NAP}\0".encode() and (process / "cwd").readlink() == Path("/")
-                found += [int(process.name)] if is_it else []
-        return found
+                matches = (process / "cmdline").read_bytes() == f"sleep\0{UNIQUE_SLEEP_S}\0".encode() and (
+                    process / "cwd"
+                ).readlink() == Path("/")
+                pids += [int(process.name)] if matches else []
+        return pids
 
-    yield living
-    for pid in living():
+    yield find_pids
+    for pid in find_pids():
         os.kill(pid, signal.SIGKILL)
 
 
-async def test_who_ends_right_after_the_start_rests(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "leader", program=["/bin/false"])
+async def test_service_that_exits_right_after_starting_stays_unhealthy(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    service = make_adapter(tmp_path, adapters, "leader", program=["/bin/false"])
     await service.start(GUARD)
     assert (await read(service)).unhealthy_reason == ""
     with contextlib.suppress(ActionError):  # it may be seen running before it exits
@@ -198,23 +202,25 @@ async def test_who_ends_right_after_the_start_rests(tmp_path: Path, made: list[S
     assert (await read(service)).unhealthy_reason.startswith("the service keeps failing to start")
     await service.fence(GUARD)
     await service.start(GUARD)
-    seen = await read(service)
-    assert (seen.state, seen.unhealthy_reason.partition(":")[0]) == (ServiceState.STANDBY, "the service keeps failing to start")
+    status = await read(service)
+    assert (status.state, status.unhealthy_reason.partition(":")[0]) == (ServiceState.STANDBY, "the service keeps failing to start")
 
 
-async def test_a_user_that_is_not_there_is_said_and_ends_no_agent(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service = service_of(tmp_path, made, "leader", os_user="no-such-user")
+async def test_missing_os_user_is_reported_without_crashing_the_agent(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
+    service = make_adapter(tmp_path, adapters, "leader", os_user="no-such-user")
     with pytest.raises(ActionError, match="user no-such-user does not exist"):
         await service.start(GUARD)
-    seen = await read(service)
-    assert (seen.state, seen.unhealthy_reason) == (ServiceState.DOWN, "system user no-such-user does not exist")
+    status = await read(service)
+    assert (status.state, status.unhealthy_reason) == (ServiceState.DOWN, "system user no-such-user does not exist")
 
 
-async def test_a_fence_that_is_not_permitted_says_so(tmp_path: Path, made: list[ServiceAdapter], monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_fence_without_permission_to_kill_raises_an_action_error(
+    tmp_path: Path, adapters: list[ServiceAdapter], monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(_: object) -> tuple[int, ...]:
         raise PermissionError(1, "Operation not permitted")
 
-    service = service_of(tmp_path, made, "leader")
+    service = make_adapter(tmp_path, adapters, "leader")
     monkeypatch.setattr("agent.engines.service.adapter.kill_target", refuse)
     with pytest.raises(ActionError, match=r"cannot kill .*: Operation not permitted"):
         await service.fence(GUARD)

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from agent.configuration.instances import Service as Section
+from agent.configuration.instances import Service as ServiceSection
 from agent.decision.view import ServiceState
 from agent.engines.service.adapter import ServiceAdapter
 from agent.toolkit.clock import SystemClock
@@ -34,35 +34,35 @@ esac
 
 
 @pytest.fixture
-def make(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[], ServiceAdapter]]:
+def make_adapter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[], ServiceAdapter]]:
     """Yield a factory of adapters. Each call represents a restart of the agent."""
     systemctl = tmp_path / "systemctl"
     systemctl.write_text(SYSTEMCTL.format(here=tmp_path), encoding="ascii")
     systemctl.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     (tmp_path / "own").mkdir()
-    section = Section.model_validate({"runs": "leader", "unit": "job.service", "start_timeout": 5.0, "stop_timeout": 5.0})
-    place = Target(str(tmp_path / "own"), os.getuid(), 0.5, kind=TargetKind.FOLDER.value)
-    yield lambda: ServiceAdapter(section, place, tmp_path / "g.leads", SystemClock())
-    kill_target(place)
+    section = ServiceSection.model_validate({"runs": "leader", "unit": "job.service", "start_timeout": 5.0, "stop_timeout": 5.0})
+    target = Target(str(tmp_path / "own"), os.getuid(), 0.5, kind=TargetKind.FOLDER.value)
+    yield lambda: ServiceAdapter(section, target, tmp_path / "g.leads", SystemClock())
+    kill_target(target)
 
 
-async def cut_short(service: ServiceAdapter, folder: Path) -> None:
+async def interrupt_start(service: ServiceAdapter, directory: Path) -> None:
     """Cancel a promotion, as a fence does, while systemd's start job is still pending."""
-    (folder / "busy").touch()
+    (directory / "busy").touch()
     promoting = asyncio.create_task(service.promote(None, (), GUARD))
-    await eventually_async((folder / "job").exists)
+    await eventually_async((directory / "job").exists)
     promoting.cancel()
     await asyncio.wait({promoting})
 
 
-async def test_a_start_that_did_not_end_well_is_over_only_when_systemd_has_called_it_off(
-    tmp_path: Path, make: Callable[[], ServiceAdapter]
+async def test_interrupted_start_counts_as_down_only_after_systemd_cancels_the_job(
+    tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]
 ) -> None:
-    service = make()
-    await cut_short(service, tmp_path)
-    for life in (service, make()):
-        assert (await life.read(1.0)).state is ServiceState.CRASHED, "there is no process, but one may still start"
+    service = make_adapter()
+    await interrupt_start(service, tmp_path)
+    for adapter in (service, make_adapter()):
+        assert (await adapter.read(1.0)).state is ServiceState.CRASHED, "there is no process, but one may still start"
     (tmp_path / "denied").touch()
     with pytest.raises(ActionError, match="systemctl exited with code 1"):
         await service.fence(GUARD)
@@ -70,31 +70,31 @@ async def test_a_start_that_did_not_end_well_is_over_only_when_systemd_has_calle
     (tmp_path / "denied").unlink()
     await service.fence(GUARD)
     assert not (tmp_path / "job").exists()
-    for life in (service, make()):
-        assert (await life.read(1.0)).state is ServiceState.DOWN
+    for adapter in (service, make_adapter()):
+        assert (await adapter.read(1.0)).state is ServiceState.DOWN
 
 
-async def test_a_clean_stop_calls_it_off_too(tmp_path: Path, make: Callable[[], ServiceAdapter]) -> None:
-    await cut_short(make(), tmp_path)
-    heir = make()
-    assert await heir.stop(GUARD) is not None
-    assert (await heir.read(1.0)).state is ServiceState.DOWN
+async def test_clean_stop_also_cancels_the_pending_start_job(tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]) -> None:
+    await interrupt_start(make_adapter(), tmp_path)
+    after_restart = make_adapter()
+    assert await after_restart.stop(GUARD) is not None
+    assert (await after_restart.read(1.0)).state is ServiceState.DOWN
 
 
-async def test_the_fence_of_one_that_was_started_well_waits_for_nobody(tmp_path: Path, make: Callable[[], ServiceAdapter]) -> None:
-    service = make()
+async def test_fence_after_a_successful_start_does_not_call_systemctl(tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]) -> None:
+    service = make_adapter()
     await service.promote(None, (), GUARD)
-    for life in (service, make()):
-        assert (await life.read(1.0)).state is ServiceState.PRIMARY
-    asked = (tmp_path / "asked").read_text(encoding="ascii")
-    await make().fence(GUARD)
-    assert (tmp_path / "asked").read_text(encoding="ascii") == asked
+    for adapter in (service, make_adapter()):
+        assert (await adapter.read(1.0)).state is ServiceState.PRIMARY
+    systemctl_calls = (tmp_path / "asked").read_text(encoding="ascii")
+    await make_adapter().fence(GUARD)
+    assert (tmp_path / "asked").read_text(encoding="ascii") == systemctl_calls
 
 
-async def test_who_may_not_even_start_it_is_not_held_up_by_a_stop_that_is_denied(
-    tmp_path: Path, make: Callable[[], ServiceAdapter]
+async def test_fence_succeeds_if_systemd_denied_the_start_and_also_denies_the_stop(
+    tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]
 ) -> None:
-    service = make()
+    service = make_adapter()
     (tmp_path / "denied").touch()
     with pytest.raises(ActionError, match="systemctl exited with code 4"):
         await service.promote(None, (), GUARD)
@@ -102,9 +102,9 @@ async def test_who_may_not_even_start_it_is_not_held_up_by_a_stop_that_is_denied
     assert (await service.read(1.0)).state is ServiceState.DOWN
 
 
-async def test_a_systemd_that_cannot_be_reached_has_nothing_to_call_off(tmp_path: Path, make: Callable[[], ServiceAdapter]) -> None:
+async def test_fence_succeeds_if_systemd_was_unreachable_at_the_start(tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]) -> None:
     """Regression test: every fence waited for a confirmation from systemd that never came, so the lease could not be released."""
-    service = make()
+    service = make_adapter()
     (tmp_path / "systemctl").write_text("#!/bin/sh\nexit 1\n", encoding="ascii")
     with pytest.raises(ActionError, match="systemd is not responding"):
         await service.promote(None, (), GUARD)

@@ -9,7 +9,7 @@ def at(second: float) -> Instant:
     return Instant(int(second * NANOSECONDS), int(second * NANOSECONDS))
 
 
-def test_it_is_unwell_while_one_of_its_checks_is_unhealthy() -> None:
+def test_service_is_unhealthy_while_any_of_its_checks_is_unhealthy() -> None:
     health = Health(("a", "b"))
     assert not health.on_check_result("other", Status.UNHEALTHY, "x")
     assert health.on_check_result("a", Status.UNHEALTHY, "refuses")
@@ -20,7 +20,7 @@ def test_it_is_unwell_while_one_of_its_checks_is_unhealthy() -> None:
     assert health.problem(at(0), is_active=False) == ""
 
 
-def test_nothing_is_held_against_one_that_was_just_started() -> None:
+def test_failing_checks_are_ignored_during_the_startup_grace_period() -> None:
     health = Health(("a",))
     health.on_check_result("a", Status.UNHEALTHY, "refuses")
     health.record_start(at(0))
@@ -29,7 +29,7 @@ def test_nothing_is_held_against_one_that_was_just_started() -> None:
     assert health.problem(at(STARTUP_GRACE_S), is_active=True) == "a: returned HTTP 404"
 
 
-def test_what_runs_alone_is_judged_where_it_runs_once_it_had_its_time() -> None:
+def test_singleton_is_checked_only_while_active_and_after_the_settle_time() -> None:
     health = Health(("a",), only_active=True, settle_s=10, rest_s=60)
     health.on_check_result("a", Status.UNHEALTHY, "refuses")
     assert health.problem(at(0), is_active=False) == ""
@@ -38,7 +38,7 @@ def test_what_runs_alone_is_judged_where_it_runs_once_it_had_its_time() -> None:
     assert health.problem(at(11), is_active=True) == "a: refuses"
 
 
-def test_what_was_well_needs_no_time_and_then_rests() -> None:
+def test_singleton_that_was_healthy_fails_without_delay_and_is_then_held_down() -> None:
     health = Health(("a",), only_active=True, settle_s=10, rest_s=60)
     assert health.problem(at(1), is_active=True) == ""
     health.on_check_result("a", Status.UNHEALTHY, "not yet up")
@@ -51,7 +51,7 @@ def test_what_was_well_needs_no_time_and_then_rests() -> None:
     assert health.problem(at(62), is_active=False) == ""
 
 
-def test_who_fails_to_start_rests_and_longer_each_time_after_the_first_few() -> None:
+def test_hold_down_after_start_failures_doubles_after_the_first_few() -> None:
     health = Health((), only_active=True, rest_s=60.0)
     for _ in range(3):
         health.record_start_failure(at(0.0), "exit 1")
@@ -65,22 +65,22 @@ def test_who_fails_to_start_rests_and_longer_each_time_after_the_first_few() -> 
     assert health.problem(at(304.0), is_active=False) == "", "running for a while clears the start failures"
 
 
-def test_who_is_unwell_again_and_again_rests_longer_each_time() -> None:
+def test_hold_down_doubles_each_time_the_service_becomes_unhealthy_again() -> None:
     """Regression test: when a shared dependency was down, two members failed over to each other once a minute all night."""
     health = Health(("a",), only_active=True, rest_s=60.0)
-    began = 0.0
+    start_s = 0.0
     for rest_s in (60.0, 120.0, 240.0):
         health.on_check_result("a", Status.UNHEALTHY, "its upstream is away")
-        assert health.problem(at(began + 3), is_active=True)
-        assert health.problem(at(began + 3 + rest_s - 1), is_active=False)
-        assert health.problem(at(began + 3 + rest_s), is_active=False) == ""
-        began += 1000.0
+        assert health.problem(at(start_s + 3), is_active=True)
+        assert health.problem(at(start_s + 3 + rest_s - 1), is_active=False)
+        assert health.problem(at(start_s + 3 + rest_s), is_active=False) == ""
+        start_s += 1000.0
     health.on_check_result("a", Status.HEALTHY, "answers")
-    for moment in (began, began + 61):
+    for moment in (start_s, start_s + 61):
         assert health.problem(at(moment), is_active=True) == ""
     health.on_check_result("a", Status.UNHEALTHY, "its upstream is away")
-    assert health.problem(at(began + 62), is_active=True)
-    assert health.problem(at(began + 122), is_active=False) == "", "a long healthy period resets the hold-down"
+    assert health.problem(at(start_s + 62), is_active=True)
+    assert health.problem(at(start_s + 122), is_active=False) == "", "a long healthy period resets the hold-down"
 
 
 def test_only_the_active_instance_is_given_time_to_recover() -> None:
@@ -94,7 +94,7 @@ def test_only_the_active_instance_is_given_time_to_recover() -> None:
     assert [health.problem(at(second), is_active=True) for second in (21.9, 22)] == ["", "a: refuses"]
 
 
-def test_the_time_to_recover_begins_when_a_singleton_becomes_active() -> None:
+def test_recovery_time_starts_when_a_singleton_becomes_active() -> None:
     health = Health(("a",), only_active=True, failover_after_s=10)
     health.on_check_result("a", Status.UNHEALTHY, "refuses")
     assert health.problem(at(0), is_active=False) == ""

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, Guard
-from agent.configuration.instances import Service as Section
+from agent.configuration.instances import Service as ServiceSection
 from agent.decision.view import ServiceState
 from agent.engines.service.adapter import ServiceAdapter
 from agent.engines.service.place import cgroup_of, target_of
@@ -22,35 +22,35 @@ MOUNTS = """\
 """
 
 
-async def _step(_: str) -> None:
+async def _ignore_step(_: str) -> None:
     """Discard the progress message."""
 
 
-GUARD = Guard(lambda: None, _step)
+GUARD = Guard(lambda: None, _ignore_step)
 
 
 @pytest.mark.parametrize(
-    ("unit", "place"),
+    ("unit", "cgroup"),
     [
         ("traefik.service", "system.slice/traefik.service"),
         ("cron-job@1.service", "system.slice/system-cron\\x2djob.slice/cron-job@1.service"),
     ],
 )
-def test_where_systemd_keeps_a_unit(tmp_path: Path, unit: str, place: str) -> None:
+def test_cgroup_of_a_unit_is_derived_from_its_name(tmp_path: Path, unit: str, cgroup: str) -> None:
     mounts = tmp_path / "mountinfo"
     mounts.write_text(MOUNTS, encoding="utf-8")
-    assert cgroup_of(unit, mounts, {}) == Path("/sys/fs/cgroup/unified") / place
-    section = Section.model_validate({"runs": "everywhere", "unit": unit})
-    found = target_of(section, 0.5)
-    assert found is not None
-    assert found.kind == TargetKind.CGROUP
+    assert cgroup_of(unit, mounts, {}) == Path("/sys/fs/cgroup/unified") / cgroup
+    section = ServiceSection.model_validate({"runs": "everywhere", "unit": unit})
+    target = target_of(section, 0.5)
+    assert target is not None
+    assert target.kind == TargetKind.CGROUP
 
 
-FACTS = {"LoadState": "loaded", "ControlGroup": "", "Slice": "jobs-night.slice", "User": "nobody", "Restart": "no"}
+UNIT_PROPERTIES = {"LoadState": "loaded", "ControlGroup": "", "Slice": "jobs-night.slice", "User": "nobody", "Restart": "no"}
 
 
 @pytest.mark.parametrize(
-    ("facts", "euid", "said"),
+    ("properties", "euid", "message"),
     [
         ({}, 0, ""),
         ({}, 4242, "job.service cannot be fenced"),
@@ -58,21 +58,23 @@ FACTS = {"LoadState": "loaded", "ControlGroup": "", "Slice": "jobs-night.slice",
         ({"LoadState": "not-found"}, 0, "unit job.service does not exist"),
     ],
 )
-async def test_a_unit_that_cannot_be_fenced_never_stands_by(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, facts: dict[str, str], euid: int, said: str
+async def test_unit_that_cannot_be_fenced_never_becomes_a_standby(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, properties: dict[str, str], euid: int, message: str
 ) -> None:
     systemctl = tmp_path / "systemctl"
-    systemctl.write_text("#!/bin/sh\n" + "".join(f"echo {key}={value}\n" for key, value in {**FACTS, **facts}.items()), encoding="ascii")
+    systemctl.write_text(
+        "#!/bin/sh\n" + "".join(f"echo {key}={value}\n" for key, value in {**UNIT_PROPERTIES, **properties}.items()), encoding="ascii"
+    )
     systemctl.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     monkeypatch.setattr(os, "geteuid", lambda: euid)
     monkeypatch.setattr("agent.watchdog.places.read_cached", lambda *_: b"CapEff:\t%x\n" % (0x1000 if euid else 0x1020))
-    section = Section.model_validate({"runs": "leader", "unit": "job.service"})
-    place = target_of(section, 0.5)
-    assert place is not None
-    assert place.data_dir.endswith("/jobs.slice/jobs-night.slice/job.service")
-    service = ServiceAdapter(section, place, tmp_path / "g.leads", SystemClock())
-    with pytest.raises(ActionError, match=said) if said else contextlib.nullcontext():
+    section = ServiceSection.model_validate({"runs": "leader", "unit": "job.service"})
+    target = target_of(section, 0.5)
+    assert target is not None
+    assert target.data_dir.endswith("/jobs.slice/jobs-night.slice/job.service")
+    service = ServiceAdapter(section, target, tmp_path / "g.leads", SystemClock())
+    with pytest.raises(ActionError, match=message) if message else contextlib.nullcontext():
         await service.start(GUARD)
-    seen = await service.read(1.0)
-    assert (seen.state, said in seen.unhealthy_reason) == (ServiceState.DOWN if said else ServiceState.STANDBY, True)
+    status = await service.read(1.0)
+    assert (status.state, message in status.unhealthy_reason) == (ServiceState.DOWN if message else ServiceState.STANDBY, True)

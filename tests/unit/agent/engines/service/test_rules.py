@@ -8,7 +8,7 @@ from tests.scenarios.building import context
 
 
 @pytest.mark.parametrize("position", [[2, 3001], [4, 3000], "none"])
-def test_nobody_has_another_history_and_everybody_may_follow(position: object) -> None:
+def test_stateless_member_never_diverges_and_always_follows(position: object) -> None:
     """With these positions, Postgres would rewind, reinitialise or wait."""
     ctx = context({"service": {"position": position, "upstream": "none"}})
     assert ctx.record is not None

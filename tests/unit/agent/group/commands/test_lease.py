@@ -31,106 +31,106 @@ from agent.group.commands import lease as lease_writer
 from agent.group.disk.state_folder import TakeoverIntent
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.files import StorageError
-from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, Stage, first_record, staged
+from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record, node_harness
 
 KEY = lease_key(SPEC.name)
 
 
-async def put(stage: Stage, key: str, value: bytes) -> int:
-    outcome = await stage.wires.real.transact((Operation(Verb.SET, key, value=value),), TIMEOUT_S)
+async def put(harness: NodeHarness, key: str, value: bytes) -> int:
+    outcome = await harness.coordinator.real.transact((Operation(Verb.SET, key, value=value),), TIMEOUT_S)
     assert isinstance(outcome, Committed)
     return outcome.index
 
 
-async def form(stage: Stage) -> LeaseRecord:
+async def bootstrap(harness: NodeHarness) -> LeaseRecord:
     """Make this node the leader of epoch 1, and return its record."""
-    index = await put(stage, bootstrap_key(SPEC.name, NODE), encode(ConsentValue("life-1", None, None)))
-    await lease_writer.bootstrap_group(stage.tools, BootstrapGroup(0, first_record(), (CountedVote(NODE, index),)))
-    assert stage.runtime_state.held_lease is not None
-    return stage.runtime_state.held_lease.record
+    index = await put(harness, bootstrap_key(SPEC.name, NODE), encode(ConsentValue("life-1", None, None)))
+    await lease_writer.bootstrap_group(harness.context, BootstrapGroup(0, first_record(), (CountedVote(NODE, index),)))
+    assert harness.runtime_state.held_lease is not None
+    return harness.runtime_state.held_lease.record
 
 
-def next_record(stage: Stage, **changes: object) -> LeaseRecord:
-    held_lease = stage.runtime_state.held_lease
+def next_record(harness: NodeHarness, **changes: object) -> LeaseRecord:
+    held_lease = harness.runtime_state.held_lease
     assert held_lease is not None
     return replace(held_lease.record, sequence=held_lease.last_sequence + 1, **changes)  # type: ignore[arg-type]
 
 
-def renewal(stage: Stage, **changes: object) -> RenewLease:
-    return RenewLease(1, next_record(stage, **changes))
+def renewal(harness: NodeHarness, **changes: object) -> RenewLease:
+    return RenewLease(1, next_record(harness, **changes))
 
 
-def vacating(stage: Stage) -> VacateLease:
-    return VacateLease(1, next_record(stage, state=LeaseState.VACATED, cause="it crashed"))
+def release_command(harness: NodeHarness) -> VacateLease:
+    return VacateLease(1, next_record(harness, state=LeaseState.VACATED, cause="it crashed"))
 
 
-async def lease_entry(stage: Stage) -> Entry:
-    return (await stage.wires.real.read(KEY, TIMEOUT_S)).entries[KEY]
+async def lease_entry(harness: NodeHarness) -> Entry:
+    return (await harness.coordinator.real.read(KEY, TIMEOUT_S)).entries[KEY]
 
 
-async def held_by_pg2(stage: Stage, state: LeaseState = LeaseState.HELD) -> Entry:
+async def held_by_pg2(harness: NodeHarness, state: LeaseState = LeaseState.HELD) -> Entry:
     """Write a lease of pg2 as its agent would, and return the entry."""
-    session = await stage.wires.real.open_session("pg2")
+    session = await harness.coordinator.real.open_session("pg2")
     record = first_record(holder="pg2", incarnation="life-2", nonce="theirs", state=state)
     lock = Operation(Verb.LOCK, KEY, session=session, value=encode_record(record))
-    assert isinstance(await stage.wires.real.transact((lock,), TIMEOUT_S), Committed)
-    return await lease_entry(stage)
+    assert isinstance(await harness.coordinator.real.transact((lock,), TIMEOUT_S), Committed)
+    return await lease_entry(harness)
 
 
-def on_send(stage: Stage, look: Callable[[], None]) -> list[Transaction]:
+def on_send(harness: NodeHarness, callback: Callable[[], None]) -> list[Transaction]:
     """Call `callback` just before each transaction is sent. Return the list in which the transactions are collected."""
-    seen: list[Transaction] = []
+    transactions: list[Transaction] = []
 
     async def before(transaction: Transaction) -> None:
-        look()
-        seen.append(transaction)
+        callback()
+        transactions.append(transaction)
 
-    stage.wires.before_transact = before
-    return seen
+    harness.coordinator.before_transact = before
+    return transactions
 
 
 # ---------------------------------------------------------------------------------------------------- bootstrap
 
 
-async def test_the_first_record_makes_this_node_the_holder(stage: Stage) -> None:
-    record = await form(stage)
-    held_lease = stage.runtime_state.held_lease
-    entry = await lease_entry(stage)
+async def test_bootstrap_makes_this_node_the_leader(harness: NodeHarness) -> None:
+    record = await bootstrap(harness)
+    held_lease = harness.runtime_state.held_lease
+    entry = await lease_entry(harness)
     assert held_lease is not None
-    assert (decode_record(entry.value), entry.session, entry.index) == (record, stage.runtime_state.session, held_lease.index)
+    assert (decode_record(entry.value), entry.session, entry.index) == (record, harness.runtime_state.session, held_lease.index)
     assert held_lease.acquired_at is not None
     assert (held_lease.attempts, record.nonce != "") == ((), True)
-    assert stage.runtime_state.committed_index == held_lease.index
-    assert (stage.runtime_state.highest_seen.epoch, stage.runtime_state.highest_seen.sequence) == (1, 1)
-    assert stage.folder.load(SPEC.name).highest == HighWaterMark(1, 1)
-    assert stage.watchdog.handed == [(1, held_lease.deadline, record.nonce)]
+    assert harness.runtime_state.committed_index == held_lease.index
+    assert (harness.runtime_state.highest_seen.epoch, harness.runtime_state.highest_seen.sequence) == (1, 1)
+    assert harness.state_dir.load(SPEC.name).highest == HighWaterMark(1, 1)
+    assert harness.watchdog.deadlines == [(1, held_lease.deadline, record.nonce)]
 
 
-async def test_a_word_that_changed_meanwhile_stops_the_formation(stage: Stage) -> None:
-    index = await put(stage, bootstrap_key(SPEC.name, "pg2"), encode(ConsentValue("x", None, None)))
-    await put(stage, bootstrap_key(SPEC.name, "pg2"), encode(ConsentValue("y", None, None)))
+async def test_changed_confirmation_stops_the_bootstrap(harness: NodeHarness) -> None:
+    index = await put(harness, bootstrap_key(SPEC.name, "pg2"), encode(ConsentValue("x", None, None)))
+    await put(harness, bootstrap_key(SPEC.name, "pg2"), encode(ConsentValue("y", None, None)))
     with pytest.raises(CoordinationRefused, match="at operation 1 "):
-        await lease_writer.bootstrap_group(stage.tools, BootstrapGroup(0, first_record(), (CountedVote("pg2", index),)))
-    assert (stage.runtime_state.held_lease, await stage.stored(KEY)) == (None, None)
+        await lease_writer.bootstrap_group(harness.context, BootstrapGroup(0, first_record(), (CountedVote("pg2", index),)))
+    assert (harness.runtime_state.held_lease, await harness.stored(KEY)) == (None, None)
 
 
 # ---------------------------------------------------------------------------------------------------- renewal
 
 
-async def test_a_renewal_is_remembered_before_it_leaves_and_dated_by_its_sending(stage: Stage) -> None:
-    await form(stage)
+async def test_renewal_is_recorded_before_it_is_sent_and_dated_by_its_send_time(harness: NodeHarness) -> None:
+    await bootstrap(harness)
     persistent_state: list[tuple[Attempt, ...]] = []
 
-    def look() -> None:
-        assert stage.runtime_state.held_lease is not None
-        persistent_state.append(stage.runtime_state.held_lease.attempts)
-        stage.clock.shift_s += 1.0  # the response is slow
+    def capture() -> None:
+        assert harness.runtime_state.held_lease is not None
+        persistent_state.append(harness.runtime_state.held_lease.attempts)
+        harness.clock.shift_s += 1.0  # the response is slow
 
-    on_send(stage, look)
-    before = stage.clock.now()
-    assert "(sequence 2)" in await lease_writer.renew_lease(stage.tools, renewal(stage))
+    on_send(harness, capture)
+    before = harness.clock.now()
+    assert "(sequence 2)" in await lease_writer.renew_lease(harness.context, renewal(harness))
     (attempts,) = persistent_state
-    held_lease = stage.runtime_state.held_lease
+    held_lease = harness.runtime_state.held_lease
     assert held_lease is not None
     assert [a.record.sequence for a in attempts] == [2]
     assert (held_lease.confirmed_sent_at, held_lease.record.nonce, held_lease.attempts) == (
@@ -138,361 +138,361 @@ async def test_a_renewal_is_remembered_before_it_leaves_and_dated_by_its_sending
         attempts[0].record.nonce,
         (),
     )
-    assert before.boot_ns <= attempts[0].sent_at.boot_ns <= stage.clock.now().after(-1.0).boot_ns
-    assert stage.watchdog.handed[-1] == (1, attempts[0].sent_at.after(SPEC.terms.ttl_s), held_lease.record.nonce)
-    assert (stage.runtime_state.highest_seen.sequence, stage.runtime_state.committed_index) == (2, held_lease.index)
+    assert before.boot_ns <= attempts[0].sent_at.boot_ns <= harness.clock.now().after(-1.0).boot_ns
+    assert harness.watchdog.deadlines[-1] == (1, attempts[0].sent_at.after(SPEC.terms.ttl_s), held_lease.record.nonce)
+    assert (harness.runtime_state.highest_seen.sequence, harness.runtime_state.committed_index) == (2, held_lease.index)
 
 
-async def test_every_attempt_has_a_name_of_its_own(stage: Stage) -> None:
-    await form(stage)
-    names = []
+async def test_every_attempt_has_a_unique_nonce(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    nonces = []
     for _ in range(3):
-        await lease_writer.renew_lease(stage.tools, renewal(stage, nonce="n"))
-        names.append(decode_record((await lease_entry(stage)).value).nonce)
-    assert len({*names, "n"}) == 4
+        await lease_writer.renew_lease(harness.context, renewal(harness, nonce="n"))
+        nonces.append(decode_record((await lease_entry(harness)).value).nonce)
+    assert len({*nonces, "n"}) == 4
 
 
-async def test_a_refused_renewal_is_forgotten_and_read_back(stage: Stage) -> None:
-    await form(stage)
-    before = stage.runtime_state.held_lease
-    await put(stage, KEY, encode_record(replace(first_record(), nonce="somebody")))
+async def test_refused_renewal_is_followed_by_a_read_that_can_end_the_lease(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    before = harness.runtime_state.held_lease
+    await put(harness, KEY, encode_record(replace(first_record(), nonce="somebody")))
     with pytest.raises(CoordinationRefused, match=r"at operation 1 .* has index "):
-        await lease_writer.renew_lease(stage.tools, renewal(stage))
+        await lease_writer.renew_lease(harness.context, renewal(harness))
     assert before is not None
-    assert stage.runtime_state.held_lease is None, "the next read shows a record that this node never wrote"
+    assert harness.runtime_state.held_lease is None, "the next read shows a record that this node never wrote"
 
 
-async def test_a_refusal_leaves_the_confirmed_lease_as_it_is(stage: Stage) -> None:
-    await form(stage)
-    before = stage.runtime_state.held_lease
-    stage.runtime_state.session = await stage.wires.open_session("another one")
+async def test_a_refusal_leaves_the_confirmed_lease_as_it_is(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    before = harness.runtime_state.held_lease
+    harness.runtime_state.session = await harness.coordinator.open_session("another one")
     with pytest.raises(CoordinationRefused, match="not locked by this session"):
-        await lease_writer.renew_lease(stage.tools, renewal(stage))
-    assert stage.runtime_state.held_lease == before
+        await lease_writer.renew_lease(harness.context, renewal(harness))
+    assert harness.runtime_state.held_lease == before
 
 
-async def test_a_lost_answer_stays_undecided_until_the_next_reading_dates_it(stage: Stage) -> None:
-    await form(stage)
-    first = stage.runtime_state.held_lease
+async def test_renewal_with_a_lost_response_stays_pending_until_the_next_read(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    first = harness.runtime_state.held_lease
     assert first is not None
-    stage.wires.lose = CoordinationError("the answer was lost")
-    stage.clock.shift_s += SPEC.renew_s
-    sent_at = stage.clock.now()
+    harness.coordinator.lost_response_error = CoordinationError("the answer was lost")
+    harness.clock.shift_s += SPEC.renew_s
+    sent_at = harness.clock.now()
     with pytest.raises(CoordinationError, match="lost"):
-        await lease_writer.renew_lease(stage.tools, renewal(stage))
-    undecided = stage.runtime_state.held_lease
+        await lease_writer.renew_lease(harness.context, renewal(harness))
+    undecided = harness.runtime_state.held_lease
     assert undecided is not None
     assert [a.record.sequence for a in undecided.attempts] == [2]
     assert (undecided.confirmed_sent_at, undecided.index) == (first.confirmed_sent_at, first.index)
-    stage.clock.shift_s += 0.5
-    await stage.read()
-    settled = stage.runtime_state.held_lease
+    harness.clock.shift_s += 0.5
+    await harness.read()
+    settled = harness.runtime_state.held_lease
     assert settled is not None
     assert (settled.confirmed_sent_at, settled.attempts, settled.record.sequence) == (undecided.attempts[0].sent_at, (), 2)
     assert undecided.attempts[0].sent_at == sent_at
 
 
-async def test_an_attempt_that_never_arrived_stays_undecided_after_a_reading(stage: Stage) -> None:
-    await form(stage)
-    stage.wires.away = CoordinationError("nobody is there")
+async def test_renewal_that_never_arrived_stays_pending_after_a_read(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    harness.coordinator.outage_error = CoordinationError("nobody is there")
     with pytest.raises(CoordinationError):
-        await lease_writer.renew_lease(stage.tools, renewal(stage))
-    stage.wires.away = None
-    await stage.read()
-    assert stage.runtime_state.held_lease is not None
-    assert [a.record.sequence for a in stage.runtime_state.held_lease.attempts] == [2]
+        await lease_writer.renew_lease(harness.context, renewal(harness))
+    harness.coordinator.outage_error = None
+    await harness.read()
+    assert harness.runtime_state.held_lease is not None
+    assert [a.record.sequence for a in harness.runtime_state.held_lease.attempts] == [2]
 
 
-async def full_of_attempts(stage: Stage, **changes: object) -> Attempt:
+async def fill_attempts(harness: NodeHarness, **changes: object) -> Attempt:
     """Add the maximum number of pending attempts, as after a minute without a coordinator. Return the newest."""
-    await form(stage)
+    await bootstrap(harness)
     for number in range(MAX_ATTEMPTS):
-        assert stage.runtime_state.held_lease is not None
-        record = next_record(stage, nonce=f"n{number}", **changes)
-        stage.runtime_state.held_lease = with_attempt(stage.runtime_state.held_lease, Attempt(record, stage.clock.now()))
-    return stage.runtime_state.held_lease.attempts[-1]
+        assert harness.runtime_state.held_lease is not None
+        record = next_record(harness, nonce=f"n{number}", **changes)
+        harness.runtime_state.held_lease = with_attempt(harness.runtime_state.held_lease, Attempt(record, harness.clock.now()))
+    return harness.runtime_state.held_lease.attempts[-1]
 
 
-async def test_when_too_much_is_undecided_the_newest_is_sent_once_more(stage: Stage) -> None:
+async def test_newest_attempt_is_resent_when_too_many_are_pending(harness: NodeHarness) -> None:
     """Otherwise, if none of the attempts has committed when the coordinator returns, no renewal would ever be sent again."""
-    newest = await full_of_attempts(stage)
-    stage.clock.shift_s += 1.0
-    await lease_writer.renew_lease(stage.tools, renewal(stage))
-    held_lease = stage.runtime_state.held_lease
+    newest = await fill_attempts(harness)
+    harness.clock.shift_s += 1.0
+    await lease_writer.renew_lease(harness.context, renewal(harness))
+    held_lease = harness.runtime_state.held_lease
     assert held_lease is not None
     assert (held_lease.record.nonce, held_lease.confirmed_sent_at, held_lease.attempts) == (newest.record.nonce, newest.sent_at, ())
 
 
-async def test_one_that_is_refused_because_it_was_done_before_is_not_forgotten(stage: Stage) -> None:
+async def test_resent_attempt_that_had_already_committed_keeps_the_lease(harness: NodeHarness) -> None:
     """Its response was lost. The second copy is refused, because the first has changed the index."""
-    newest = await full_of_attempts(stage)
-    held_lease = stage.runtime_state.held_lease
+    newest = await fill_attempts(harness)
+    held_lease = harness.runtime_state.held_lease
     assert held_lease is not None
-    assert stage.runtime_state.session is not None
-    done = await stage.wires.real.transact(
-        lease.renewal_transaction(newest.record, stage.runtime_state.session, held_lease.index), TIMEOUT_S
+    assert harness.runtime_state.session is not None
+    done = await harness.coordinator.real.transact(
+        lease.renewal_transaction(newest.record, harness.runtime_state.session, held_lease.index), TIMEOUT_S
     )
     assert isinstance(done, Committed)
     with pytest.raises(CoordinationRefused):
-        await lease_writer.renew_lease(stage.tools, renewal(stage))
-    assert stage.runtime_state.held_lease is not None, "the lease is still its own"
-    assert (stage.runtime_state.held_lease.record.nonce, stage.runtime_state.held_lease.index) == (newest.record.nonce, done.index)
+        await lease_writer.renew_lease(harness.context, renewal(harness))
+    assert harness.runtime_state.held_lease is not None, "the lease is still its own"
+    assert (harness.runtime_state.held_lease.record.nonce, harness.runtime_state.held_lease.index) == (newest.record.nonce, done.index)
 
 
-async def test_a_give_up_is_not_sent_once_more_as_a_renewal(stage: Stage) -> None:
-    await full_of_attempts(stage, state=LeaseState.VACATED)
-    sent = on_send(stage, lambda: None)
+async def test_pending_release_is_not_resent_as_a_renewal(harness: NodeHarness) -> None:
+    await fill_attempts(harness, state=LeaseState.VACATED)
+    sent = on_send(harness, lambda: None)
     with pytest.raises(CoordinationRefused, match="unconfirmed"):
-        await lease_writer.renew_lease(stage.tools, renewal(stage))
+        await lease_writer.renew_lease(harness.context, renewal(harness))
     assert sent == []
 
 
-async def test_a_lease_that_went_away_since_the_decision_is_not_renewed(stage: Stage) -> None:
-    await form(stage)
-    order = renewal(stage)
-    sent = on_send(stage, lambda: None)
+async def test_lease_that_was_lost_since_the_decision_is_not_renewed(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    command = renewal(harness)
+    sent = on_send(harness, lambda: None)
     with pytest.raises(CoordinationRefused, match="no longer holds the lease of epoch 2"):
-        await lease_writer.renew_lease(stage.tools, replace(order, epoch=2))
-    stage.runtime_state.held_lease = None
+        await lease_writer.renew_lease(harness.context, replace(command, epoch=2))
+    harness.runtime_state.held_lease = None
     with pytest.raises(CoordinationRefused, match="no longer holds the lease of epoch 1"):
-        await lease_writer.renew_lease(stage.tools, order)
+        await lease_writer.renew_lease(harness.context, command)
     assert sent == []
 
 
-async def test_without_a_session_nothing_is_sent(stage: Stage) -> None:
-    await form(stage)
-    sent = on_send(stage, lambda: None)
-    stage.runtime_state.session = None
+async def test_without_a_session_nothing_is_sent(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    sent = on_send(harness, lambda: None)
+    harness.runtime_state.session = None
     with pytest.raises(CoordinationRefused, match="no coordinator session"):
-        await lease_writer.renew_lease(stage.tools, renewal(stage))
+        await lease_writer.renew_lease(harness.context, renewal(harness))
     assert sent == []
 
 
-async def test_under_a_new_session_it_renews_over_the_very_record_it_wrote(stage: Stage) -> None:
-    await form(stage)
-    assert stage.runtime_state.session is not None
-    await stage.wires.close_session(stage.runtime_state.session)
-    stage.runtime_state.session = await stage.wires.open_session("the next one")
-    await stage.read()
-    entry = await lease_entry(stage)
+async def test_renewal_under_a_new_session_relocks_its_own_record(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    assert harness.runtime_state.session is not None
+    await harness.coordinator.close_session(harness.runtime_state.session)
+    harness.runtime_state.session = await harness.coordinator.open_session("the next one")
+    await harness.read()
+    entry = await lease_entry(harness)
     assert entry.session is None
-    await lease_writer.renew_lease(stage.tools, replace(renewal(stage), relock_entry=entry))
-    after = await lease_entry(stage)
-    assert (after.session, decode_record(after.value).sequence) == (stage.runtime_state.session, 2)
+    await lease_writer.renew_lease(harness.context, replace(renewal(harness), relock_entry=entry))
+    after = await lease_entry(harness)
+    assert (after.session, decode_record(after.value).sequence) == (harness.runtime_state.session, 2)
 
 
-async def test_an_entry_that_is_not_the_last_own_write_is_not_locked_over(stage: Stage) -> None:
-    await form(stage)
-    stale = replace(await lease_entry(stage), session=None)
-    await lease_writer.renew_lease(stage.tools, renewal(stage))
-    await lease_writer.renew_lease(stage.tools, replace(renewal(stage), relock_entry=stale))
-    assert [operation.verb for operation in stage.wires.sent[-1]] == [Verb.CHECK_SESSION, Verb.CAS]
+async def test_entry_older_than_the_last_write_is_not_relocked(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    stale = replace(await lease_entry(harness), session=None)
+    await lease_writer.renew_lease(harness.context, renewal(harness))
+    await lease_writer.renew_lease(harness.context, replace(renewal(harness), relock_entry=stale))
+    assert [operation.verb for operation in harness.coordinator.sent[-1]] == [Verb.CHECK_SESSION, Verb.CAS]
 
 
-async def test_an_answer_that_comes_after_the_next_epoch_brings_nothing_back(stage: Stage) -> None:
+async def test_late_renewal_response_does_not_restore_a_superseded_lease(harness: NodeHarness) -> None:
     """The agent stalled between its renewal and the response. A read in the meantime has shown another leader."""
-    await form(stage)
+    await bootstrap(harness)
 
-    async def meanwhile() -> None:
-        stage.wires.after_transact = None
-        entry = await lease_entry(stage)
-        session = await stage.wires.open_session("pg2")
+    async def take_over() -> None:
+        harness.coordinator.after_transact = None
+        entry = await lease_entry(harness)
+        session = await harness.coordinator.open_session("pg2")
         theirs = first_record(holder="pg2", epoch=2, nonce="theirs")
-        outcome = await stage.wires.real.transact(takeover_transaction(theirs, session, entry, ()), TIMEOUT_S)
+        outcome = await harness.coordinator.real.transact(takeover_transaction(theirs, session, entry, ()), TIMEOUT_S)
         assert isinstance(outcome, Committed)
-        await stage.read()
+        await harness.read()
 
-    stage.wires.after_transact = meanwhile
+    harness.coordinator.after_transact = take_over
     with pytest.raises(CoordinationRefused, match="late reply"):
-        await lease_writer.renew_lease(stage.tools, renewal(stage))
-    assert stage.runtime_state.held_lease is None
-    assert (stage.runtime_state.highest_seen.epoch, stage.folder.load(SPEC.name).highest.epoch) == (2, 1)
-    assert len(stage.watchdog.handed) == 1, "the watchdog was not armed again for the old epoch"
+        await lease_writer.renew_lease(harness.context, renewal(harness))
+    assert harness.runtime_state.held_lease is None
+    assert (harness.runtime_state.highest_seen.epoch, harness.state_dir.load(SPEC.name).highest.epoch) == (2, 1)
+    assert len(harness.watchdog.deadlines) == 1, "the watchdog was not armed again for the old epoch"
 
 
 # ---------------------------------------------------------------------------------------------------- release
 
 
-async def test_giving_up_ends_the_tenure_and_outdates_older_readings(stage: Stage) -> None:
-    await form(stage)
-    old = await stage.wires.read(f"{SPEC.name}/", TIMEOUT_S)
-    assert (await lease_writer.release_lease(stage.tools, vacating(stage))).endswith("epoch 1: it crashed")
-    entry = await lease_entry(stage)
-    assert (stage.runtime_state.held_lease, entry.session) == (None, None)
+async def test_release_ends_the_held_lease_and_invalidates_older_reads(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    old = await harness.coordinator.read(f"{SPEC.name}/", TIMEOUT_S)
+    assert (await lease_writer.release_lease(harness.context, release_command(harness))).endswith("epoch 1: it crashed")
+    entry = await lease_entry(harness)
+    assert (harness.runtime_state.held_lease, entry.session) == (None, None)
     assert decode_record(entry.value).is_cleanly_released
-    assert stage.runtime_state.committed_index == entry.index
-    assert not stage.runtime_state.apply_snapshot(old, old.index, stage.clock.now())
+    assert harness.runtime_state.committed_index == entry.index
+    assert not harness.runtime_state.apply_snapshot(old, old.index, harness.clock.now())
 
 
-async def test_a_give_up_whose_answer_is_lost_may_have_happened(stage: Stage) -> None:
-    await form(stage)
-    stage.wires.lose = CoordinationError("the answer was lost")
+async def test_release_with_a_lost_response_stays_pending_until_the_next_read(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    harness.coordinator.lost_response_error = CoordinationError("the answer was lost")
     with pytest.raises(CoordinationError):
-        await lease_writer.release_lease(stage.tools, vacating(stage))
-    assert stage.runtime_state.held_lease is not None
-    assert stage.runtime_state.held_lease.is_releasing
-    await stage.read()
-    assert stage.runtime_state.held_lease is None
+        await lease_writer.release_lease(harness.context, release_command(harness))
+    assert harness.runtime_state.held_lease is not None
+    assert harness.runtime_state.held_lease.is_releasing
+    await harness.read()
+    assert harness.runtime_state.held_lease is None
 
 
-async def test_a_refused_give_up_did_not_happen(stage: Stage) -> None:
-    await form(stage)
-    stage.runtime_state.session = await stage.wires.open_session("another one")
+async def test_refused_release_keeps_the_lease(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    harness.runtime_state.session = await harness.coordinator.open_session("another one")
     with pytest.raises(CoordinationRefused):
-        await lease_writer.release_lease(stage.tools, vacating(stage))
-    assert stage.runtime_state.held_lease is not None
-    assert not stage.runtime_state.held_lease.is_releasing
-    assert (await lease_entry(stage)).session is not None
+        await lease_writer.release_lease(harness.context, release_command(harness))
+    assert harness.runtime_state.held_lease is not None
+    assert not harness.runtime_state.held_lease.is_releasing
+    assert (await lease_entry(harness)).session is not None
 
 
 # ---------------------------------------------------------------------------------------------------- takeover
 
 
-async def test_a_takeover_is_on_the_disk_before_it_is_sent(stage: Stage) -> None:
-    entry = await held_by_pg2(stage)
-    vote = await put(stage, vote_key(SPEC.name, NODE), encode(VoteValue(1, down=True)))
+async def test_takeover_is_written_to_disk_before_it_is_sent(harness: NodeHarness) -> None:
+    entry = await held_by_pg2(harness)
+    vote = await put(harness, vote_key(SPEC.name, NODE), encode(VoteValue(1, down=True)))
     intents: list[TakeoverIntent | None] = []
-    on_send(stage, lambda: intents.append(stage.folder.load(SPEC.name).takeover))
-    order = TakeLease(1, first_record(epoch=2, cause="they vote"), entry, (CountedVote(NODE, vote),))
-    assert (await lease_writer.acquire_lease(stage.tools, order)).endswith("epoch 2: they vote")
+    on_send(harness, lambda: intents.append(harness.state_dir.load(SPEC.name).takeover))
+    command = TakeLease(1, first_record(epoch=2, cause="they vote"), entry, (CountedVote(NODE, vote),))
+    assert (await lease_writer.acquire_lease(harness.context, command)).endswith("epoch 2: they vote")
     assert intents == [TakeoverIntent(2, entry.index)]
-    held_lease = stage.runtime_state.held_lease
+    held_lease = harness.runtime_state.held_lease
     assert held_lease is not None
-    assert (held_lease.epoch, stage.runtime_state.undecided_takeover_index) == (2, None)
-    assert stage.watchdog.handed == [(2, held_lease.deadline, held_lease.record.nonce)]
-    assert stage.folder.load(SPEC.name).highest == HighWaterMark(2, 1)
+    assert (held_lease.epoch, harness.runtime_state.undecided_takeover_index) == (2, None)
+    assert harness.watchdog.deadlines == [(2, held_lease.deadline, held_lease.record.nonce)]
+    assert harness.state_dir.load(SPEC.name).highest == HighWaterMark(2, 1)
 
 
-async def test_a_takeover_is_dated_by_its_sending(stage: Stage) -> None:
-    entry = await held_by_pg2(stage, LeaseState.VACATED)
+async def test_takeover_is_dated_by_its_send_time(harness: NodeHarness) -> None:
+    entry = await held_by_pg2(harness, LeaseState.VACATED)
 
     def slow() -> None:
-        stage.clock.shift_s += 1.5
+        harness.clock.shift_s += 1.5
 
-    on_send(stage, slow)
-    await lease_writer.acquire_lease(stage.tools, TakeLease(1, first_record(epoch=2), entry, ()))
-    held_lease = stage.runtime_state.held_lease
+    on_send(harness, slow)
+    await lease_writer.acquire_lease(harness.context, TakeLease(1, first_record(epoch=2), entry, ()))
+    held_lease = harness.runtime_state.held_lease
     assert held_lease is not None
     assert held_lease.confirmed_sent_at is not None
     assert held_lease.acquired_at is not None
     assert 1.5 <= (held_lease.acquired_at.boot_ns - held_lease.confirmed_sent_at.boot_ns) / 1e9 < 1.5 + TIMEOUT_S
 
 
-async def test_a_withdrawn_vote_stops_a_takeover(stage: Stage) -> None:
-    entry = await held_by_pg2(stage)
-    vote = await put(stage, vote_key(SPEC.name, "edge1"), encode(VoteValue(1, down=True)))
-    await put(stage, vote_key(SPEC.name, "edge1"), encode(VoteValue(1, down=False)))
+async def test_a_withdrawn_vote_stops_a_takeover(harness: NodeHarness) -> None:
+    entry = await held_by_pg2(harness)
+    vote = await put(harness, vote_key(SPEC.name, "edge1"), encode(VoteValue(1, down=True)))
+    await put(harness, vote_key(SPEC.name, "edge1"), encode(VoteValue(1, down=False)))
     with pytest.raises(CoordinationRefused, match="operation 0"):
-        await lease_writer.acquire_lease(stage.tools, TakeLease(1, first_record(epoch=2), entry, (CountedVote("edge1", vote),)))
-    assert (stage.runtime_state.held_lease, stage.runtime_state.undecided_takeover_index) == (None, None)
-    assert (await lease_entry(stage)) == entry
+        await lease_writer.acquire_lease(harness.context, TakeLease(1, first_record(epoch=2), entry, (CountedVote("edge1", vote),)))
+    assert (harness.runtime_state.held_lease, harness.runtime_state.undecided_takeover_index) == (None, None)
+    assert (await lease_entry(harness)) == entry
 
 
-async def test_a_takeover_whose_answer_is_lost_is_undecided_until_its_index_is_gone(stage: Stage) -> None:
-    entry = await held_by_pg2(stage, LeaseState.VACATED)
-    stage.wires.away = CoordinationError("nobody is there")
+async def test_takeover_without_a_response_stays_pending_until_the_lease_index_changes(harness: NodeHarness) -> None:
+    entry = await held_by_pg2(harness, LeaseState.VACATED)
+    harness.coordinator.outage_error = CoordinationError("nobody is there")
     with pytest.raises(CoordinationError):
-        await lease_writer.acquire_lease(stage.tools, TakeLease(1, first_record(epoch=2), entry, ()))
-    assert (stage.runtime_state.held_lease, stage.runtime_state.undecided_takeover_index) == (None, entry.index)
-    stage.wires.away = None
-    await stage.read()
-    assert stage.runtime_state.undecided_takeover_index == entry.index, "it may still be in flight"
-    await put(stage, KEY, encode_record(first_record(holder="pg2", sequence=2)))
-    await stage.read()
-    assert stage.runtime_state.undecided_takeover_index is None
+        await lease_writer.acquire_lease(harness.context, TakeLease(1, first_record(epoch=2), entry, ()))
+    assert (harness.runtime_state.held_lease, harness.runtime_state.undecided_takeover_index) == (None, entry.index)
+    harness.coordinator.outage_error = None
+    await harness.read()
+    assert harness.runtime_state.undecided_takeover_index == entry.index, "it may still be in flight"
+    await put(harness, KEY, encode_record(first_record(holder="pg2", sequence=2)))
+    await harness.read()
+    assert harness.runtime_state.undecided_takeover_index is None
 
 
 # ---------------------------------------------------------------------------------------------------- the watchdog
 
 
-async def test_the_acknowledged_deadline_is_believed(stage: Stage) -> None:
-    stage.watchdog.shorter_s = 0.5
-    await form(stage)
-    held_lease = stage.runtime_state.held_lease
+async def test_effective_deadline_is_the_one_that_the_watchdog_acknowledged(harness: NodeHarness) -> None:
+    harness.watchdog.shorten_by_s = 0.5
+    await bootstrap(harness)
+    held_lease = harness.runtime_state.held_lease
     assert held_lease is not None
     assert held_lease.deadline is not None
-    assert stage.tools.effective_deadline == held_lease.deadline.after(-0.5) == stage.runtime_state.fences.armed_deadline
-    assert stage.runtime_state.fences.armed_epoch == 1
+    assert harness.context.effective_deadline == held_lease.deadline.after(-0.5) == harness.runtime_state.fences.armed_deadline
+    assert harness.runtime_state.fences.armed_epoch == 1
 
 
-async def test_without_an_acknowledgement_the_deadline_of_before_stays_in_force(stage: Stage) -> None:
-    await form(stage)
-    before = stage.tools.effective_deadline
-    stage.watchdog.error = "it is busy"
-    stage.clock.shift_s += SPEC.renew_s
-    await lease_writer.renew_lease(stage.tools, renewal(stage))
-    fences = stage.runtime_state.fences
-    assert (stage.tools.effective_deadline, fences.watchdog_refusal, fences.armed_deadline) == (before, "it is busy", before)
-    stage.watchdog.error = ""
-    await lease_writer.renew_lease(stage.tools, renewal(stage))
-    assert stage.runtime_state.fences.watchdog_refusal == ""
-    assert stage.tools.effective_deadline != before
+async def test_previous_deadline_applies_if_the_watchdog_refuses_the_new_one(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    before = harness.context.effective_deadline
+    harness.watchdog.error = "it is busy"
+    harness.clock.shift_s += SPEC.renew_s
+    await lease_writer.renew_lease(harness.context, renewal(harness))
+    fences = harness.runtime_state.fences
+    assert (harness.context.effective_deadline, fences.watchdog_refusal, fences.armed_deadline) == (before, "it is busy", before)
+    harness.watchdog.error = ""
+    await lease_writer.renew_lease(harness.context, renewal(harness))
+    assert harness.runtime_state.fences.watchdog_refusal == ""
+    assert harness.context.effective_deadline != before
 
 
-async def test_a_dead_watchdog_is_seen_in_its_refusal(stage: Stage) -> None:
-    stage.watchdog.error = "there is no connection"
-    stage.watchdog.alive = False
-    await form(stage)
-    assert not stage.runtime_state.fences.watchdog_alive
-    assert stage.tools.effective_deadline is None
+async def test_dead_watchdog_is_detected_when_arming_fails(harness: NodeHarness) -> None:
+    harness.watchdog.error = "there is no connection"
+    harness.watchdog.alive = False
+    await bootstrap(harness)
+    assert not harness.runtime_state.fences.watchdog_alive
+    assert harness.context.effective_deadline is None
 
 
-async def test_where_no_watchdog_has_to_stand_none_is_asked() -> None:
-    async with staged(fenced=False) as stage:
-        await form(stage)
-        assert stage.watchdog.calls == []
-        assert stage.runtime_state.held_lease is not None
-        assert stage.tools.effective_deadline == stage.runtime_state.held_lease.deadline
+async def test_watchdog_is_not_armed_if_it_is_not_required() -> None:
+    async with node_harness(fenced=False) as harness:
+        await bootstrap(harness)
+        assert harness.watchdog.calls == []
+        assert harness.runtime_state.held_lease is not None
+        assert harness.context.effective_deadline == harness.runtime_state.held_lease.deadline
 
 
-async def test_a_pause_disarms_only_when_everybody_alive_has_seen_it(stage: Stage) -> None:
-    await form(stage)
-    blind = MemberValue(1, "life-2", ServiceState.STANDBY)
-    await stage.read()
-    await put(stage, member_key(SPEC.name, "pg2"), encode(blind))
-    await lease_writer.renew_lease(stage.tools, renewal(stage, paused=True))
-    await stage.read()
-    await lease_writer.arm_fences(stage.tools)
-    assert "suspend pg-main 1" not in stage.watchdog.calls
-    await put(stage, member_key(SPEC.name, "pg2"), encode(replace(blind, beat=2, paused_epoch=1)))
-    await stage.read()
-    assert lease_writer.can_disarm(stage.tools)
-    await lease_writer.arm_fences(stage.tools)
-    assert stage.watchdog.calls[-1] == "suspend pg-main 1"
-    assert stage.runtime_state.fences.suspended
+async def test_pause_disarms_the_watchdog_only_when_every_live_voter_has_seen_it(harness: NodeHarness) -> None:
+    await bootstrap(harness)
+    unaware = MemberValue(1, "life-2", ServiceState.STANDBY)
+    await harness.read()
+    await put(harness, member_key(SPEC.name, "pg2"), encode(unaware))
+    await lease_writer.renew_lease(harness.context, renewal(harness, paused=True))
+    await harness.read()
+    await lease_writer.arm_fences(harness.context)
+    assert "suspend pg-main 1" not in harness.watchdog.calls
+    await put(harness, member_key(SPEC.name, "pg2"), encode(replace(unaware, beat=2, paused_epoch=1)))
+    await harness.read()
+    assert lease_writer.can_disarm(harness.context)
+    await lease_writer.arm_fences(harness.context)
+    assert harness.watchdog.calls[-1] == "suspend pg-main 1"
+    assert harness.runtime_state.fences.suspended
 
 
-async def test_what_is_left_of_the_lease(stage: Stage) -> None:
-    assert lease_writer.lease_time_left_s(stage.tools) is None
-    await form(stage)
-    left_s = lease_writer.lease_time_left_s(stage.tools)
-    assert left_s is not None
-    assert SPEC.terms.ttl_s - 1 < left_s <= SPEC.terms.ttl_s
-    stage.clock.shift_s += SPEC.terms.ttl_s
-    assert lease_writer.lease_time_left_s(stage.tools) == 0
+async def test_remaining_lease_time_counts_down_to_zero(harness: NodeHarness) -> None:
+    assert lease_writer.lease_time_left_s(harness.context) is None
+    await bootstrap(harness)
+    remaining_s = lease_writer.lease_time_left_s(harness.context)
+    assert remaining_s is not None
+    assert SPEC.terms.ttl_s - 1 < remaining_s <= SPEC.terms.ttl_s
+    harness.clock.shift_s += SPEC.terms.ttl_s
+    assert lease_writer.lease_time_left_s(harness.context) == 0
 
 
-async def test_a_write_that_takes_too_long_is_given_up(stage: Stage) -> None:
-    stage.runtime_state.group = replace(SPEC, renew_s=0.3)
-    assert lease_writer._timeout_s(stage.tools) == pytest.approx(0.6)
-    stage.runtime_state.group = replace(SPEC, renew_s=3.0)
-    assert lease_writer._timeout_s(stage.tools) == SPEC.terms.ttl_s / 2
-    stage.runtime_state.group = replace(SPEC, renew_s=0.01)
-    assert lease_writer._timeout_s(stage.tools) == lease_writer.MIN_TIMEOUT_S
+async def test_write_timeout_is_two_renewal_periods_within_limits(harness: NodeHarness) -> None:
+    harness.runtime_state.group = replace(SPEC, renew_s=0.3)
+    assert lease_writer._timeout_s(harness.context) == pytest.approx(0.6)
+    harness.runtime_state.group = replace(SPEC, renew_s=3.0)
+    assert lease_writer._timeout_s(harness.context) == SPEC.terms.ttl_s / 2
+    harness.runtime_state.group = replace(SPEC, renew_s=0.01)
+    assert lease_writer._timeout_s(harness.context) == lease_writer.MIN_TIMEOUT_S
 
 
-async def test_a_full_disk_keeps_changes_back_and_not_the_lease(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_full_disk_blocks_a_pause_but_not_the_renewal(harness: NodeHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """Regression test: a pause could not be written to disk, so no renewal was sent, and a healthy primary was fenced."""
-    before = await form(stage)
+    before = await bootstrap(harness)
 
-    async def full(_record: LeaseRecord) -> None:
+    async def fail_with_full_disk(_record: LeaseRecord) -> None:
         raise StorageError("no space left on device")
 
-    monkeypatch.setattr(stage.tools.persistent_state, "note_record", full)
+    monkeypatch.setattr(harness.context.persistent_state, "note_record", fail_with_full_disk)
     with pytest.raises(StorageError):
-        await lease_writer.renew_lease(stage.tools, renewal(stage, paused=True, sync_set=("pg2",)))
-    held_lease = stage.runtime_state.held_lease
-    written = decode_record((await lease_entry(stage)).value)
+        await lease_writer.renew_lease(harness.context, renewal(harness, paused=True, sync_set=("pg2",)))
+    held_lease = harness.runtime_state.held_lease
+    written = decode_record((await lease_entry(harness)).value)
     assert held_lease is not None
     assert (written, held_lease.attempts) == (held_lease.record, ())
     assert (written.sequence, written.paused, written.sync_set) == (before.sequence + 1, False, ("pg2",))

@@ -12,60 +12,60 @@ from agent.decision.lease import CountedVote, bootstrap_key
 from agent.decision.view import ServiceState
 from agent.group.commands import lease as lease_writer
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, WatchdogError
-from tests.unit.agent.group.commands.test_lease import form, lease_entry, on_send, put
-from tests.unit.agent.stage import SPEC, Stage, first_record
+from tests.unit.agent.group.commands.test_lease import bootstrap, lease_entry, on_send, put
+from tests.unit.agent.stage import SPEC, NodeHarness, first_record
 
-GUARDED = "register pg-main data 0 0.3 until the end of epoch 1"
+PROVISIONAL_REGISTRATION = "register pg-main data 0 0.3 until the end of epoch 1"
 
 
 @pytest.fixture
-def running(stage: Stage) -> Stage:
-    stage.runtime_state.service = replace(
-        stage.runtime_state.service, state=ServiceState.PRIMARY, sealed=False, polled_at=stage.clock.now()
+def with_primary(harness: NodeHarness) -> NodeHarness:
+    harness.runtime_state.service = replace(
+        harness.runtime_state.service, state=ServiceState.PRIMARY, sealed=False, polled_at=harness.clock.now()
     )
-    return stage
+    return harness
 
 
-async def test_it_is_guarded_before_the_record_leaves(running: Stage) -> None:
-    running.watchdog.error = "it guarded this one before"
+async def test_running_primary_is_guarded_before_the_first_record_is_sent(with_primary: NodeHarness) -> None:
+    with_primary.watchdog.error = "it guarded this one before"
     calls: list[str] = []
-    on_send(running, lambda: calls.append(running.watchdog.calls[-1]))
+    on_send(with_primary, lambda: calls.append(with_primary.watchdog.calls[-1]))
     with pytest.raises(WatchdogError):
-        await form(running)
+        await bootstrap(with_primary)
     assert calls == []
-    running.watchdog.error = ""
-    await form(running)
-    assert calls == [GUARDED]
+    with_primary.watchdog.error = ""
+    await bootstrap(with_primary)
+    assert calls == [PROVISIONAL_REGISTRATION]
 
 
-async def test_a_record_of_which_nobody_heard_counts_once_it_is_read(running: Stage) -> None:
-    running.wires.lose = CoordinationError("the answer was lost")
-    await form(running)
-    held_lease = running.runtime_state.held_lease
+async def test_first_record_with_a_lost_response_counts_once_it_is_read(with_primary: NodeHarness) -> None:
+    with_primary.coordinator.lost_response_error = CoordinationError("the answer was lost")
+    await bootstrap(with_primary)
+    held_lease = with_primary.runtime_state.held_lease
     assert held_lease is not None
-    assert (held_lease.index, held_lease.confirmed_sent_at is None) == ((await lease_entry(running)).index, False)
+    assert (held_lease.index, held_lease.confirmed_sent_at is None) == ((await lease_entry(with_primary)).index, False)
 
 
-async def test_one_that_never_arrived_leaves_it_guarded(running: Stage) -> None:
+async def test_primary_stays_guarded_if_the_first_record_never_arrived(with_primary: NodeHarness) -> None:
     """The record may still be written."""
-    running.wires.away = CoordinationError("nobody answers")
+    with_primary.coordinator.outage_error = CoordinationError("nobody answers")
     with pytest.raises(CoordinationError):
-        await lease_writer.bootstrap_group(running.tools, BootstrapGroup(0, first_record(), (CountedVote("pg2", 7),)))
-    assert [call for call in running.watchdog.calls if call.startswith("re")] == [GUARDED]
+        await lease_writer.bootstrap_group(with_primary.context, BootstrapGroup(0, first_record(), (CountedVote("pg2", 7),)))
+    assert [call for call in with_primary.watchdog.calls if call.startswith("re")] == [PROVISIONAL_REGISTRATION]
 
 
-async def test_one_that_was_refused_leaves_it_as_it_ran(running: Stage) -> None:
-    index = await put(running, bootstrap_key(SPEC.name, "pg2"), encode(ConsentValue("x", None, None)))
-    await put(running, bootstrap_key(SPEC.name, "pg2"), encode(ConsentValue("y", None, None)))
+async def test_watchdog_releases_the_primary_if_the_first_record_is_refused(with_primary: NodeHarness) -> None:
+    index = await put(with_primary, bootstrap_key(SPEC.name, "pg2"), encode(ConsentValue("x", None, None)))
+    await put(with_primary, bootstrap_key(SPEC.name, "pg2"), encode(ConsentValue("y", None, None)))
     with pytest.raises(CoordinationRefused):
-        await lease_writer.bootstrap_group(running.tools, BootstrapGroup(0, first_record(), (CountedVote("pg2", index),)))
-    assert running.watchdog.calls[-1] == "release pg-main"
-    assert running.runtime_state.fences.armed_epoch is None
+        await lease_writer.bootstrap_group(with_primary.context, BootstrapGroup(0, first_record(), (CountedVote("pg2", index),)))
+    assert with_primary.watchdog.calls[-1] == "release pg-main"
+    assert with_primary.runtime_state.fences.armed_epoch is None
 
 
-async def test_a_lone_member_adopts_its_running_primary_without_any_confirmation(running: Stage) -> None:
-    await lease_writer.bootstrap_group(running.tools, BootstrapGroup(0, first_record(), ()))
-    assert GUARDED in running.watchdog.calls
-    held_lease = running.runtime_state.held_lease
+async def test_a_lone_member_adopts_its_running_primary_without_any_confirmation(with_primary: NodeHarness) -> None:
+    await lease_writer.bootstrap_group(with_primary.context, BootstrapGroup(0, first_record(), ()))
+    assert PROVISIONAL_REGISTRATION in with_primary.watchdog.calls
+    held_lease = with_primary.runtime_state.held_lease
     assert held_lease is not None
-    assert (held_lease.epoch, held_lease.index) == (1, (await lease_entry(running)).index)
+    assert (held_lease.epoch, held_lease.index) == (1, (await lease_entry(with_primary)).index)

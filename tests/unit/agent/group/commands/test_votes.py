@@ -14,135 +14,135 @@ from agent.decision.view import Branch, IntentKind, ServiceState, ServiceView
 from agent.group.commands import votes as vote_writer
 from agent.group.disk.state_folder import SentVote
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, Stage, first_record
+from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record
 
-VOTE = vote_key(SPEC.name, NODE)
+VOTE_KEY = vote_key(SPEC.name, NODE)
 DOWN = CastVote(1, down=True, expected_index=0, evidence="no answer")
 INTENT = StoredIntent(IntentKind.PAUSE, None, 1, "ann", "work", 0.0)
 
 
-async def put(stage: Stage, key: str, value: bytes) -> int:
-    outcome = await stage.wires.real.transact((Operation(Verb.SET, key, value=value),), TIMEOUT_S)
+async def put(harness: NodeHarness, key: str, value: bytes) -> int:
+    outcome = await harness.coordinator.real.transact((Operation(Verb.SET, key, value=value),), TIMEOUT_S)
     assert isinstance(outcome, Committed)
     return outcome.index
 
 
-async def led_by_pg2(stage: Stage, **changes: object) -> LeaseRecord:
+async def write_lease_of_pg2(harness: NodeHarness, **changes: object) -> LeaseRecord:
     record = first_record(holder="pg2", **changes)
-    await put(stage, lease_key(SPEC.name), encode_record(record))
+    await put(harness, lease_key(SPEC.name), encode_record(record))
     return record
 
 
-async def stored_vote(stage: Stage) -> VoteValue | None:
-    value = await stage.stored(VOTE)
+async def stored_vote(harness: NodeHarness) -> VoteValue | None:
+    value = await harness.stored(VOTE_KEY)
     return None if value is None else decode(VoteValue, value)
 
 
 # ---------------------------------------------------------------------------------------------------- votes
 
 
-async def test_a_vote_is_on_the_disk_before_it_is_sent(stage: Stage) -> None:
-    await led_by_pg2(stage)
-    await stage.read()
-    noted: list[SentVote | None] = []
+async def test_vote_is_written_to_disk_before_it_is_sent(harness: NodeHarness) -> None:
+    await write_lease_of_pg2(harness)
+    await harness.read()
+    stored_votes: list[SentVote | None] = []
 
     async def before(_: Transaction) -> None:
-        noted.append(stage.folder.load(SPEC.name).vote)
+        stored_votes.append(harness.state_dir.load(SPEC.name).vote)
 
-    stage.wires.before_transact = before
-    assert await vote_writer.cast_vote(stage.tools, DOWN) == "voted for a failover in epoch 1 (last probe: no answer)"
-    assert noted == [SentVote(1, down=True, over_index=0)]
-    assert await stored_vote(stage) == VoteValue(1, down=True, evidence="no answer")
+    harness.coordinator.before_transact = before
+    assert await vote_writer.cast_vote(harness.context, DOWN) == "voted for a failover in epoch 1 (last probe: no answer)"
+    assert stored_votes == [SentVote(1, down=True, over_index=0)]
+    assert await stored_vote(harness) == VoteValue(1, down=True, evidence="no answer")
     settled = SentVote(1, down=True, over_index=0, settled=True)
-    assert (stage.runtime_state.own_vote, stage.tools.persistent_state.state.vote) == (settled, settled)
+    assert (harness.runtime_state.own_vote, harness.context.persistent_state.state.vote) == (settled, settled)
 
 
-@pytest.mark.parametrize("moved", [{"sequence": 2}, {"epoch": 2}])
-async def test_down_is_not_said_of_a_lease_that_has_moved(stage: Stage, moved: dict[str, object]) -> None:
-    await led_by_pg2(stage)
-    await stage.read()
-    await led_by_pg2(stage, **moved)
+@pytest.mark.parametrize("changes", [{"sequence": 2}, {"epoch": 2}])
+async def test_down_vote_is_not_cast_if_the_lease_has_changed(harness: NodeHarness, changes: dict[str, object]) -> None:
+    await write_lease_of_pg2(harness)
+    await harness.read()
+    await write_lease_of_pg2(harness, **changes)
     with pytest.raises(CoordinationRefused, match="lease changed"):
-        await vote_writer.cast_vote(stage.tools, DOWN)
-    assert await stored_vote(stage) is None
-    assert stage.folder.load(SPEC.name).vote is None
+        await vote_writer.cast_vote(harness.context, DOWN)
+    assert await stored_vote(harness) is None
+    assert harness.state_dir.load(SPEC.name).vote is None
 
 
 @pytest.mark.parametrize("value", [b"{}", None])
-async def test_down_is_not_said_of_a_lease_that_nobody_can_read(stage: Stage, value: bytes | None) -> None:
-    await led_by_pg2(stage)
-    await stage.read()
-    entry = (await stage.wires.read(lease_key(SPEC.name), TIMEOUT_S)).entries[lease_key(SPEC.name)]
+async def test_down_vote_is_not_cast_if_the_lease_is_missing_or_unreadable(harness: NodeHarness, value: bytes | None) -> None:
+    await write_lease_of_pg2(harness)
+    await harness.read()
+    entry = (await harness.coordinator.read(lease_key(SPEC.name), TIMEOUT_S)).entries[lease_key(SPEC.name)]
     if value is None:
-        await stage.wires.transact((Operation(Verb.DELETE_CAS, lease_key(SPEC.name), index=entry.index),), TIMEOUT_S)
+        await harness.coordinator.transact((Operation(Verb.DELETE_CAS, lease_key(SPEC.name), index=entry.index),), TIMEOUT_S)
     else:
-        await put(stage, lease_key(SPEC.name), value)
+        await put(harness, lease_key(SPEC.name), value)
     with pytest.raises(CoordinationRefused, match="lease changed"):
-        await vote_writer.cast_vote(stage.tools, DOWN)
+        await vote_writer.cast_vote(harness.context, DOWN)
 
 
-async def test_down_is_not_said_of_another_epoch_than_was_decided(stage: Stage) -> None:
-    await led_by_pg2(stage, epoch=2)
-    await stage.read()
+async def test_down_vote_is_not_cast_in_another_epoch_than_decided(harness: NodeHarness) -> None:
+    await write_lease_of_pg2(harness, epoch=2)
+    await harness.read()
     with pytest.raises(CoordinationRefused, match="lease changed"):
-        await vote_writer.cast_vote(stage.tools, DOWN)
+        await vote_writer.cast_vote(harness.context, DOWN)
 
 
-async def test_before_the_first_reading_nobody_is_called_down(stage: Stage) -> None:
-    await led_by_pg2(stage)
+async def test_down_vote_is_not_cast_before_the_first_read(harness: NodeHarness) -> None:
+    await write_lease_of_pg2(harness)
     with pytest.raises(CoordinationRefused, match="lease changed"):
-        await vote_writer.cast_vote(stage.tools, DOWN)
+        await vote_writer.cast_vote(harness.context, DOWN)
 
 
-async def test_a_withdrawal_needs_no_fresh_look(stage: Stage) -> None:
-    stage.wires.after_read = None
-    index = await put(stage, VOTE, encode(VoteValue(1, down=True)))
-    order = CastVote(1, down=False, expected_index=index, evidence="it answers")
-    assert await vote_writer.cast_vote(stage.tools, order) == "withdrew the failover vote in epoch 1 (last probe: it answers)"
-    assert await stored_vote(stage) == VoteValue(1, down=False, evidence="it answers")
+async def test_withdrawal_needs_no_fresh_read_of_the_lease(harness: NodeHarness) -> None:
+    harness.coordinator.after_read = None
+    index = await put(harness, VOTE_KEY, encode(VoteValue(1, down=True)))
+    command = CastVote(1, down=False, expected_index=index, evidence="it answers")
+    assert await vote_writer.cast_vote(harness.context, command) == "withdrew the failover vote in epoch 1 (last probe: it answers)"
+    assert await stored_vote(harness) == VoteValue(1, down=False, evidence="it answers")
 
 
-async def test_a_vote_stands_only_against_the_lease_that_it_was_cast_for(stage: Stage) -> None:
+async def test_vote_commits_only_if_the_lease_is_still_the_one_it_was_cast_on(harness: NodeHarness) -> None:
     """The lease changes between the fresh read and the write, or the write arrives much later."""
-    await led_by_pg2(stage)
-    await stage.read()
+    await write_lease_of_pg2(harness)
+    await harness.read()
 
     async def before(_: Transaction) -> None:
-        await led_by_pg2(stage)
+        await write_lease_of_pg2(harness)
 
-    stage.wires.before_transact = before
+    harness.coordinator.before_transact = before
     with pytest.raises(CoordinationRefused, match="at operation 0 "):
-        await vote_writer.cast_vote(stage.tools, DOWN)
-    assert await stored_vote(stage) is None
+        await vote_writer.cast_vote(harness.context, DOWN)
+    assert await stored_vote(harness) is None
 
 
-async def test_a_vote_over_an_older_index_is_refused_and_read_back(stage: Stage) -> None:
-    await led_by_pg2(stage)
-    await stage.read()
-    index = await put(stage, VOTE, encode(VoteValue(1, down=False)))
+async def test_a_vote_over_an_older_index_is_refused_and_read_back(harness: NodeHarness) -> None:
+    await write_lease_of_pg2(harness)
+    await harness.read()
+    index = await put(harness, VOTE_KEY, encode(VoteValue(1, down=False)))
     with pytest.raises(CoordinationRefused, match="at operation 1 "):
-        await vote_writer.cast_vote(stage.tools, DOWN)
-    assert await stored_vote(stage) == VoteValue(1, down=False)
-    assert stage.runtime_state.reading is not None
-    assert stage.runtime_state.reading.votes[NODE].index == index
-    assert stage.tools.persistent_state.state.lost, "a refused vote does not clear the lost-state mark"
+        await vote_writer.cast_vote(harness.context, DOWN)
+    assert await stored_vote(harness) == VoteValue(1, down=False)
+    assert harness.runtime_state.reading is not None
+    assert harness.runtime_state.reading.votes[NODE].index == index
+    assert harness.context.persistent_state.state.lost, "a refused vote does not clear the lost-state mark"
 
 
-async def test_a_vote_whose_answer_is_lost_is_unknown(stage: Stage) -> None:
-    await led_by_pg2(stage)
-    await stage.read()
-    stage.wires.lose = CoordinationError("the answer was lost")
+async def test_vote_with_a_lost_response_stays_unsettled(harness: NodeHarness) -> None:
+    await write_lease_of_pg2(harness)
+    await harness.read()
+    harness.coordinator.lost_response_error = CoordinationError("the answer was lost")
     with pytest.raises(CoordinationError, match="lost"):
-        await vote_writer.cast_vote(stage.tools, DOWN)
-    assert stage.tools.persistent_state.state.lost
-    assert stage.folder.load(SPEC.name).vote == SentVote(1, down=True, over_index=0)
+        await vote_writer.cast_vote(harness.context, DOWN)
+    assert harness.context.persistent_state.state.lost
+    assert harness.state_dir.load(SPEC.name).vote == SentVote(1, down=True, over_index=0)
 
 
 # ---------------------------------------------------------------------------------------------------- bootstrap confirmations
 
 
-async def test_a_word_tells_what_a_founder_is_chosen_by(stage: Stage) -> None:
-    stage.runtime_state.service = ServiceView(
+async def test_bootstrap_confirmation_contains_the_data_for_choosing_the_first_leader(harness: NodeHarness) -> None:
+    harness.runtime_state.service = ServiceView(
         ServiceState.STANDBY,
         position=Position(2, 9),
         system_identifier="7",
@@ -150,48 +150,48 @@ async def test_a_word_tells_what_a_founder_is_chosen_by(stage: Stage) -> None:
         replication_id="ab",
         was_primary_before_bootstrap=True,
     )
-    assert "bootstrap" in await vote_writer.confirm_bootstrap(stage.tools, ConfirmBootstrap(0))
-    value = await stage.stored(bootstrap_key(SPEC.name, NODE))
+    assert "bootstrap" in await vote_writer.confirm_bootstrap(harness.context, ConfirmBootstrap(0))
+    value = await harness.stored(bootstrap_key(SPEC.name, NODE))
     assert value is not None
     assert decode(ConsentValue, value) == ConsentValue("life-1", Position(2, 9), "7", (Branch(1, 5),), "ab", took_writes=True)
 
 
 @pytest.mark.parametrize("state", [ServiceState.PRIMARY, ServiceState.CRASHED, ServiceState.UNKNOWN])
-async def test_no_word_is_given_for_a_service_that_may_take_writes_by_now(stage: Stage, state: ServiceState) -> None:
-    stage.runtime_state.service = ServiceView(state)
+async def test_bootstrap_is_not_confirmed_while_the_service_may_accept_writes(harness: NodeHarness, state: ServiceState) -> None:
+    harness.runtime_state.service = ServiceView(state)
     with pytest.raises(CoordinationRefused, match="may accept writes"):
-        await vote_writer.confirm_bootstrap(stage.tools, ConfirmBootstrap(0))
-    assert await stage.stored(bootstrap_key(SPEC.name, NODE)) is None
+        await vote_writer.confirm_bootstrap(harness.context, ConfirmBootstrap(0))
+    assert await harness.stored(bootstrap_key(SPEC.name, NODE)) is None
 
 
 # ---------------------------------------------------------------------------------------------------- intents
 
 
-async def finish(stage: Stage, index: int) -> str:
-    return await vote_writer.finish_intent(stage.tools, FinishIntent(1, "i1", index, IntentOutcome.DONE, "paused"))
+async def finish(harness: NodeHarness, index: int) -> str:
+    return await vote_writer.finish_intent(harness.context, FinishIntent(1, "i1", index, IntentOutcome.DONE, "paused"))
 
 
-async def test_how_an_intent_ended_is_written_into_it(stage: Stage) -> None:
-    index = await put(stage, intent_key(SPEC.name, "i1"), encode(INTENT))
-    assert await finish(stage, index) == "done: paused"
-    value = await stage.stored(intent_key(SPEC.name, "i1"))
+async def test_outcome_is_written_to_the_stored_intent(harness: NodeHarness) -> None:
+    index = await put(harness, intent_key(SPEC.name, "i1"), encode(INTENT))
+    assert await finish(harness, index) == "done: paused"
+    value = await harness.stored(intent_key(SPEC.name, "i1"))
     assert value is not None
     assert decode(StoredIntent, value) == replace(INTENT, outcome=IntentOutcome.DONE, sentence="paused")
 
 
-async def test_an_intent_that_somebody_else_finished_stays_as_it_is(stage: Stage) -> None:
-    index = await put(stage, intent_key(SPEC.name, "i1"), encode(INTENT))
-    theirs = replace(INTENT, outcome=IntentOutcome.REFUSED, sentence="no")
-    await put(stage, intent_key(SPEC.name, "i1"), encode(theirs))
+async def test_intent_that_another_node_finished_is_not_overwritten(harness: NodeHarness) -> None:
+    index = await put(harness, intent_key(SPEC.name, "i1"), encode(INTENT))
+    other_result = replace(INTENT, outcome=IntentOutcome.REFUSED, sentence="no")
+    await put(harness, intent_key(SPEC.name, "i1"), encode(other_result))
     with pytest.raises(CoordinationRefused, match="at operation 0"):
-        await finish(stage, index)
-    value = await stage.stored(intent_key(SPEC.name, "i1"))
+        await finish(harness, index)
+    value = await harness.stored(intent_key(SPEC.name, "i1"))
     assert value is not None
-    assert decode(StoredIntent, value) == theirs
+    assert decode(StoredIntent, value) == other_result
 
 
 @pytest.mark.parametrize("value", [None, b"junk"])
-async def test_an_intent_that_is_gone_cannot_be_finished(stage: Stage, value: bytes | None) -> None:
-    index = 1 if value is None else await put(stage, intent_key(SPEC.name, "i1"), value)
+async def test_an_intent_that_is_gone_cannot_be_finished(harness: NodeHarness, value: bytes | None) -> None:
+    index = 1 if value is None else await put(harness, intent_key(SPEC.name, "i1"), value)
     with pytest.raises(CoordinationRefused, match="no longer exists"):
-        await finish(stage, index)
+        await finish(harness, index)

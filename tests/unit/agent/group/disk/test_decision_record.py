@@ -56,31 +56,31 @@ RECORD = DecisionRecord(
     1_700_000_000.0, Instant(5, 6), Memory(), VIEW, "fence", "the lease ran out", (FenceService(3, "the lease ran out"),)
 )
 
-finite = st.floats(allow_nan=False, allow_infinity=False)
-st.register_type_strategy(float, finite)
+finite_floats = st.floats(allow_nan=False, allow_infinity=False)
+st.register_type_strategy(float, finite_floats)
 any_command = st.sampled_from(COMMANDS).flatmap(st.from_type)
 
 
 @pytest.mark.parametrize("kind", COMMANDS, ids=lambda kind: kind.__name__)
 @settings(max_examples=15, suppress_health_check=[HealthCheck.too_slow, HealthCheck.differing_executors])
 @given(data=st.data())
-def test_every_command_comes_back_as_it_was(kind: type[Command], data: st.DataObject) -> None:
+def test_every_command_survives_encoding_and_decoding(kind: type[Command], data: st.DataObject) -> None:
     value = data.draw(st.from_type(kind))
-    back = loads(Command, dumps(value))
-    assert back == value
-    assert type(back) is kind
+    decoded = loads(Command, dumps(value))
+    assert decoded == value
+    assert type(decoded) is kind
 
 
 @settings(max_examples=15, suppress_health_check=list(HealthCheck))
 @given(st.from_type(View), st.from_type(Memory), st.lists(any_command, max_size=3).map(tuple))
-def test_every_view_and_memory_comes_back_as_it_was(view: View, memory: Memory, commands: tuple[Command, ...]) -> None:
+def test_any_view_and_memory_survive_encoding_and_decoding(view: View, memory: Memory, commands: tuple[Command, ...]) -> None:
     record = replace(RECORD, view=view, memory=memory, commands=commands)
-    back = loads(DecisionRecord, dumps(record))
-    assert back == record
-    assert dumps(back) == dumps(record)
+    decoded = loads(DecisionRecord, dumps(record))
+    assert decoded == record
+    assert dumps(decoded) == dumps(record)
 
 
-def test_a_command_in_a_record_is_told_by_its_class() -> None:
+def test_encoded_command_is_tagged_with_its_class() -> None:
     raw = to_json(RECORD)
     assert isinstance(raw, dict)
     assert raw["commands"] == [
@@ -88,13 +88,13 @@ def test_a_command_in_a_record_is_told_by_its_class() -> None:
     ]
 
 
-def test_a_record_of_before_a_field_was_added_is_still_read() -> None:
+def test_record_without_a_newer_field_is_still_readable() -> None:
     raw = json.loads(dumps(RECORD))
     del raw["view"]["observation"]
     assert from_json(DecisionRecord, raw) == RECORD
 
 
-def test_a_wrong_field_is_named_with_its_place() -> None:
+def test_invalid_field_is_reported_with_its_path() -> None:
     raw = json.loads(dumps(RECORD))
     raw["view"]["group"]["members"]["b"]["priority"] = "high"
     with pytest.raises(CodecError, match=r"\$\.view\.group\.members\.b\.priority: 'high' is not an integer"):
@@ -104,12 +104,12 @@ def test_a_wrong_field_is_named_with_its_place() -> None:
 # ---------------------------------------------------------------------------------------------------- the ring
 
 
-def names(folder: Path) -> list[str]:
-    return sorted(file.name for file in (folder / "records").iterdir())
+def record_names(state_dir: Path) -> list[str]:
+    return sorted(file.name for file in (state_dir / "records").iterdir())
 
 
-async def store(folder: Path, *records: DecisionRecord) -> None:
-    ring = RecordRing.open(folder)
+async def store(state_dir: Path, *records: DecisionRecord) -> None:
+    ring = RecordRing.open(state_dir)
     for record in records:
         ring.add(record)
     await ring.close()
@@ -118,11 +118,11 @@ async def store(folder: Path, *records: DecisionRecord) -> None:
 async def test_records_are_written_in_order_when_the_ring_is_closed(tmp_path: Path) -> None:
     other = replace(RECORD, view=replace(VIEW, group=replace(SPEC, name="redis")))
     await store(tmp_path, RECORD, other)
-    assert names(tmp_path) == ["00000001-pg.json", "00000002-redis.json"]
-    assert [load_record(tmp_path / "records" / name) for name in names(tmp_path)] == [RECORD, other]
+    assert record_names(tmp_path) == ["00000001-pg.json", "00000002-redis.json"]
+    assert [load_record(tmp_path / "records" / name) for name in record_names(tmp_path)] == [RECORD, other]
 
 
-async def test_records_are_written_after_a_pause(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_records_are_written_after_an_idle_delay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_module, "IDLE_DELAY_S", 0.01)
     ring = RecordRing.open(tmp_path)
     for name in ("00000001-pg.json", "00000002-pg.json"):
@@ -131,7 +131,7 @@ async def test_records_are_written_after_a_pause(tmp_path: Path, monkeypatch: py
     await ring.close()
 
 
-async def test_without_a_pause_records_wait_until_many_are_pending(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_records_are_written_before_the_idle_delay_if_many_are_pending(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_module, "IDLE_DELAY_S", 3600)
     monkeypatch.setattr(record_module, "MAX_PENDING", 6)
     ring = RecordRing.open(tmp_path)
@@ -144,22 +144,22 @@ async def test_without_a_pause_records_wait_until_many_are_pending(tmp_path: Pat
     await ring.close()
 
 
-async def test_the_oldest_records_go_also_those_of_an_earlier_life(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_oldest_records_are_deleted_including_those_of_earlier_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_module, "MAX_FILES", 3)
     for _ in range(3):
         await store(tmp_path, RECORD, RECORD)
     (tmp_path / "records" / "note.txt").touch()
     await store(tmp_path, RECORD)
-    assert names(tmp_path) == ["00000005-pg.json", "00000006-pg.json", "00000007-pg.json", "note.txt"]
+    assert record_names(tmp_path) == ["00000005-pg.json", "00000006-pg.json", "00000007-pg.json", "note.txt"]
 
 
 async def test_a_record_that_is_too_large_is_not_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_module, "MAX_BYTES", 100)
     await store(tmp_path, RECORD)
-    assert names(tmp_path) == []
+    assert record_names(tmp_path) == []
 
 
-async def test_a_full_disk_or_a_value_without_json_costs_the_record_and_nothing_else(tmp_path: Path) -> None:
+async def test_full_disk_or_unencodable_value_loses_only_that_record(tmp_path: Path) -> None:
     await store(tmp_path)
     (tmp_path / "records" / "00000001-pg.json.new").symlink_to("/dev/full")
     await store(tmp_path, replace(RECORD, rule="full"), replace(RECORD, wall_s=float("nan")), RECORD)
@@ -167,7 +167,7 @@ async def test_a_full_disk_or_a_value_without_json_costs_the_record_and_nothing_
 
 
 @pytest.mark.parametrize(("content", "message"), [(b"{", "invalid JSON"), (b'{"now": 1}', r"\$\.wall_s"), (None, "No such file")])
-def test_a_file_that_is_no_record_is_one_sentence(tmp_path: Path, content: bytes | None, message: str) -> None:
+def test_loading_an_invalid_record_file_raises_a_usage_error(tmp_path: Path, content: bytes | None, message: str) -> None:
     path = tmp_path / "record.json"
     if content is not None:
         path.write_bytes(content)

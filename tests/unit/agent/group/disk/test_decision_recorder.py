@@ -13,18 +13,18 @@ from agent.decision.situation import Situation
 from agent.engines.rules import decide
 from agent.group.disk.decision_record import DecisionRecord, RecordRing, load_record
 from agent.group.disk.decision_recorder import Recorder
-from tests.unit.agent.reporting.samples import NOW, StillClock, leading_view, record
+from tests.unit.agent.reporting.samples import NOW, ManualClock, leading_view, record
 
 
-class Kept:
+class RecorderHarness:
     """A recorder and the files that it has written."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder / "records"
-        self.ring = RecordRing.open(folder)
-        self.recorder = Recorder(self.ring, StillClock())
+    def __init__(self, state_dir: Path) -> None:
+        self.records_dir = state_dir / "records"
+        self.ring = RecordRing.open(state_dir)
+        self.recorder = Recorder(self.ring, ManualClock())
 
-    def turn(self, *commands: Command, situation: Situation | None = None, memory: Memory | None = None) -> Decision:
+    def decide(self, *commands: Command, situation: Situation | None = None, memory: Memory | None = None) -> Decision:
         decision = decide(Memory(), leading_view(), NOW)
         decision = replace(decision, commands=commands, situation=situation or decision.situation, memory=memory or decision.memory)
         self.recorder.on_decision(leading_view(), decision, NOW)
@@ -32,60 +32,60 @@ class Kept:
 
     async def records(self) -> list[DecisionRecord]:
         await self.ring.flush()
-        return [load_record(file) for file in sorted(self.folder.glob("*.json"))]
+        return [load_record(file) for file in sorted(self.records_dir.glob("*.json"))]
 
 
 @pytest.fixture
-async def kept(tmp_path: Path) -> AsyncIterator[Kept]:
-    one = Kept(tmp_path)
-    yield one
-    await one.ring.close()
+async def recording(tmp_path: Path) -> AsyncIterator[RecorderHarness]:
+    harness = RecorderHarness(tmp_path)
+    yield harness
+    await harness.ring.close()
 
 
-async def test_a_decision_is_kept_with_all_it_came_from(kept: Kept) -> None:
-    decision = kept.turn(FenceService(3, "x"))
-    (kept_record,) = await kept.records()
-    assert (kept_record.view, kept_record.now, kept_record.memory) == (leading_view(), NOW, Memory())
-    assert (kept_record.commands, kept_record.sentence) == (decision.commands, decision.reason)
-    assert (kept_record.situation, kept_record.rules) == (decision.situation.value, tuple(rule.name for rule in decision.rules))
-    assert (kept_record.wall_s, kept_record.version != "") == (StillClock().wall_s(), True)
+async def test_decision_is_recorded_with_all_its_inputs(recording: RecorderHarness) -> None:
+    decision = recording.decide(FenceService(3, "x"))
+    (stored,) = await recording.records()
+    assert (stored.view, stored.now, stored.memory) == (leading_view(), NOW, Memory())
+    assert (stored.commands, stored.sentence) == (decision.commands, decision.reason)
+    assert (stored.situation, stored.rules) == (decision.situation.value, tuple(rule.name for rule in decision.rules))
+    assert (stored.wall_s, stored.version != "") == (ManualClock().wall_s(), True)
 
 
-async def test_the_memory_that_a_turn_went_in_with_is_kept(kept: Kept) -> None:
-    went_out = Memory(situation=Situation.LEADING, situation_since=NOW)
-    kept.turn(memory=went_out)
-    kept.turn(StartService(1))
-    assert [r.memory for r in await kept.records()] == [Memory(), went_out]
+async def test_record_has_the_memory_from_before_the_decision(recording: RecorderHarness) -> None:
+    new_memory = Memory(situation=Situation.LEADING, situation_since=NOW)
+    recording.decide(memory=new_memory)
+    recording.decide(StartService(1))
+    assert [r.memory for r in await recording.records()] == [Memory(), new_memory]
 
 
-async def test_the_same_again_and_mere_renewals_are_no_news(kept: Kept) -> None:
-    kept.turn()
-    kept.turn()
-    kept.turn(RenewLease(3, record()))
-    assert len(await kept.records()) == 1
-    kept.turn(StartService(1))
-    kept.turn(StartService(2), RenewLease(3, record()))
-    assert len(await kept.records()) == 2
-    kept.turn()
-    assert len(await kept.records()) == 3
+async def test_repeated_decisions_and_plain_renewals_are_not_recorded(recording: RecorderHarness) -> None:
+    recording.decide()
+    recording.decide()
+    recording.decide(RenewLease(3, record()))
+    assert len(await recording.records()) == 1
+    recording.decide(StartService(1))
+    recording.decide(StartService(2), RenewLease(3, record()))
+    assert len(await recording.records()) == 2
+    recording.decide()
+    assert len(await recording.records()) == 3
 
 
-async def test_a_new_situation_is_news(kept: Kept) -> None:
-    kept.turn(situation=Situation.LEADING)
-    kept.turn(situation=Situation.CRASHED)
-    assert len(await kept.records()) == 2
+async def test_new_situation_is_recorded(recording: RecorderHarness) -> None:
+    recording.decide(situation=Situation.LEADING)
+    recording.decide(situation=Situation.CRASHED)
+    assert len(await recording.records()) == 2
 
 
-async def test_the_rule_is_the_one_whose_sentence_is_told(kept: Kept) -> None:
+async def test_recorded_rule_is_the_one_that_gives_the_reason(recording: RecorderHarness) -> None:
     decision = decide(Memory(), leading_view(), NOW)
     busy = replace(decision.rules[0], name="lease-busy", sentence="One at a time.", is_waiting=True)
     acting = replace(decision.rules[0], name="fence-hung", sentence="It hangs.")
-    kept.recorder.on_decision(leading_view(), replace(decision, rules=(busy, acting)), NOW)
-    (kept_record,) = await kept.records()
-    assert (kept_record.rule, kept_record.sentence) == ("fence-hung", "It hangs.")
+    recording.recorder.on_decision(leading_view(), replace(decision, rules=(busy, acting)), NOW)
+    (stored,) = await recording.records()
+    assert (stored.rule, stored.sentence) == ("fence-hung", "It hangs.")
 
 
-async def test_a_disk_that_takes_nothing_holds_nobody_up(kept: Kept) -> None:
-    await kept.ring.close()
-    kept.turn(StartService(1))
-    assert await kept.records() == []
+async def test_recording_to_a_closed_ring_does_not_fail(recording: RecorderHarness) -> None:
+    await recording.ring.close()
+    recording.decide(StartService(1))
+    assert await recording.records() == []

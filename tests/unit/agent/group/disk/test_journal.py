@@ -24,18 +24,18 @@ async def reopen(tmp_path: Path) -> AsyncIterator[Reopen]:
     """Return a function that opens the journal as a restarted agent would. It closes the earlier instance first."""
     opened: list[Journal] = []
 
-    async def make(incarnation: str = "life-1") -> Journal:
+    async def open_journal(incarnation: str = "life-1") -> Journal:
         for journal in opened:
             await journal.close()
         opened.append(Journal.open(tmp_path, incarnation, CLOCK))
         return opened[-1]
 
-    yield make
+    yield open_journal
     for journal in opened:
         await journal.close()
 
 
-def shape(entry: JournalEntry) -> tuple[object, ...]:
+def summary(entry: JournalEntry) -> tuple[object, ...]:
     return entry.begun.command, entry.begun.epoch, entry.begun.group, entry.begun.incarnation, entry.steps
 
 
@@ -43,26 +43,26 @@ async def test_a_command_that_ended_is_not_unfinished(reopen: Reopen) -> None:
     journal = await reopen()
     entry = await journal.begin("PromoteService", 3, "pg")
     await journal.step(entry, "promote")
-    assert [shape(e) for e in journal.unfinished()] == [("PromoteService", 3, "pg", "life-1", ("promote",))]
+    assert [summary(e) for e in journal.unfinished()] == [("PromoteService", 3, "pg", "life-1", ("promote",))]
     await journal.end(entry, JournalOutcome.DONE, "promoted")
     assert journal.unfinished() == ()
     assert (await reopen("life-2")).unfinished() == ()
 
 
-async def test_what_a_crash_left_is_told_with_its_steps_oldest_first(reopen: Reopen) -> None:
+async def test_unfinished_commands_are_listed_with_their_steps_after_a_restart(reopen: Reopen) -> None:
     journal = await reopen()
     first = await journal.begin("PromoteService", 3, "pg")
     await journal.step(first, "write files")
     second = await journal.begin("SetSyncNames", 3, "pg")
     await journal.step(first, "promote")
     later = await reopen("life-2")
-    own = await later.begin("StartService", 4, "pg")
-    assert [shape(e) for e in later.unfinished()] == [
+    third = await later.begin("StartService", 4, "pg")
+    assert [summary(e) for e in later.unfinished()] == [
         ("PromoteService", 3, "pg", "life-1", ("write files", "promote")),
         ("SetSyncNames", 3, "pg", "life-1", ()),
         ("StartService", 4, "pg", "life-2", ()),
     ]
-    for entry in (first, second, own):
+    for entry in (first, second, third):
         await later.end(entry, JournalOutcome.DROPPED, "of an earlier life")
     assert (await reopen("life-3")).unfinished() == ()
 
@@ -85,7 +85,7 @@ async def test_each_line_is_on_the_disk_before_the_call_returns(reopen: Reopen, 
 
 
 @pytest.mark.parametrize("torn", [b"{", b'{"class":"Ended","entry":', b"\xff\xff"])
-async def test_a_torn_last_line_is_dropped_and_the_next_is_whole(reopen: Reopen, tmp_path: Path, torn: bytes) -> None:
+async def test_torn_last_line_is_dropped_and_the_next_line_is_intact(reopen: Reopen, tmp_path: Path, torn: bytes) -> None:
     journal = await reopen()
     entry = await journal.begin("StartService", 3, "pg")
     with (tmp_path / "journal.jsonl").open("ab") as file:
@@ -106,7 +106,7 @@ async def test_a_damaged_line_in_the_middle_is_left_out(reopen: Reopen, tmp_path
     assert [e.begun.command for e in (await reopen("life-3")).unfinished()] == ["StartService", "StopService"]
 
 
-async def test_a_step_of_what_is_not_open_is_a_mistake_and_of_nobody_is_nothing(reopen: Reopen, tmp_path: Path) -> None:
+async def test_step_of_a_closed_or_unknown_entry_raises_and_an_empty_id_is_ignored(reopen: Reopen, tmp_path: Path) -> None:
     journal = await reopen()
     entry = await journal.begin("StartService", 3, "pg")
     await journal.end(entry, JournalOutcome.DONE, "")
@@ -123,15 +123,15 @@ async def test_the_journal_is_bounded_and_carries_over_what_is_unfinished(
 ) -> None:
     monkeypatch.setattr(journal_module, "MAX_BYTES", 2000)
     journal = await reopen()
-    held = await journal.begin("PromoteService", 3, "pg")
-    await journal.step(held, "promote")
+    unfinished = await journal.begin("PromoteService", 3, "pg")
+    await journal.step(unfinished, "promote")
     for _ in range(40):
         entry = await journal.begin("StartService", 3, "pg")
         await journal.end(entry, JournalOutcome.DONE, "x" * 200)
         assert (tmp_path / "journal.jsonl").stat().st_size <= 2000
     assert sorted(file.name for file in tmp_path.iterdir()) == ["journal.jsonl", "journal.old"]
     assert (tmp_path / "journal.old").stat().st_size <= 2000
-    assert [shape(e) for e in (await reopen("life-2")).unfinished()] == [("PromoteService", 3, "pg", "life-1", ("promote",))]
+    assert [summary(e) for e in (await reopen("life-2")).unfinished()] == [("PromoteService", 3, "pg", "life-1", ("promote",))]
 
 
 async def test_a_crash_between_the_renames_of_a_rotation_loses_nothing(reopen: Reopen, tmp_path: Path) -> None:
@@ -141,7 +141,9 @@ async def test_a_crash_between_the_renames_of_a_rotation_loses_nothing(reopen: R
     assert [e.begun.entry for e in (await reopen("life-2")).unfinished()] == [entry]
 
 
-async def test_a_full_disk_is_one_sentence_and_changes_nothing(reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_full_disk_raises_a_storage_error_and_changes_nothing(
+    reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     journal = await reopen()
     entry = await journal.begin("StartService", 3, "pg")
     real = os.write
@@ -182,25 +184,25 @@ async def test_a_hung_disk_raises_and_the_late_line_is_never_written(
     reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     journal = await reopen()
-    go = threading.Event()
+    release = threading.Event()
     entry = await journal.begin("StartService", 3, "pg")
     monkeypatch.setattr(journal_module, "WRITE_TIMEOUT_S", 0.05)
-    journal._worker.post(lambda: go.wait(10))
+    journal._worker.post(lambda: release.wait(10))
     with pytest.raises(StorageError, match=r"timed out after 0\.05 s"):
         await journal.step(entry, "start")
-    go.set()
+    release.set()
     monkeypatch.setattr(journal_module, "WRITE_TIMEOUT_S", 5.0)
     await journal.end(entry, JournalOutcome.FAILED, "")
     assert b"Stepping" not in (tmp_path / "journal.jsonl").read_bytes()
 
 
-def test_a_folder_that_cannot_be_used_is_one_sentence(tmp_path: Path) -> None:
+def test_unusable_journal_path_raises_a_storage_error(tmp_path: Path) -> None:
     (tmp_path / "journal.jsonl").mkdir()
     with pytest.raises(StorageError, match=r"cannot write .*journal\.jsonl: Is a directory"):
         Journal.open(tmp_path, "life-1", CLOCK)
 
 
-async def test_a_killed_agent_leaves_every_step_it_was_about_to_do(reopen: Reopen, tmp_path: Path) -> None:
+async def test_journal_of_a_killed_agent_has_every_step_that_it_began(reopen: Reopen, tmp_path: Path) -> None:
     code = f"""
 import asyncio
 from pathlib import Path
@@ -219,7 +221,7 @@ asyncio.run(main())
     for _ in range(20):
         await child.stdout.readline()
     child.kill()
-    said = 20 + (await child.communicate())[0].count(b"\n")
+    reported_steps = 20 + (await child.communicate())[0].count(b"\n")
     steps = (await reopen("life-2")).unfinished()[0].steps
     assert steps == tuple(str(number) for number in range(len(steps)))
-    assert len(steps) in {said, said + 1}
+    assert len(steps) in {reported_steps, reported_steps + 1}

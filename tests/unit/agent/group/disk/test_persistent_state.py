@@ -13,21 +13,21 @@ from agent.group.disk import state_folder as node_state
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent
 from agent.toolkit.files import StorageError, WriteOutcomeUnknown, replace_file
-from tests.unit.agent.stage import SPEC, WRITER, Stage, first_record
+from tests.unit.agent.stage import SPEC, WRITER, NodeHarness, first_record
 
-TAKEN = first_record(epoch=4, nonce="r1")
+TAKEOVER_RECORD = first_record(epoch=4, nonce="r1")
 DOWN = SentVote(3, down=True, over_index=17)
 
 Write = Callable[[PersistentGroupState], Awaitable[None]]
 
 
 @pytest.fixture
-def persistent_state(stage: Stage) -> PersistentGroupState:
-    return stage.tools.persistent_state
+def persistent_state(harness: NodeHarness) -> PersistentGroupState:
+    return harness.context.persistent_state
 
 
-def on_disk(stage: Stage) -> GroupState:
-    return stage.folder.load(SPEC.name)
+def on_disk(harness: NodeHarness) -> GroupState:
+    return harness.state_dir.load(SPEC.name)
 
 
 @pytest.fixture
@@ -36,45 +36,49 @@ def writes(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
 
     The first epoch that a node sees is also written to a separate file, once.
     """
-    seen: list[bool] = []
+    durable_flags: list[bool] = []
     real = replace_file
 
-    def note(path: object, content: bytes, durable: bool) -> None:
-        seen.append(durable)
+    def record_write(path: object, content: bytes, durable: bool) -> None:
+        durable_flags.append(durable)
         real(path, content, durable)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(node_state, "replace_file", note)
-    return seen
+    monkeypatch.setattr(node_state, "replace_file", record_write)
+    return durable_flags
 
 
-async def test_a_first_life_has_lost_everything(persistent_state: PersistentGroupState) -> None:
+async def test_new_state_directory_counts_as_lost(persistent_state: PersistentGroupState) -> None:
     assert persistent_state.state == GroupState(lost=True)
     assert persistent_state.own_timelines == ()
 
 
-async def test_a_new_epoch_is_durable_and_a_sequence_costs_no_fsync(
-    persistent_state: PersistentGroupState, stage: Stage, writes: list[bool]
+async def test_new_epoch_is_written_durably_and_a_new_sequence_without_fsync(
+    persistent_state: PersistentGroupState, harness: NodeHarness, writes: list[bool]
 ) -> None:
     for epoch, sequence in ((2, 5), (2, 6), (2, 6), (2, 4), (1, 99), (3, 1)):
         await persistent_state.note_seen(epoch, sequence)
     assert writes == [True, True, False, True]
-    assert on_disk(stage).highest == HighWaterMark(3, 1)
+    assert on_disk(harness).highest == HighWaterMark(3, 1)
 
 
-async def test_the_height_at_which_the_sync_set_changed_is_durable(persistent_state: PersistentGroupState, writes: list[bool]) -> None:
+async def test_sequence_at_which_the_sync_set_changed_is_written_durably(
+    persistent_state: PersistentGroupState, writes: list[bool]
+) -> None:
     for sequence, sync_set in ((1, ()), (2, ("pg2",)), (3, ("pg2",)), (4, None), (5, ("pg2",)), (6, ("pg3",)), (7, ()), (8, ())):
         await persistent_state.note_seen(1, sequence, sync_set)
     assert writes == [True, True, True, False, False, False, True, True, False]
 
 
-async def test_the_shared_terms_of_before_outlive_a_restart(persistent_state: PersistentGroupState, stage: Stage) -> None:
+async def test_previous_shared_settings_survive_a_restart(persistent_state: PersistentGroupState, harness: NodeHarness) -> None:
     assert await persistent_state.note_shared_settings("old") == ""
     assert await persistent_state.note_shared_settings("new") == "old"
-    again = PersistentGroupState(stage.folder, SPEC.name)
-    assert await again.note_shared_settings("new") == "old"
+    restarted = PersistentGroupState(harness.state_dir, SPEC.name)
+    assert await restarted.note_shared_settings("new") == "old"
 
 
-async def test_terms_that_the_disk_refuses_hold_nothing_up(persistent_state: PersistentGroupState, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failure_to_store_the_shared_settings_is_ignored(
+    persistent_state: PersistentGroupState, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(*_: object) -> None:
         raise StorageError("the disk is full")
 
@@ -82,107 +86,117 @@ async def test_terms_that_the_disk_refuses_hold_nothing_up(persistent_state: Per
     assert await persistent_state.note_shared_settings("new") == ""
 
 
-async def test_the_store_is_remembered(persistent_state: PersistentGroupState, stage: Stage, writes: list[bool]) -> None:
+async def test_coordinator_identity_is_stored_once(
+    persistent_state: PersistentGroupState, harness: NodeHarness, writes: list[bool]
+) -> None:
     await persistent_state.note_store("store-1")
     await persistent_state.note_store("store-1")
-    assert (writes, on_disk(stage).coordinator) == ([True], "store-1")
+    assert (writes, on_disk(harness).coordinator) == ([True], "store-1")
 
 
-async def test_what_is_about_to_be_sent_is_on_the_disk(persistent_state: PersistentGroupState, stage: Stage) -> None:
-    await persistent_state.note_takeover(TAKEN, 99)
+async def test_pending_takeover_and_vote_are_written_to_disk(persistent_state: PersistentGroupState, harness: NodeHarness) -> None:
+    await persistent_state.note_takeover(TAKEOVER_RECORD, 99)
     await persistent_state.note_vote(DOWN)
-    state = on_disk(stage)
+    state = on_disk(harness)
     assert (state.takeover, state.vote) == (TakeoverIntent(4, 99), DOWN)
 
 
-async def test_a_committed_vote_is_settled_and_a_lost_folder_stays_lost(persistent_state: PersistentGroupState, stage: Stage) -> None:
+async def test_committed_vote_is_settled_without_clearing_the_lost_mark(
+    persistent_state: PersistentGroupState, harness: NodeHarness
+) -> None:
     await persistent_state.note_vote(DOWN)
     await persistent_state.note_vote_committed(replace(DOWN, over_index=16, settled=True))
-    assert on_disk(stage).vote == DOWN, "that is another vote"
+    assert on_disk(harness).vote == DOWN, "that is another vote"
     await persistent_state.note_vote_committed(replace(DOWN, settled=True))
-    assert on_disk(stage).vote == replace(DOWN, settled=True)
-    assert on_disk(stage).lost
+    assert on_disk(harness).vote == replace(DOWN, settled=True)
+    assert on_disk(harness).lost
 
 
-async def test_a_loss_is_over_once(persistent_state: PersistentGroupState, stage: Stage, writes: list[bool]) -> None:
+async def test_clearing_the_lost_mark_writes_only_once(
+    persistent_state: PersistentGroupState, harness: NodeHarness, writes: list[bool]
+) -> None:
     await persistent_state.clear_lost_mark()
     await persistent_state.clear_lost_mark()
-    assert (writes, persistent_state.state.lost, on_disk(stage).lost) == ([True], False, False)
+    assert (writes, persistent_state.state.lost, on_disk(harness).lost) == ([True], False, False)
 
 
-async def test_promises_like_the_one_on_the_disk_cost_no_fsync(
-    persistent_state: PersistentGroupState, stage: Stage, writes: list[bool]
+async def test_promise_equal_to_the_stored_one_is_not_written_again(
+    persistent_state: PersistentGroupState, harness: NodeHarness, writes: list[bool]
 ) -> None:
     """A stored promise is binding in full after each agent start, so it outlasts every reply that was given under it."""
     for _ in range(3):
         await persistent_state.note_promise(StoredPromise(4, "pg2", 3.0))
     assert writes == [True, True]
-    assert (on_disk(stage).promise, on_disk(stage).highest) == (StoredPromise(4, "pg2", 3.0), HighWaterMark(4, 0))
+    assert (on_disk(harness).promise, on_disk(harness).highest) == (StoredPromise(4, "pg2", 3.0), HighWaterMark(4, 0))
     await persistent_state.note_promise(StoredPromise(4, "pg2", 5.0))
     assert writes == [True, True, True]
 
 
-async def test_a_promise_that_is_over_leaves_the_disk_with_what_it_forbade(persistent_state: PersistentGroupState, stage: Stage) -> None:
+async def test_down_vote_or_takeover_removes_the_expired_promise_from_disk(
+    persistent_state: PersistentGroupState, harness: NodeHarness
+) -> None:
     await persistent_state.note_promise(StoredPromise(3, "pg2", 3.0))
     await persistent_state.note_vote(replace(DOWN, down=False))
-    assert on_disk(stage).promise is not None, "withdrawing a vote does not conflict with a promise"
+    assert on_disk(harness).promise is not None, "withdrawing a vote does not conflict with a promise"
     await persistent_state.note_vote(DOWN)
-    assert on_disk(stage).promise is None
+    assert on_disk(harness).promise is None
     await persistent_state.note_promise(StoredPromise(3, "pg2", 3.0))
-    await persistent_state.note_takeover(TAKEN, 99)
-    assert on_disk(stage).promise is None
+    await persistent_state.note_takeover(TAKEOVER_RECORD, 99)
+    assert on_disk(harness).promise is None
 
 
-async def test_a_takeover_is_done_with_when_its_epoch_is_seen(persistent_state: PersistentGroupState, stage: Stage) -> None:
-    await persistent_state.note_takeover(TAKEN, 99)
+async def test_stored_takeover_is_cleared_when_its_epoch_is_seen(persistent_state: PersistentGroupState, harness: NodeHarness) -> None:
+    await persistent_state.note_takeover(TAKEOVER_RECORD, 99)
     await persistent_state.note_seen(3, 7)
-    assert on_disk(stage).takeover == TakeoverIntent(4, 99)
+    assert on_disk(harness).takeover == TakeoverIntent(4, 99)
     await persistent_state.note_seen(4, 1)
-    assert on_disk(stage).takeover is None
+    assert on_disk(harness).takeover is None
 
 
-async def test_the_records_that_promises_rest_on_are_kept(persistent_state: PersistentGroupState, stage: Stage, writes: list[bool]) -> None:
-    changed = replace(TAKEN, sequence=2, nonce="r2", voters=("pg1",))
-    await persistent_state.note_takeover(TAKEN, 99)
-    await persistent_state.note_record(replace(TAKEN, sequence=2, nonce="r2"))
+async def test_records_that_failsafe_mode_depends_on_are_stored(
+    persistent_state: PersistentGroupState, harness: NodeHarness, writes: list[bool]
+) -> None:
+    changed = replace(TAKEOVER_RECORD, sequence=2, nonce="r2", voters=("pg1",))
+    await persistent_state.note_takeover(TAKEOVER_RECORD, 99)
+    await persistent_state.note_record(replace(TAKEOVER_RECORD, sequence=2, nonce="r2"))
     await persistent_state.note_record(changed)
-    assert (writes, on_disk(stage).kept_records) == ([True, True], (TAKEN, changed))
+    assert (writes, on_disk(harness).kept_records) == ([True, True], (TAKEOVER_RECORD, changed))
     await persistent_state.note_record_confirmed(HeldLease(changed, 7, "s", None))
-    assert on_disk(stage).kept_records == (changed,)
+    assert on_disk(harness).kept_records == (changed,)
 
 
-async def test_which_boot_it_is_of(persistent_state: PersistentGroupState, stage: Stage) -> None:
+async def test_state_knows_whether_it_was_written_in_this_boot(persistent_state: PersistentGroupState, harness: NodeHarness) -> None:
     assert not persistent_state.is_from_this_boot, "no boot is recorded yet"
     await persistent_state.clear_lost_mark()
-    stage.folder.close()
-    for boot, is_it in ((WRITER.boot, True), ("boot-2", False)):
-        folder = StateDirectory.open(stage.folder.path, replace(WRITER, boot=boot))
-        assert PersistentGroupState(folder, SPEC.name).is_from_this_boot is is_it
-        folder.close()
+    harness.state_dir.close()
+    for boot, expected in ((WRITER.boot, True), ("boot-2", False)):
+        state_dir = StateDirectory.open(harness.state_dir.path, replace(WRITER, boot=boot))
+        assert PersistentGroupState(state_dir, SPEC.name).is_from_this_boot is expected
+        state_dir.close()
 
 
-async def test_own_promotions_are_kept_with_the_timeline_that_they_came_to(persistent_state: PersistentGroupState, stage: Stage) -> None:
+async def test_promotions_are_stored_with_their_final_timeline(persistent_state: PersistentGroupState, harness: NodeHarness) -> None:
     for epoch, timeline in ((1, 2), (3, 6), (3, 5), (3, 5)):
         await persistent_state.note_promotion(epoch, timeline)
-    assert on_disk(stage).own_promotions == (OwnPromotion(1, 2), OwnPromotion(3, 5))
-    assert PersistentGroupState(stage.folder, SPEC.name).own_timelines == ((1, 2), (3, 5))
+    assert on_disk(harness).own_promotions == (OwnPromotion(1, 2), OwnPromotion(3, 5))
+    assert PersistentGroupState(harness.state_dir, SPEC.name).own_timelines == ((1, 2), (3, 5))
 
 
 @pytest.mark.parametrize(
     "write",
     [
         lambda r: r.note_promotion(3, 5),
-        lambda r: r.note_takeover(TAKEN, 99),
+        lambda r: r.note_takeover(TAKEOVER_RECORD, 99),
         lambda r: r.note_vote(DOWN),
         lambda r: r.note_seen(5, 1),
         lambda r: r.note_store("s"),
         lambda r: r.clear_lost_mark(),
         lambda r: r.note_promise(StoredPromise(4, "pg2", 3.0)),
-        lambda r: r.note_record(TAKEN),
+        lambda r: r.note_record(TAKEOVER_RECORD),
     ],
 )
-async def test_what_the_disk_refused_is_not_remembered(
-    persistent_state: PersistentGroupState, stage: Stage, monkeypatch: pytest.MonkeyPatch, write: Write
+async def test_failed_write_does_not_change_the_state_in_memory(
+    persistent_state: PersistentGroupState, harness: NodeHarness, monkeypatch: pytest.MonkeyPatch, write: Write
 ) -> None:
     """Otherwise a retry would succeed without a write, because the state in memory already has the change."""
 
@@ -190,47 +204,47 @@ async def test_what_the_disk_refused_is_not_remembered(
         raise StorageError("the disk is full")
 
     before = persistent_state.state
-    with monkeypatch.context() as broken:
-        broken.setattr(node_state, "replace_file", refuse)
+    with monkeypatch.context() as patch:
+        patch.setattr(node_state, "replace_file", refuse)
         for _ in range(2):
             with pytest.raises(StorageError):
                 await write(persistent_state)
     assert persistent_state.state == before
     await write(persistent_state)
     assert persistent_state.state != before
-    assert replace(on_disk(stage), writer=None) == replace(persistent_state.state, writer=None)
+    assert replace(on_disk(harness), writer=None) == replace(persistent_state.state, writer=None)
 
 
-async def test_after_a_write_that_may_have_landed_the_next_one_is_made(
-    persistent_state: PersistentGroupState, stage: Stage, monkeypatch: pytest.MonkeyPatch
+async def test_write_after_one_with_an_unknown_outcome_is_not_skipped(
+    persistent_state: PersistentGroupState, harness: NodeHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Regression test: a timed-out vote removed the promise from disk but not from memory, so the next promise was never written."""
     promise = StoredPromise(3, "pg2", 1.0)
-    save = stage.folder.save
+    save = harness.state_dir.save
     await persistent_state.note_promise(promise)
 
-    async def late(group: str, state: GroupState, durable: bool) -> bool:
+    async def save_and_time_out(group: str, state: GroupState, durable: bool) -> bool:
         await save(group, state, durable)
         raise WriteOutcomeUnknown("it hangs")
 
-    monkeypatch.setattr(stage.folder, "save", late)
+    monkeypatch.setattr(harness.state_dir, "save", save_and_time_out)
     with pytest.raises(WriteOutcomeUnknown):
         await persistent_state.note_vote(DOWN)
-    assert (persistent_state.state.promise, on_disk(stage).promise) == (promise, None)
-    monkeypatch.setattr(stage.folder, "save", save)
+    assert (persistent_state.state.promise, on_disk(harness).promise) == (promise, None)
+    monkeypatch.setattr(harness.state_dir, "save", save)
     await persistent_state.note_promise(promise)
-    assert on_disk(stage).promise == promise
+    assert on_disk(harness).promise == promise
 
 
-async def test_writes_side_by_side_lose_nothing(persistent_state: PersistentGroupState, stage: Stage) -> None:
+async def test_concurrent_writes_lose_no_update(persistent_state: PersistentGroupState, harness: NodeHarness) -> None:
     await asyncio.gather(
-        persistent_state.note_takeover(TAKEN, 99),
+        persistent_state.note_takeover(TAKEOVER_RECORD, 99),
         persistent_state.note_vote(DOWN),
         persistent_state.note_promotion(3, 5),
         persistent_state.note_seen(3, 2),
         persistent_state.note_store("s"),
     )
-    state = on_disk(stage)
+    state = on_disk(harness)
     assert replace(persistent_state.state, writer=None) == replace(state, writer=None)
     assert (state.takeover, state.vote) == (TakeoverIntent(4, 99), DOWN)
     assert (state.own_promotions, state.highest, state.coordinator) == ((OwnPromotion(3, 5),), HighWaterMark(3, 2), "s")

@@ -22,7 +22,7 @@ from agent.toolkit.errors import AlreadyRunning
 from agent.toolkit.files import StorageError
 
 WRITER = Writer("boot-1", "machine-1", "incarnation-1")
-FULL = GroupState(
+FULL_STATE = GroupState(
     highest=HighWaterMark(3, 700),
     coordinator="store-1",
     vote=SentVote(3, down=True, over_index=17),
@@ -31,7 +31,7 @@ FULL = GroupState(
     session="session-1",
 )
 
-OpenFolder = Callable[..., StateDirectory]
+OpenStateDir = Callable[..., StateDirectory]
 
 
 @pytest.fixture
@@ -40,29 +40,29 @@ def path(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def open_folder(path: Path) -> Iterator[OpenFolder]:
+def open_state_dir(path: Path) -> Iterator[OpenStateDir]:
     """Return a function that opens the state directory as a restarted agent would. It closes the earlier instance first."""
     opened: list[StateDirectory] = []
 
     def reopen(writer: Writer = WRITER) -> StateDirectory:
-        for folder in opened:
-            folder.close()
+        for state_dir in opened:
+            state_dir.close()
         opened.append(StateDirectory.open(path, writer))
         return opened[-1]
 
     yield reopen
-    for folder in opened:
-        folder.close()
+    for state_dir in opened:
+        state_dir.close()
 
 
 # ---------------------------------------------------------------------------------------------------- one agent per directory
 
 
-def test_the_folder_is_for_this_user_only(open_folder: OpenFolder) -> None:
-    assert stat.S_IMODE(open_folder().path.stat().st_mode) == 0o700
+def test_state_directory_is_accessible_only_to_its_owner(open_state_dir: OpenStateDir) -> None:
+    assert stat.S_IMODE(open_state_dir().path.stat().st_mode) == 0o700
 
 
-def test_a_second_agent_refuses_and_names_the_first(path: Path, open_folder: OpenFolder) -> None:
+def test_second_agent_is_refused_with_the_pid_of_the_first(path: Path, open_state_dir: OpenStateDir) -> None:
     code = f"""
 import sys
 from pathlib import Path
@@ -75,14 +75,14 @@ sys.stdin.read()
     assert child.stdout is not None
     assert child.stdout.readline() == b"held\n"
     with pytest.raises(AlreadyRunning, match=rf"another agent \(pid {child.pid}\) is using the state directory {path}"):
-        open_folder()
+        open_state_dir()
     child.kill()
     child.communicate()
-    open_folder()
+    open_state_dir()
 
 
-def test_a_lock_without_a_pid_is_a_lock(path: Path, open_folder: OpenFolder) -> None:
-    first = open_folder()
+def test_lock_file_without_a_pid_still_locks(path: Path, open_state_dir: OpenStateDir) -> None:
+    first = open_state_dir()
     (path / "agent.lock").write_text("", encoding="ascii")
     with pytest.raises(AlreadyRunning, match="pid unknown"):
         StateDirectory.open(path, WRITER)
@@ -91,7 +91,7 @@ def test_a_lock_without_a_pid_is_a_lock(path: Path, open_folder: OpenFolder) -> 
     StateDirectory.open(path, WRITER).close()
 
 
-def test_a_folder_that_cannot_be_used_is_one_sentence(path: Path, tmp_path: Path) -> None:
+def test_unusable_state_directory_raises_a_storage_error(path: Path, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(StorageError, match="Not a directory"):
         StateDirectory.open(tmp_path / "file" / "a", WRITER)
@@ -107,7 +107,7 @@ def test_a_folder_that_cannot_be_used_is_one_sentence(path: Path, tmp_path: Path
         StateDirectory.open(path, WRITER)
 
 
-def test_a_lock_on_a_full_disk_is_one_sentence(path: Path) -> None:
+def test_lock_file_on_a_full_disk_raises_a_storage_error(path: Path) -> None:
     path.mkdir()
     (path / "agent.lock").symlink_to("/dev/full")
     with pytest.raises(StorageError, match=r"cannot write .*agent\.lock"):
@@ -117,143 +117,145 @@ def test_a_lock_on_a_full_disk_is_one_sentence(path: Path) -> None:
 # ---------------------------------------------------------------------------------------------------- saving and loading
 
 
-async def test_what_was_saved_comes_back_with_who_wrote_it(open_folder: OpenFolder) -> None:
-    assert await open_folder().save("pg", FULL, durable=True)
-    later = open_folder(Writer("boot-2", "machine-1", "incarnation-2"))
-    assert later.load("pg") == replace(FULL, writer=WRITER)
+async def test_saved_state_is_loaded_with_its_writer(open_state_dir: OpenStateDir) -> None:
+    assert await open_state_dir().save("pg", FULL_STATE, durable=True)
+    later = open_state_dir(Writer("boot-2", "machine-1", "incarnation-2"))
+    assert later.load("pg") == replace(FULL_STATE, writer=WRITER)
     await later.save("pg", later.load("pg"), durable=True)
-    again = open_folder(Writer("boot-2", "machine-1", "incarnation-3")).load("pg")
-    assert again.writer == Writer("boot-2", "machine-1", "incarnation-2")
+    reloaded = open_state_dir(Writer("boot-2", "machine-1", "incarnation-3")).load("pg")
+    assert reloaded.writer == Writer("boot-2", "machine-1", "incarnation-2")
 
 
-async def test_groups_do_not_mix(open_folder: OpenFolder) -> None:
-    folder = open_folder()
-    await folder.save("pg", FULL, durable=True)
-    await folder.save("redis", GroupState(highest=HighWaterMark(9, 9)), durable=True)
-    assert folder.load("pg").highest == HighWaterMark(3, 700)
-    assert folder.load("redis").highest == HighWaterMark(9, 9)
+async def test_each_group_has_its_own_state(open_state_dir: OpenStateDir) -> None:
+    state_dir = open_state_dir()
+    await state_dir.save("pg", FULL_STATE, durable=True)
+    await state_dir.save("redis", GroupState(highest=HighWaterMark(9, 9)), durable=True)
+    assert state_dir.load("pg").highest == HighWaterMark(3, 700)
+    assert state_dir.load("redis").highest == HighWaterMark(9, 9)
 
 
-def test_what_was_never_written_is_lost(open_folder: OpenFolder) -> None:
-    folder = open_folder()
-    assert folder.load("pg") == GroupState(lost=True)
-    assert folder.problems == ()
+def test_state_that_was_never_saved_is_marked_as_lost(open_state_dir: OpenStateDir) -> None:
+    state_dir = open_state_dir()
+    assert state_dir.load("pg") == GroupState(lost=True)
+    assert state_dir.problems == ()
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b"[]", b"\xff", b'{"highest": {"epoch": "3", "sequence": 0}}', b'{"unknown": 1}'])
-async def test_a_damaged_file_is_lost_and_the_noted_height_is_not(path: Path, open_folder: OpenFolder, content: bytes) -> None:
-    folder = open_folder()
-    await folder.save("pg", FULL, durable=True)
-    await folder.save("pg", replace(FULL, highest=HighWaterMark(3, 800)), durable=False)
+async def test_corrupt_state_is_marked_as_lost_but_keeps_the_high_water_mark(
+    path: Path, open_state_dir: OpenStateDir, content: bytes
+) -> None:
+    state_dir = open_state_dir()
+    await state_dir.save("pg", FULL_STATE, durable=True)
+    await state_dir.save("pg", replace(FULL_STATE, highest=HighWaterMark(3, 800)), durable=False)
     (path / "groups" / "pg.json").write_bytes(content)
-    folder = open_folder()
-    assert folder.load("pg") == GroupState(highest=HighWaterMark(3, 800), lost=True)
-    assert folder.problems == ("the saved state of group pg is corrupt and was reset",)
+    state_dir = open_state_dir()
+    assert state_dir.load("pg") == GroupState(highest=HighWaterMark(3, 800), lost=True)
+    assert state_dir.problems == ("the saved state of group pg is corrupt and was reset",)
 
 
-async def test_lost_stays_until_the_caller_clears_it(open_folder: OpenFolder) -> None:
-    folder = open_folder()
-    await folder.save("pg", replace(folder.load("pg"), session="s"), durable=True)
-    assert open_folder().load("pg").lost
-    folder = open_folder()
-    await folder.save("pg", replace(folder.load("pg"), lost=False), durable=True)
-    assert not open_folder().load("pg").lost
+async def test_lost_mark_stays_until_the_caller_clears_it(open_state_dir: OpenStateDir) -> None:
+    state_dir = open_state_dir()
+    await state_dir.save("pg", replace(state_dir.load("pg"), session="s"), durable=True)
+    assert open_state_dir().load("pg").lost
+    state_dir = open_state_dir()
+    await state_dir.save("pg", replace(state_dir.load("pg"), lost=False), durable=True)
+    assert not open_state_dir().load("pg").lost
 
 
-async def test_a_folder_from_another_machine_is_lost_but_keeps_the_height(open_folder: OpenFolder) -> None:
-    await open_folder().save("pg", FULL, durable=True)
-    folder = open_folder(Writer("boot-1", "machine-2", "incarnation-1"))
-    moved = folder.load("pg")
-    assert folder.problems == ("the saved state of group pg was written on another machine and was reset",)
+async def test_state_from_another_machine_is_marked_as_lost_but_keeps_the_high_water_mark(open_state_dir: OpenStateDir) -> None:
+    await open_state_dir().save("pg", FULL_STATE, durable=True)
+    state_dir = open_state_dir(Writer("boot-1", "machine-2", "incarnation-1"))
+    moved = state_dir.load("pg")
+    assert state_dir.problems == ("the saved state of group pg was written on another machine and was reset",)
     assert moved.lost
     assert moved.session is None
     assert (moved.highest, moved.vote, moved.takeover, moved.own_promotions) == (
-        FULL.highest,
-        FULL.vote,
-        FULL.takeover,
-        FULL.own_promotions,
+        FULL_STATE.highest,
+        FULL_STATE.vote,
+        FULL_STATE.takeover,
+        FULL_STATE.own_promotions,
     )
 
 
-async def test_a_noted_height_is_not_durable_and_touches_nothing_else(
-    path: Path, open_folder: OpenFolder, monkeypatch: pytest.MonkeyPatch
+async def test_non_durable_save_writes_only_the_high_water_mark_without_fsync(
+    path: Path, open_state_dir: OpenStateDir, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    folder = open_folder()
-    await folder.save("pg", FULL, durable=True)
+    state_dir = open_state_dir()
+    await state_dir.save("pg", FULL_STATE, durable=True)
     before = (path / "groups" / "pg.json").read_bytes()
     synced: list[int] = []
     monkeypatch.setattr(os, "fsync", synced.append)
-    assert await folder.save("pg", replace(FULL, highest=HighWaterMark(3, 701), vote=None), durable=False)
+    assert await state_dir.save("pg", replace(FULL_STATE, highest=HighWaterMark(3, 701), vote=None), durable=False)
     assert synced == []
     assert (path / "groups" / "pg.json").read_bytes() == before
-    assert open_folder().load("pg") == replace(FULL, highest=HighWaterMark(3, 701), writer=WRITER)
-    folder = open_folder()
-    await folder.save("pg", replace(FULL, highest=HighWaterMark(4, 0)), durable=True)
-    assert open_folder().load("pg").highest == HighWaterMark(4, 0), "an old high-water mark must not override a newer state"
+    assert open_state_dir().load("pg") == replace(FULL_STATE, highest=HighWaterMark(3, 701), writer=WRITER)
+    state_dir = open_state_dir()
+    await state_dir.save("pg", replace(FULL_STATE, highest=HighWaterMark(4, 0)), durable=True)
+    assert open_state_dir().load("pg").highest == HighWaterMark(4, 0), "an old high-water mark must not override a newer state"
 
 
-async def test_a_torn_height_is_forgotten(path: Path, open_folder: OpenFolder) -> None:
-    folder = open_folder()
-    await folder.save("pg", FULL, durable=True)
+async def test_torn_high_water_file_is_ignored(path: Path, open_state_dir: OpenStateDir) -> None:
+    state_dir = open_state_dir()
+    await state_dir.save("pg", FULL_STATE, durable=True)
     (path / "groups" / "pg.height.json").write_bytes(b'{"epoch": 9')
-    assert open_folder().load("pg").highest == FULL.highest
+    assert open_state_dir().load("pg").highest == FULL_STATE.highest
 
 
-async def test_own_promotions_are_bounded(open_folder: OpenFolder) -> None:
+async def test_number_of_stored_promotions_is_limited(open_state_dir: OpenStateDir) -> None:
     many = tuple(OwnPromotion(n, n) for n in range(node_state.MAX_PROMOTIONS + 5))
-    await open_folder().save("pg", GroupState(own_promotions=many), durable=True)
-    assert open_folder().load("pg").own_promotions == many[5:]
+    await open_state_dir().save("pg", GroupState(own_promotions=many), durable=True)
+    assert open_state_dir().load("pg").own_promotions == many[5:]
 
 
 # ---------------------------------------------------------------------------------------------------- a disk that fails
 
 
-async def test_a_full_disk_raises_for_what_must_be_durable_and_is_told_for_the_rest(path: Path, open_folder: OpenFolder) -> None:
-    folder = open_folder()
-    await folder.save("pg", FULL, durable=True)
+async def test_full_disk_raises_for_a_durable_save_and_is_only_reported_otherwise(path: Path, open_state_dir: OpenStateDir) -> None:
+    state_dir = open_state_dir()
+    await state_dir.save("pg", FULL_STATE, durable=True)
     for name in ("pg.json.new", "pg.height.json.new"):
         (path / "groups" / name).symlink_to("/dev/full")
     with structlog.testing.capture_logs() as logged:
-        assert not await folder.save("pg", replace(FULL, highest=HighWaterMark(3, 701)), durable=False)
-        assert folder.problems == ("cannot write to the state directory (No space left on device)",)
+        assert not await state_dir.save("pg", replace(FULL_STATE, highest=HighWaterMark(3, 701)), durable=False)
+        assert state_dir.problems == ("cannot write to the state directory (No space left on device)",)
         with pytest.raises(StorageError, match=r"cannot write .*pg\.json: No space left on device"):
-            await folder.save("pg", replace(FULL, vote=None), durable=True)
-    assert [line["reason"] for line in logged] == list(folder.problems), "logged once"
-    assert await folder.save("pg", replace(FULL, highest=HighWaterMark(3, 703)), durable=False), "there is free space again"
-    assert folder.problems == ()
-    assert open_folder().load("pg") == replace(FULL, highest=HighWaterMark(3, 703), writer=WRITER)
+            await state_dir.save("pg", replace(FULL_STATE, vote=None), durable=True)
+    assert [line["reason"] for line in logged] == list(state_dir.problems), "logged once"
+    assert await state_dir.save("pg", replace(FULL_STATE, highest=HighWaterMark(3, 703)), durable=False), "there is free space again"
+    assert state_dir.problems == ()
+    assert open_state_dir().load("pg") == replace(FULL_STATE, highest=HighWaterMark(3, 703), writer=WRITER)
 
 
 async def test_a_hung_disk_raises_and_the_late_write_never_happens(
-    path: Path, open_folder: OpenFolder, monkeypatch: pytest.MonkeyPatch
+    path: Path, open_state_dir: OpenStateDir, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node_state, "SAVE_TIMEOUT_S", 0.05)
-    folder = open_folder()
-    go = threading.Event()
-    folder._worker.post(lambda: go.wait(10))
+    state_dir = open_state_dir()
+    release = threading.Event()
+    state_dir._worker.post(lambda: release.wait(10))
     with pytest.raises(StorageError, match=r"timed out after 0\.05 s"):
-        await folder.save("pg", FULL, durable=True)
-    assert not await folder.save("pg", FULL, durable=False)
-    go.set()
+        await state_dir.save("pg", FULL_STATE, durable=True)
+    assert not await state_dir.save("pg", FULL_STATE, durable=False)
+    release.set()
     monkeypatch.setattr(node_state, "SAVE_TIMEOUT_S", 5.0)
-    await folder.save("redis", FULL, durable=True)
+    await state_dir.save("redis", FULL_STATE, durable=True)
     assert sorted(file.name for file in (path / "groups").iterdir()) == ["redis.json"]
 
 
-async def test_a_hung_disk_holds_up_no_renewal(open_folder: OpenFolder) -> None:
+async def test_hung_disk_does_not_block_a_renewal(open_state_dir: OpenStateDir) -> None:
     """Each renewal saves its high-water mark before it arms the watchdog. A hung state directory must not get a healthy primary killed."""
-    folder = open_folder()
-    mended = threading.Event()
-    folder._worker.post(lambda: mended.wait(10))
+    state_dir = open_state_dir()
+    release = threading.Event()
+    state_dir._worker.post(lambda: release.wait(10))
     try:
         async with asyncio.timeout(1.0):
-            assert not await folder.save("pg", FULL, durable=False)
+            assert not await state_dir.save("pg", FULL_STATE, durable=False)
     finally:
-        mended.set()
+        release.set()
 
 
-async def test_a_state_is_plain_json_for_a_person(path: Path, open_folder: OpenFolder) -> None:
-    await open_folder().save("pg", FULL, durable=True)
+async def test_state_file_is_plain_json_and_private(path: Path, open_state_dir: OpenStateDir) -> None:
+    await open_state_dir().save("pg", FULL_STATE, durable=True)
     raw = json.loads((path / "groups" / "pg.json").read_bytes())
     assert raw["vote"] == {"epoch": 3, "down": True, "over_index": 17, "settled": False}
     assert stat.S_IMODE((path / "groups" / "pg.json").stat().st_mode) == 0o600
@@ -271,36 +273,36 @@ RECORD_FIELDS_OF_0_1 = (
 RECORD = LeaseRecord("pg", "a", "boot-1", 3, 7, "n7", Terms(5.0, 0.5), LeaseState.HELD, ("a", "b", "c"), 2)
 
 
-async def test_a_leaders_state_has_no_field_that_version_0_1_rejects(path: Path, open_folder: OpenFolder) -> None:
-    state = replace(FULL, joined_epoch=1, kept_records=(replace(RECORD, acknowledged=Acknowledged("a", 2, 4096)),))
-    await open_folder().save("pg", state, durable=True)
+async def test_a_leaders_state_has_no_field_that_version_0_1_rejects(path: Path, open_state_dir: OpenStateDir) -> None:
+    state = replace(FULL_STATE, joined_epoch=1, kept_records=(replace(RECORD, acknowledged=Acknowledged("a", 2, 4096)),))
+    await open_state_dir().save("pg", state, durable=True)
     raw = json.loads((path / "groups" / "pg.json").read_bytes())
     assert set(raw) == set(FIELDS_OF_0_1.split())
     assert set(raw["kept_records"][0]) == set(RECORD_FIELDS_OF_0_1.split())
-    assert open_folder().load("pg") == replace(state, writer=WRITER)
+    assert open_state_dir().load("pg") == replace(state, writer=WRITER)
 
 
-async def test_the_state_after_a_recovery_and_a_site_move_is_kept(open_folder: OpenFolder) -> None:
+async def test_the_state_after_a_recovery_and_a_site_move_is_kept(open_state_dir: OpenStateDir) -> None:
     record = replace(RECORD, overrides=(Override(3, "a", 2, Position(1, 4096)),))
-    state = replace(FULL, joined_epoch=3, recovered_epoch=3, site="west", move_epoch=4, kept_records=(record,), writer=WRITER)
-    await open_folder().save("pg", state, durable=True)
-    assert open_folder().load("pg") == state
+    state = replace(FULL_STATE, joined_epoch=3, recovered_epoch=3, site="west", move_epoch=4, kept_records=(record,), writer=WRITER)
+    await open_state_dir().save("pg", state, durable=True)
+    assert open_state_dir().load("pg") == state
 
 
 @pytest.mark.parametrize("name", ["pg.json", "pg.joined.json"])
-async def test_a_lost_state_does_not_inherit_the_joined_epoch(path: Path, open_folder: OpenFolder, name: str) -> None:
-    await open_folder().save("pg", replace(FULL, joined_epoch=2), durable=True)
+async def test_a_lost_state_does_not_inherit_the_joined_epoch(path: Path, open_state_dir: OpenStateDir, name: str) -> None:
+    await open_state_dir().save("pg", replace(FULL_STATE, joined_epoch=2), durable=True)
     (path / "groups" / name).write_bytes(b"{")
-    folder = open_folder()
-    await folder.save("pg", folder.load("pg"), durable=True)
-    assert open_folder().load("pg") == GroupState(lost=True, writer=WRITER)
+    state_dir = open_state_dir()
+    await state_dir.save("pg", state_dir.load("pg"), durable=True)
+    assert open_state_dir().load("pg") == GroupState(lost=True, writer=WRITER)
 
 
-async def test_a_new_epoch_is_not_saved_without_the_joined_epoch(path: Path, open_folder: OpenFolder) -> None:
+async def test_a_new_epoch_is_not_saved_without_the_joined_epoch(path: Path, open_state_dir: OpenStateDir) -> None:
     """A state without a joined epoch counts as having joined in its highest epoch, which may be that of an override."""
-    folder = open_folder()
-    await folder.save("pg", FULL, durable=True)
+    state_dir = open_state_dir()
+    await state_dir.save("pg", FULL_STATE, durable=True)
     (path / "groups" / "pg.joined.json.new").symlink_to("/dev/full")
     with pytest.raises(StorageError):
-        await folder.save("pg", replace(FULL, highest=HighWaterMark(4, 0), joined_epoch=3), durable=True)
-    assert open_folder().load("pg").highest == FULL.highest
+        await state_dir.save("pg", replace(FULL_STATE, highest=HighWaterMark(4, 0), joined_epoch=3), durable=True)
+    assert open_state_dir().load("pg").highest == FULL_STATE.highest

@@ -26,232 +26,252 @@ from agent.group.fences.kernel_lease import KernelLease, build_kernel_lease, bui
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async
 from tests.servers.own_network import own_network, ruleset
-from tests.unit.agent.stage import SPEC, ShiftedClock, Stage, first_record, staged
+from tests.unit.agent.stage import SPEC, NodeHarness, ShiftedClock, first_record, node_harness
 
 PORT = 5432
 
 
 @dataclass
-class Stand:
+class KernelFence:
     """A kernel lease on a port, with a clock that the test advances."""
 
     clock: ShiftedClock
     port: Port
     lease: KernelLease
-    cuts: list[int] = field(default_factory=list)
+    expirations: list[int] = field(default_factory=list)
 
     @property
-    def door(self) -> PortFilter:
+    def port_filter(self) -> PortFilter:
         return self.port.read()
 
-    def in_s(self, seconds: float) -> Instant:
+    def deadline_in(self, seconds: float) -> Instant:
         return self.clock.now().after(seconds)
 
     @property
-    def told(self) -> tuple[bool, int | None, str]:
+    def status(self) -> tuple[bool, int | None, str]:
         return self.lease.is_working, self.lease.epoch, self.lease.problem
 
 
-async def standing(*, required: bool) -> AsyncIterator[Stand]:
+async def kernel_fence(*, required: bool) -> AsyncIterator[KernelFence]:
     with own_network():
         clock = ShiftedClock()
         port = Port("main", "h1", PORT, (ip_address("192.0.2.2"),))
-        cuts = list[int]()
-        lease = KernelLease("main", port, clock, required=required, on_expired=lambda: cuts.append(1))
-        yield Stand(clock, Port("main", "h1", PORT, (ip_address("192.0.2.2"),)), lease, cuts)
+        expirations = list[int]()
+        lease = KernelLease("main", port, clock, required=required, on_expired=lambda: expirations.append(1))
+        yield KernelFence(clock, Port("main", "h1", PORT, (ip_address("192.0.2.2"),)), lease, expirations)
         await lease.disconnect()
 
 
 @pytest.fixture
-async def stand() -> AsyncIterator[Stand]:
-    async for one in standing(required=False):
-        yield one
-        one.port.disconnect()
+async def optional_fence() -> AsyncIterator[KernelFence]:
+    async for instance in kernel_fence(required=False):
+        yield instance
+        instance.port.disconnect()
 
 
 @pytest.fixture
-async def strict() -> AsyncIterator[Stand]:
+async def required_fence() -> AsyncIterator[KernelFence]:
     """A kernel fence that the configuration requires."""
-    async for one in standing(required=True):
-        yield one
-        one.port.disconnect()
+    async for instance in kernel_fence(required=True):
+        yield instance
+        instance.port.disconnect()
 
 
-async def test_it_begins_closed_and_adopts_what_an_earlier_life_left(stand: Stand) -> None:
-    assert stand.told == (False, None, "")
-    await stand.lease.install()
-    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
-    stand.port.open_permanently()
-    await stand.lease.install()
-    assert stand.door == PortFilter(PortFilterState.PERMANENT)
+async def test_port_starts_closed_and_existing_rules_are_adopted(optional_fence: KernelFence) -> None:
+    assert optional_fence.status == (False, None, "")
+    await optional_fence.lease.install()
+    assert (optional_fence.port_filter, optional_fence.status) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
+    optional_fence.port.open_permanently()
+    await optional_fence.lease.install()
+    assert optional_fence.port_filter == PortFilter(PortFilterState.PERMANENT)
 
 
-async def test_it_is_leased_for_an_epoch_never_longer_than_the_deadline(stand: Stand) -> None:
-    await stand.lease.arm(7, stand.in_s(30.0))
-    assert stand.told == (True, 7, "")
-    left_ms = stand.door.remaining_ms
-    assert left_ms is not None
-    assert 25_000 < left_ms <= 30_000
-    await stand.lease.arm(7, stand.in_s(60.0))
-    assert (stand.door.remaining_ms or 0) > 50_000
-    await stand.lease.arm(7, stand.in_s(10.0))
-    assert (stand.door.remaining_ms or 0) <= 10_000
+async def test_port_is_open_for_an_epoch_and_never_beyond_the_deadline(optional_fence: KernelFence) -> None:
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    assert optional_fence.status == (True, 7, "")
+    remaining_ms = optional_fence.port_filter.remaining_ms
+    assert remaining_ms is not None
+    assert 25_000 < remaining_ms <= 30_000
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(60.0))
+    assert (optional_fence.port_filter.remaining_ms or 0) > 50_000
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(10.0))
+    assert (optional_fence.port_filter.remaining_ms or 0) <= 10_000
 
 
-async def test_the_nearer_clock_counts(stand: Stand) -> None:
-    deadline = stand.in_s(30.0)
-    await stand.lease.arm(7, Instant(deadline.boot_ns, stand.in_s(5.0).raw_ns))
-    assert (stand.door.remaining_ms or 0) <= 5_000
+async def test_clock_with_the_earlier_deadline_applies(optional_fence: KernelFence) -> None:
+    deadline = optional_fence.deadline_in(30.0)
+    await optional_fence.lease.arm(7, Instant(deadline.boot_ns, optional_fence.deadline_in(5.0).raw_ns))
+    assert (optional_fence.port_filter.remaining_ms or 0) <= 5_000
 
 
-async def test_a_standing_door_becomes_a_leased_one_and_back(stand: Stand) -> None:
-    await stand.lease.open_permanently()
-    assert (stand.door, stand.told) == (PortFilter(PortFilterState.PERMANENT), (True, None, ""))
-    await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
-    await stand.lease.open_permanently()
-    assert (stand.door, stand.lease.epoch) == (PortFilter(PortFilterState.PERMANENT), None)
-    await stand.lease.close()
-    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
-    assert stand.cuts == []
+async def test_port_switches_between_permanently_open_leased_and_closed(optional_fence: KernelFence) -> None:
+    await optional_fence.lease.open_permanently()
+    assert (optional_fence.port_filter, optional_fence.status) == (PortFilter(PortFilterState.PERMANENT), (True, None, ""))
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    assert (optional_fence.port_filter.state, optional_fence.lease.epoch) == (PortFilterState.LEASED, 7)
+    await optional_fence.lease.open_permanently()
+    assert (optional_fence.port_filter, optional_fence.lease.epoch) == (PortFilter(PortFilterState.PERMANENT), None)
+    await optional_fence.lease.close()
+    assert (optional_fence.port_filter, optional_fence.status) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
+    assert optional_fence.expirations == []
 
 
-async def test_a_wish_that_is_over_when_its_turn_comes_is_dropped(stand: Stand) -> None:
-    await stand.lease.arm(7, stand.in_s(30.0))
-    await stand.lease.open_permanently(lambda: False)
-    await stand.lease.close(lambda: False)
-    assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
+async def test_change_that_is_no_longer_wanted_is_dropped(optional_fence: KernelFence) -> None:
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    await optional_fence.lease.open_permanently(lambda: False)
+    await optional_fence.lease.close(lambda: False)
+    assert (optional_fence.port_filter.state, optional_fence.lease.epoch) == (PortFilterState.LEASED, 7)
 
 
-@pytest.mark.parametrize("left_s", [-1.0, 0.0, 0.01])
-async def test_a_deadline_that_is_over_closes(stand: Stand, left_s: float) -> None:
-    await stand.lease.open_permanently()
-    await stand.lease.arm(7, stand.in_s(left_s))
-    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
+@pytest.mark.parametrize("remaining_s", [-1.0, 0.0, 0.01])
+async def test_expired_deadline_closes_the_port(optional_fence: KernelFence, remaining_s: float) -> None:
+    await optional_fence.lease.open_permanently()
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(remaining_s))
+    assert (optional_fence.port_filter, optional_fence.status) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
 
 
-async def test_what_the_kernel_cut_is_counted_and_opened_anew_only_under_a_live_deadline(stand: Stand) -> None:
-    await stand.lease.arm(7, stand.in_s(0.5))
-    await eventually_async(lambda: stand.door.state is PortFilterState.CLOSED, 5, "it expires by itself")
-    assert stand.cuts == []
-    await stand.lease.arm(7, stand.in_s(-0.1))
-    assert (stand.door, stand.lease.epoch) == (PortFilter(PortFilterState.CLOSED), None)
-    await stand.lease.arm(7, stand.in_s(0.5))
-    await eventually_async(lambda: stand.door.state is PortFilterState.CLOSED, 5, "it expires by itself")
-    await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door.state, stand.lease.epoch, stand.cuts) == (PortFilterState.LEASED, 7, [1])
-    await stand.lease.arm(8, stand.in_s(0.5))
-    await eventually_async(lambda: stand.door.state is PortFilterState.CLOSED, 5, "it expires by itself")
-    await stand.lease.close()
-    assert stand.cuts == [1, 1]
-    await stand.lease.close()
-    assert stand.cuts == [1, 1]
+async def test_expiry_is_counted_and_the_port_reopens_only_with_a_valid_deadline(optional_fence: KernelFence) -> None:
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(0.5))
+    await eventually_async(lambda: optional_fence.port_filter.state is PortFilterState.CLOSED, 5, "it expires by itself")
+    assert optional_fence.expirations == []
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(-0.1))
+    assert (optional_fence.port_filter, optional_fence.lease.epoch) == (PortFilter(PortFilterState.CLOSED), None)
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(0.5))
+    await eventually_async(lambda: optional_fence.port_filter.state is PortFilterState.CLOSED, 5, "it expires by itself")
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    assert (optional_fence.port_filter.state, optional_fence.lease.epoch, optional_fence.expirations) == (PortFilterState.LEASED, 7, [1])
+    await optional_fence.lease.arm(8, optional_fence.deadline_in(0.5))
+    await eventually_async(lambda: optional_fence.port_filter.state is PortFilterState.CLOSED, 5, "it expires by itself")
+    await optional_fence.lease.close()
+    assert optional_fence.expirations == [1, 1]
+    await optional_fence.lease.close()
+    assert optional_fence.expirations == [1, 1]
 
 
-async def test_a_flushed_filter_comes_back_with_the_next_renewal_and_was_no_cut(stand: Stand) -> None:
-    await stand.lease.arm(7, stand.in_s(30.0))
-    line = Netfilter()
-    line.apply_batch((delete_table("quorate_main"),))
-    line.close()
-    await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door.state, stand.told, stand.cuts) == (PortFilterState.LEASED, (True, 7, ""), [])
+async def test_flushed_rules_are_restored_by_the_next_renewal_without_counting_an_expiry(optional_fence: KernelFence) -> None:
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    netlink = Netfilter()
+    netlink.apply_batch((delete_table("quorate_main"),))
+    netlink.close()
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    assert (optional_fence.port_filter.state, optional_fence.status, optional_fence.expirations) == (
+        PortFilterState.LEASED,
+        (True, 7, ""),
+        [],
+    )
 
 
-async def test_a_flushed_filter_under_a_deadline_that_is_over_comes_back_closed(stand: Stand) -> None:
-    await stand.lease.arm(7, stand.in_s(-0.1))
-    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
+async def test_missing_rules_are_installed_closed_if_the_deadline_has_passed(optional_fence: KernelFence) -> None:
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(-0.1))
+    assert (optional_fence.port_filter, optional_fence.status) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
 
 
-async def test_while_it_is_renewed_the_lease_of_before_counts(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
-    await stand.lease.arm(7, stand.in_s(30.0))
-    seen: list[int | None] = []
+async def test_port_counts_as_armed_during_a_renewal_only_in_the_same_epoch(
+    optional_fence: KernelFence, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    epochs: list[int | None] = []
     real = Port.renew
 
-    def looked(port: Port, left_ms: int) -> None:
-        seen.append(stand.lease.epoch)
-        real(port, left_ms)
+    def observing_renew(port: Port, remaining_ms: int) -> None:
+        epochs.append(optional_fence.lease.epoch)
+        real(port, remaining_ms)
 
-    monkeypatch.setattr(Port, "renew", looked)
-    await stand.lease.arm(7, stand.in_s(30.0))
-    await stand.lease.arm(8, stand.in_s(30.0))
-    assert (seen, stand.lease.epoch) == ([7, None], 8)
+    monkeypatch.setattr(Port, "renew", observing_renew)
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    await optional_fence.lease.arm(8, optional_fence.deadline_in(30.0))
+    assert (epochs, optional_fence.lease.epoch) == ([7, None], 8)
 
 
-async def test_a_freeze_between_clock_and_door_leaves_nothing_open(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_freeze_between_reading_the_clock_and_opening_leaves_the_port_closed(
+    optional_fence: KernelFence, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The process stalls for 29 s each time after it has read the clock."""
     real = Port.open_for
 
-    def frozen(port: Port, left_ms: int) -> None:
-        stand.clock.shift_s += 29.0
-        real(port, left_ms)
+    def frozen(port: Port, remaining_ms: int) -> None:
+        optional_fence.clock.shift_s += 29.0
+        real(port, remaining_ms)
 
     monkeypatch.setattr(Port, "open_for", frozen)
-    await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    assert (optional_fence.port_filter, optional_fence.status) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
 
 
-async def test_a_short_stall_is_armed_again(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_port_is_rearmed_with_the_remaining_time_after_a_short_stall(
+    optional_fence: KernelFence, monkeypatch: pytest.MonkeyPatch
+) -> None:
     real = Port.renew
     stalls = [2.0]
 
-    def stalled(port: Port, left_ms: int) -> None:
-        stand.clock.shift_s += stalls.pop()
-        real(port, left_ms)
+    def stalled(port: Port, remaining_ms: int) -> None:
+        optional_fence.clock.shift_s += stalls.pop()
+        real(port, remaining_ms)
 
-    await stand.lease.open_permanently()
+    await optional_fence.lease.open_permanently()
     monkeypatch.setattr(Port, "renew", stalled)
-    deadline = stand.in_s(30.0)
-    await stand.lease.arm(7, deadline)
-    assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
-    assert (stand.door.remaining_ms or 0) <= 28_000
+    deadline = optional_fence.deadline_in(30.0)
+    await optional_fence.lease.arm(7, deadline)
+    assert (optional_fence.port_filter.state, optional_fence.lease.epoch) == (PortFilterState.LEASED, 7)
+    assert (optional_fence.port_filter.remaining_ms or 0) <= 28_000
 
 
-def breaks(*_: object) -> None:
+def fail(*_: object) -> None:
     raise ActionError("the packet filter refused: no memory")
 
 
-async def test_a_door_that_does_not_obey_is_taken_away(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
-    await stand.lease.arm(7, stand.in_s(30.0))
+async def test_optional_fence_is_uninstalled_when_the_packet_filter_fails(
+    optional_fence: KernelFence, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
     with monkeypatch.context() as patch:
-        patch.setattr(Port, "renew", breaks)
-        await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door, stand.told) == (PortFilter(PortFilterState.MISSING), (False, None, "the packet filter refused: no memory"))
-    await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door.state, stand.told) == (PortFilterState.LEASED, (True, 7, ""))
+        patch.setattr(Port, "renew", fail)
+        await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    assert (optional_fence.port_filter, optional_fence.status) == (
+        PortFilter(PortFilterState.MISSING),
+        (False, None, "the packet filter refused: no memory"),
+    )
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    assert (optional_fence.port_filter.state, optional_fence.status) == (PortFilterState.LEASED, (True, 7, ""))
 
 
-async def test_a_door_that_must_stand_stays_where_it_is(strict: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
-    await strict.lease.arm(7, strict.in_s(30.0))
-    monkeypatch.setattr(Port, "renew", breaks)
-    await strict.lease.arm(7, strict.in_s(30.0))
-    assert (strict.door.state, strict.told) == (PortFilterState.LEASED, (False, None, "the packet filter refused: no memory"))
+async def test_required_fence_stays_installed_when_the_packet_filter_fails(
+    required_fence: KernelFence, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await required_fence.lease.arm(7, required_fence.deadline_in(30.0))
+    monkeypatch.setattr(Port, "renew", fail)
+    await required_fence.lease.arm(7, required_fence.deadline_in(30.0))
+    assert (required_fence.port_filter.state, required_fence.status) == (
+        PortFilterState.LEASED,
+        (False, None, "the packet filter refused: no memory"),
+    )
 
 
-async def test_a_door_that_cannot_even_be_taken_away_is_told(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_problem_is_reported_if_uninstalling_fails_too(optional_fence: KernelFence, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("renew", "uninstall"):
-        monkeypatch.setattr(Port, name, breaks)
-    await stand.lease.arm(7, stand.in_s(30.0))
-    assert stand.told == (False, None, "the packet filter refused: no memory")
+        monkeypatch.setattr(Port, name, fail)
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    assert optional_fence.status == (False, None, "the packet filter refused: no memory")
 
 
-async def test_one_late_answer_is_no_broken_fence_two_are(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
-    await stand.lease.arm(7, stand.in_s(30.0))
-    held = threading.Event()
+async def test_fence_counts_as_broken_only_after_two_timeouts(optional_fence: KernelFence, monkeypatch: pytest.MonkeyPatch) -> None:
+    await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+    release = threading.Event()
     monkeypatch.setattr(kernel_lease, "TIMEOUT_S", 0.05)
-    monkeypatch.setattr(Port, "renew", lambda *_: held.wait(10))
+    monkeypatch.setattr(Port, "renew", lambda *_: release.wait(10))
     sentence = "the packet filter did not respond within 0.05 s"
     try:
-        await stand.lease.arm(7, stand.in_s(30.0))
-        assert stand.told == (True, None, sentence)
-        await stand.lease.arm(7, stand.in_s(30.0))
-        assert stand.told == (False, None, sentence)
+        await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+        assert optional_fence.status == (True, None, sentence)
+        await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
+        assert optional_fence.status == (False, None, sentence)
     finally:
-        held.set()
+        release.set()
 
 
 # ---------------------------------------------------------------------------------------------------- configuration
 
-FILE = """
+CONFIG_TEMPLATE = """
 coordination: {{local: {{path: /var/lib/quorate/c.sqlite}}}}
 nodes: {{pg1: {{api: 192.0.2.1:8480, address: 192.0.2.1}}, pg2: {{api: 192.0.2.2:8480, address: {peer}}}}}
 groups:
@@ -264,111 +284,113 @@ groups:
 """
 
 
-def written(fence: str, *, local: bool = True, peer: str = "192.0.2.2") -> Configuration:
+def configuration_with(fence: str, *, local: bool = True, peer: str = "192.0.2.2") -> Configuration:
     """Return a configuration with the given `fence` setting. It is for a single host if `local` is set, and for Consul otherwise."""
-    configuration = parse(FILE.format(fence=fence, peer=peer), "f", {})
+    configuration = parse(CONFIG_TEMPLATE.format(fence=fence, peer=peer), "f", {})
     return configuration if local else configuration.model_copy(update={"coordination": Coordination(consul=Consul())})
 
 
-def wired(configuration: Configuration) -> tuple[KernelLease | None, str]:
+def kernel_lease_for(configuration: Configuration) -> tuple[KernelLease | None, str]:
     return build_kernel_lease(configuration, group_spec_of(configuration, "main"), "pg1", ShiftedClock())
 
 
-def test_a_list_is_exactly_what_it_says() -> None:
-    assert wired(written("[seal, watchdog]")) == (None, "")
-    assert wired(written("[]", local=False)) == (None, "")
-    lease, absence = wired(written("[seal, kernel, watchdog]"))
+def test_explicit_fence_list_requires_the_kernel_fence_only_if_it_is_listed() -> None:
+    assert kernel_lease_for(configuration_with("[seal, watchdog]")) == (None, "")
+    assert kernel_lease_for(configuration_with("[]", local=False)) == (None, "")
+    lease, unavailable_reason = kernel_lease_for(configuration_with("[seal, kernel, watchdog]"))
     assert lease is not None
-    assert (lease._required, absence) == (True, "")
+    assert (lease._required, unavailable_reason) == (True, "")
 
 
-def test_auto_wants_it_on_several_hosts() -> None:
-    assert wired(written("auto")) == (None, "")
-    lease, absence = wired(written("auto", local=False))
+def test_auto_uses_an_optional_kernel_fence_only_with_several_hosts() -> None:
+    assert kernel_lease_for(configuration_with("auto")) == (None, "")
+    lease, unavailable_reason = kernel_lease_for(configuration_with("auto", local=False))
     assert lease is not None
-    assert (lease._required, absence) == (False, "")
+    assert (lease._required, unavailable_reason) == (False, "")
 
 
-def test_auto_goes_without_it_where_a_node_has_no_number() -> None:
+def test_auto_omits_the_kernel_fence_if_a_node_has_a_host_name_as_its_address() -> None:
     sentence = "the packet filter needs IP addresses, not host names ('db2.example' does not appear to be an IPv4 or IPv6 address)"
-    assert wired(written("auto", local=False, peer="db2.example")) == (None, sentence)
+    assert kernel_lease_for(configuration_with("auto", local=False, peer="db2.example")) == (None, sentence)
 
 
-def test_a_door_that_nobody_wants_any_more_is_taken_away() -> None:
-    configuration = written("auto")
+def test_rules_that_are_no_longer_configured_are_removed() -> None:
+    configuration = configuration_with("auto")
     spec = group_spec_of(configuration, "main")
     with own_network(), contextlib.ExitStack() as stack:
-        door = build_port(configuration, spec, "pg2")
-        stack.callback(door.disconnect)
-        assert (door.table, door.port) == ("quorate_main", 5433)
-        door.close()
+        port = build_port(configuration, spec, "pg2")
+        stack.callback(port.disconnect)
+        assert (port.table, port.port) == ("quorate_main", 5433)
+        port.close()
         assert ruleset().count("ip saddr 192.0.2.1 ip daddr != 192.0.2.100 accept") == 1
-        door.close()
+        port.close()
         remove_stale_rules(configuration, spec, "pg1")
-        assert door.read() == PortFilter(PortFilterState.CLOSED)
+        assert port.read() == PortFilter(PortFilterState.CLOSED)
         os.seteuid(65534)
         try:
             assert remove_stale_rules(configuration, spec, "pg2") == "quorate_main", "without privileges, the remaining table is returned"
         finally:
             os.seteuid(0)
         assert remove_stale_rules(configuration, spec, "pg2") == ""
-        assert door.read() == PortFilter(PortFilterState.MISSING)
+        assert port.read() == PortFilter(PortFilterState.MISSING)
 
 
 # ---------------------------------------------------------------------------------------------------- arming by the lease writer
 
 
-def hold(stage: Stage, **changes: object) -> HeldLease:
+def hold_lease(harness: NodeHarness, **changes: object) -> HeldLease:
     """Make this node the leader of epoch 1, with a renewal that was sent just now."""
-    held_lease = HeldLease(first_record(**changes), 3, "s1", confirmed_sent_at=stage.clock.now())
-    stage.runtime_state.held_lease = held_lease
+    held_lease = HeldLease(first_record(**changes), 3, "s1", confirmed_sent_at=harness.clock.now())
+    harness.runtime_state.held_lease = held_lease
     return held_lease
 
 
-async def test_the_kernel_gets_what_the_watchdog_acknowledged(stage: Stage) -> None:
-    kernel = stage.with_kernel()
-    stage.watchdog.shorter_s = 0.5
-    held_lease = hold(stage)
+async def test_kernel_fence_is_armed_with_the_deadline_that_the_watchdog_acknowledged(harness: NodeHarness) -> None:
+    kernel = harness.with_kernel()
+    harness.watchdog.shorten_by_s = 0.5
+    held_lease = hold_lease(harness)
     assert held_lease.deadline is not None
-    await arm_fences(stage.tools)
+    await arm_fences(harness.context)
     assert kernel.armed == [(1, held_lease.deadline.after(-0.5))]
-    assert kernel.after == ["hand_over pg-main"]
-    hold(stage)
-    await arm_fences(stage.tools)
-    assert kernel.armed[1:] == [(1, stage.tools.effective_deadline)]
+    assert kernel.preceding_watchdog_calls == ["hand_over pg-main"]
+    hold_lease(harness)
+    await arm_fences(harness.context)
+    assert kernel.armed[1:] == [(1, harness.context.effective_deadline)]
 
 
-async def test_the_kernel_gets_nothing_that_the_watchdog_refused(stage: Stage) -> None:
-    kernel = stage.with_kernel()
-    stage.watchdog.error = "its deadline passed"
-    hold(stage)
-    await arm_fences(stage.tools)
+async def test_kernel_fence_is_not_armed_if_the_watchdog_refuses(harness: NodeHarness) -> None:
+    kernel = harness.with_kernel()
+    harness.watchdog.error = "its deadline passed"
+    hold_lease(harness)
+    await arm_fences(harness.context)
     assert kernel.calls == []
 
 
-async def test_the_kernel_alone_gets_the_own_deadline() -> None:
-    async with staged(replace(SPEC, required_fences=frozenset({FenceLayer.KERNEL}))) as stage:
-        kernel = stage.with_kernel()
-        held_lease = hold(stage)
-        await arm_fences(stage.tools)
+async def test_kernel_fence_without_a_watchdog_is_armed_with_the_lease_deadline() -> None:
+    async with node_harness(replace(SPEC, required_fences=frozenset({FenceLayer.KERNEL}))) as harness:
+        kernel = harness.with_kernel()
+        held_lease = hold_lease(harness)
+        await arm_fences(harness.context)
         assert kernel.armed == [(1, held_lease.deadline)]
-        assert stage.watchdog.calls == []
+        assert harness.watchdog.calls == []
 
 
-async def test_in_a_pause_the_port_stands_open_and_is_leased_again_with_its_end(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    kernel = stage.with_kernel()
-    hold(stage, paused=True)
+async def test_port_is_permanently_open_during_a_pause_and_leased_again_afterwards(
+    harness: NodeHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kernel = harness.with_kernel()
+    hold_lease(harness, paused=True)
     monkeypatch.setattr(lease_writer, "can_disarm", lambda _: True)
-    await arm_fences(stage.tools)
-    assert (kernel.calls[-1], kernel.after[-1]) == ("stand", "suspend pg-main 1")
+    await arm_fences(harness.context)
+    assert (kernel.calls[-1], kernel.preceding_watchdog_calls[-1]) == ("stand", "suspend pg-main 1")
     monkeypatch.undo()
-    await arm_fences(stage.tools)
-    assert (kernel.calls[-1], kernel.after[-1]) == ("arm", "hand_over pg-main")
+    await arm_fences(harness.context)
+    assert (kernel.calls[-1], kernel.preceding_watchdog_calls[-1]) == ("arm", "hand_over pg-main")
 
 
-async def test_a_lease_that_was_given_up_arms_nothing(stage: Stage) -> None:
-    kernel = stage.with_kernel()
-    await arm_fences(stage.tools)
-    hold(stage, state=LeaseState.VACATED)
-    await arm_fences(stage.tools)
-    assert (kernel.calls, stage.watchdog.calls) == ([], [])
+async def test_missing_or_released_lease_arms_nothing(harness: NodeHarness) -> None:
+    kernel = harness.with_kernel()
+    await arm_fences(harness.context)
+    hold_lease(harness, state=LeaseState.VACATED)
+    await arm_fences(harness.context)
+    assert (kernel.calls, harness.watchdog.calls) == ([], [])

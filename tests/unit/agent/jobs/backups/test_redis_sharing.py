@@ -7,7 +7,7 @@ from agent.jobs.backups.redis_sharing import MAX_AGE_S, RepositoryObservation, e
 from agent.toolkit.clock import SystemClock
 
 
-async def test_a_replaced_repository_is_not_taken_for_an_unshared_one(tmp_path: Path) -> None:
+async def test_replaced_repository_is_not_mistaken_for_an_unshared_one(tmp_path: Path) -> None:
     steps = [
         ("r1", "old", 1, []),
         ("r2", "local", 2, ["r1"]),
@@ -21,10 +21,10 @@ async def test_a_replaced_repository_is_not_taken_for_an_unshared_one(tmp_path: 
     ]
     coordinator = await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock())
     try:
-        found = [
+        actual = [
             await exchange_observations(coordinator, "ids/", node, RepositoryObservation(identity, wall_s))
             for node, identity, wall_s, _ in steps
         ]
     finally:
         await coordinator.close()
-    assert found == [differing for *_, differing in steps]
+    assert actual == [differing for *_, differing in steps]

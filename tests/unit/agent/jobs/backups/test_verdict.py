@@ -16,7 +16,7 @@ from tests.unit.agent.reporting.samples import document
 
 GOOD = BackupEntry("good", "full", 10, 20)
 UNUSABLE = BackupEntry("unusable", "full", 30, 40, problem="its WAL is missing", is_usable=False)
-FINE = RepositoryStatus(1, (GOOD,), (TimeRange(20, 90),))
+HEALTHY = RepositoryStatus(1, (GOOD,), (TimeRange(20, 90),))
 
 
 @pytest.mark.parametrize(
@@ -40,8 +40,8 @@ FINE = RepositoryStatus(1, (GOOD,), (TimeRange(20, 90),))
         ({"warning": "a foreign timeline"}, {}, "degraded"),
     ],
 )
-def test_the_status_of_the_check(repository, evidence, expected):
-    assert assess(Evidence("main", "pg1", 300, (replace(FINE, **repository),), **evidence))[0] == expected
+def test_backup_check_status_follows_from_repositories_and_archiving(repository, evidence, expected):
+    assert assess(Evidence("main", "pg1", 300, (replace(HEALTHY, **repository),), **evidence))[0] == expected
 
 
 @pytest.mark.parametrize(
@@ -59,18 +59,22 @@ def test_a_backup_is_overdue_if_it_precedes_the_last_two_scheduled_times(crons, 
 
 
 def test_an_abridged_repository_keeps_its_newest_usable_backup_and_its_earliest_time():
-    short = abridged(RepositoryStatus(1, (GOOD, *[UNUSABLE] * 50), tuple(TimeRange(n, n) for n in range(700))))
-    assert (len(short.backups), short.newest) == (6, GOOD)
-    assert [period.from_wall_s for period in short.restorable] == [0, *range(691, 700)]
+    summary = abridged(RepositoryStatus(1, (GOOD, *[UNUSABLE] * 50), tuple(TimeRange(n, n) for n in range(700))))
+    assert (len(summary.backups), summary.newest) == (6, GOOD)
+    assert [period.from_wall_s for period in summary.restorable] == [0, *range(691, 700)]
 
 
 @pytest.mark.parametrize(
-    ("status", "levels", "is_ill"),
+    ("status", "levels", "is_unhealthy"),
     [("healthy", [], False), ("degraded", [Level.FAIR], True), ("unhealthy", [Level.BAD], True), ("unknown", [Level.UNKNOWN], None)],
 )
-def test_the_check_reaches_the_verdicts_and_the_notifications(status, levels, is_ill):
-    seen = replace(document(), checks=(), gates=(), others=(), backups=(BackupStatus("main", "pgBackRest", "pg1", 0, status, "why"),))
-    assert [verdict.level for verdict in check_verdicts(seen)] == levels
-    assert [(each.subject, each.is_failing) for each in alert_conditions(seen, {}) if each.event is ConditionKind.CHECK] == [
-        ("main-backup", is_ill)
-    ]
+def test_backup_status_appears_in_verdicts_and_notifications(status, levels, is_unhealthy):
+    status_document = replace(
+        document(), checks=(), gates=(), others=(), backups=(BackupStatus("main", "pgBackRest", "pg1", 0, status, "why"),)
+    )
+    assert [verdict.level for verdict in check_verdicts(status_document)] == levels
+    assert [
+        (condition.subject, condition.is_failing)
+        for condition in alert_conditions(status_document, {})
+        if condition.event is ConditionKind.CHECK
+    ] == [("main-backup", is_unhealthy)]

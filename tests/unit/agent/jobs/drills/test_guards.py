@@ -37,7 +37,7 @@ KILL = GuardOptions(gate="ha", has_backups=True, is_kill=True)
 SITE = GuardOptions(move_refusal="")
 
 
-def beside(kind: str) -> StatusDocument:
+def with_running_job(kind: str) -> StatusDocument:
     return replace(DOCUMENT, jobs=JobsStatus(open=(JobStatus("1", "other", kind, "me", "", NOW_S, ""),)))
 
 
@@ -86,15 +86,15 @@ CASES: list[tuple[dict[str, Any], list[str]]] = [
     ({"group": replace(GROUP, durability="async", engine="service")}, []),
     ({"group": replace(GROUP, failover_possible=False), "options": SITE}, []),
     ({"options": replace(SITE, move_refusal="w1 cannot be promoted")}, ["site"]),
-    ({"document": beside("site-drill")}, ["other work"]),
-    ({"document": beside("site-drill"), "options": SITE}, []),
-    ({"document": beside("kill-drill"), "options": SITE}, ["other work"]),
-    ({"document": beside("backup"), "options": SITE}, []),
+    ({"document": with_running_job("site-drill")}, ["other work"]),
+    ({"document": with_running_job("site-drill"), "options": SITE}, []),
+    ({"document": with_running_job("kill-drill"), "options": SITE}, ["other work"]),
+    ({"document": with_running_job("backup"), "options": SITE}, []),
 ]
 
 
 @pytest.mark.parametrize(("changes", "failed"), CASES)
-def test_each_guard_fails_alone_and_is_named(changes: dict[str, Any], failed: list[str]) -> None:
+def test_each_drill_guard_fails_independently_and_is_named(changes: dict[str, Any], failed: list[str]) -> None:
     arguments: dict[str, Any] = {"document": DOCUMENT, "group": GROUP, "history": (), "options": KILL} | changes
     guards = evaluate(**arguments)
     assert [guard.name for guard in guards if guard.problem] == failed

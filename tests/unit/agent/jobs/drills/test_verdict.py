@@ -35,7 +35,7 @@ def test_a_drill_passes_only_if_both_objectives_are_met_and_the_group_has_recove
 
 
 @pytest.mark.parametrize(
-    ("changes", "goes_on"),
+    ("changes", "keeps_waiting"),
     [
         ({}, False),
         ({"elapsed_s": 0.0}, True),  # the fault has had no effect yet
@@ -50,8 +50,8 @@ def test_a_drill_passes_only_if_both_objectives_are_met_and_the_group_has_recove
         ({"elapsed_s": 60, "routing_problem": "dns"}, False),
     ],
 )
-def test_the_watch_ends_when_the_result_is_known(changes: dict[str, Any], goes_on: bool) -> None:
-    assert bool(waiting_for(replace(RECOVERED, **changes), 30.0)) is goes_on
+def test_drill_stops_watching_when_the_result_is_known(changes: dict[str, Any], keeps_waiting: bool) -> None:
+    assert bool(waiting_for(replace(RECOVERED, **changes), 30.0)) is keeps_waiting
 
 
 def test_a_site_drill_reports_both_outages_and_fails_if_clients_did_not_follow() -> None:

@@ -43,14 +43,14 @@ lab: install  ## inject failures on three hosts with real Consul and report medi
 bench: install  ## benchmark the simulator, and quorate against other tools; needs root and an hour; updates the README and docs/measurements.md
 	@$(VENV)/python -m tests.bench.simulator
 	@$(VENV)/python -m tests.bench run --publish $(ARGS)
-	@$(VENV)/python -m tests.bench.weight
+	@$(VENV)/python -m tests.bench.resource_usage
 
 check: install  ## run ruff and mypy, compare the configuration schema and print code statistics
 	@$(VENV)/ruff check .
 	@$(VENV)/ruff format --check .
 	@$(VENV)/mypy --no-incremental  # its cache has hidden errors that a clean checkout shows
 	@$(VENV)/quorate config schema | diff -u config/schema.json - || { echo "check: config/schema.json is out of date; regenerate it with $(VENV)/quorate config schema > config/schema.json" >&2; exit 1; }
-	@$(VENV)/python -m tests.tidy.numbers
+	@$(VENV)/python -m tests.tidy.code_size
 
 package: install  ## build a self-contained Debian package in build/ (ARGS="--pythons 3.13 --architecture arm64")
 	@$(VENV)/python -m config.debian.build $(ARGS)

@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 from actions.base import ActionError
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 RESERVE_BYTES = 256 << 20
 

@@ -16,8 +16,8 @@ from urllib.parse import quote
 
 from actions.base import ActionError
 from actions.http_exchange import SUCCESS_STATUSES, HttpResponse, Request, exchange
+from agent.toolkit.text import as_suffix
 from agent.toolkit.tls import Tls
-from agent.toolkit.words import as_suffix
 
 NOT_MODIFIED = 304
 """The container was already started or stopped."""

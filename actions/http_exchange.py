@@ -18,9 +18,9 @@ from actions.base import ActionError, ActionTimeout
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.http_session import open_session, read_body
 from agent.toolkit.secrets import read_small_file
+from agent.toolkit.text import as_suffix, reason_of
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import Tls, TlsError
-from agent.toolkit.words import as_suffix, reason_of
 
 RESPONSE_LIMIT_BYTES = 4 << 20
 """At most this much of a response is read."""

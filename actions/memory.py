@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from actions.base import ActionError
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 
 class OutOfMemory(ActionError):

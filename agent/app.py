@@ -27,9 +27,9 @@ import structlog
 import agent
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, group_spec_of, is_in_a_group, local_node_name
+from agent.configuration.host_checks import require_os_users
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
-from agent.configuration.this_host import require_os_users
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.host_identity import describe_host
 from agent.coordination.measured import MeasuredCoordinator
@@ -40,26 +40,26 @@ from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.engines.parts import build_sentinel_loop
 from agent.group.commands.lease import shutdown_warning
+from agent.group.context import ExecutorContext
 from agent.group.crash_points import CrashPoint
 from agent.group.disk.decision_record import RecordRing
 from agent.group.disk.decision_recorder import Recorder
 from agent.group.disk.journal import Journal, JournalEntry, JournalOutcome
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateDirectory, Writer
+from agent.group.disk.state_directory import StateDirectory, Writer
 from agent.group.failsafe_voter import FailsafeVoter, restore_saved_state
 from agent.group.fences.kernel_lease import build_kernel_lease, remove_stale_rules
-from agent.group.fences.own_watchdog import may_start_watchdog, needs_watchdog, watchdog_device
 from agent.group.fences.watchdog_client import WatchdogClient
+from agent.group.fences.watchdog_settings import may_start_watchdog, needs_watchdog, watchdog_device
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
-from agent.group.tools import ExecutorContext
 from agent.parts import Parts
 from agent.reporting.events import EventLog
 from agent.reporting.group_reporter import GroupReporter
 from agent.reporting.log_setup import configure_logging
 from agent.reporting.metrics import Metrics
+from agent.routing.vip_builder import build_vips
 from agent.routing.vips import Vips
-from agent.routing.vips_of_groups import build_vips
 from agent.shutdown import Scope, shut_down
 from agent.toolkit import sd_notify
 from agent.toolkit.capabilities import clear_ambient

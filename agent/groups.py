@@ -19,9 +19,9 @@ from agent.decision import sites
 from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
 from agent.decision.lease import intent_key
-from agent.decision.order import Order, OrderKind, OrderRequest, Refusal, slot_of
-from agent.decision.order_advice import best_in_site
-from agent.decision.order_plan import OrderPlan, context_for_order, plan
+from agent.decision.operator.order import Order, OrderKind, OrderRequest, Refusal, slot_of
+from agent.decision.operator.order_advice import best_in_site
+from agent.decision.operator.order_plan import OrderPlan, context_for_order, plan
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.loop import GroupLoop
@@ -31,7 +31,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.group_status import build_group_status
 from agent.reporting.orders import plan_status
 from agent.reporting.status import WritesStatus
-from agent.reporting.writes import observe_writes
+from agent.reporting.write_availability import observe_writes
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 

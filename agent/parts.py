@@ -11,7 +11,7 @@ from agent.coordination.coordinator import Coordinator
 from agent.coordination.peers.keys import AcceptedKeys
 from agent.group.disk.decision_record import RecordRing
 from agent.group.disk.journal import Journal
-from agent.group.disk.state_folder import StateDirectory
+from agent.group.disk.state_directory import StateDirectory
 from agent.group.failsafe_voter import FailsafeVoter
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop

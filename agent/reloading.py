@@ -11,10 +11,10 @@ import structlog
 
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import group_spec_of, is_in_a_group
+from agent.configuration.host_checks import missing_users_and_files
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
-from agent.configuration.this_host import missing_users_and_files
 from agent.decision.group import GroupSpec
 from agent.group.loop import GroupLoop
 from agent.monitoring.catalogue import catalogue_of

@@ -33,11 +33,11 @@ from agent.reloading import FileReader, should_restart
 from agent.remediation.remediations import Remediations
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.reporting.metrics import CheckKey
-from agent.routing.endpoints_of_groups import local_endpoints
+from agent.routing.endpoint_builder import local_endpoints
 from agent.status_service import StatusService
 from agent.toolkit.errors import ConfigurationError
+from agent.traffic.context import TrafficContext
 from agent.traffic.service import Traffic
-from agent.traffic.tools import TrafficContext
 from agent.web.access import Access
 from agent.web.peers import PeerHandlers
 from agent.web.server import RunningServer, make_app, serve

@@ -11,9 +11,9 @@ import agent
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.reading import LONG_AGO_S
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
-from agent.decision.order_advice import advice
+from agent.decision.operator.order_advice import advice
 from agent.decision.view import CoordinationView, View
-from agent.group.disk.state_folder import StateDirectory
+from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
 from agent.monitoring.check_history import CheckHistory, day_of
@@ -31,7 +31,6 @@ from agent.reporting.group_status import build_group_status, reason_statuses, sy
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.job_status import JobsStatus
 from agent.reporting.other_nodes import with_hosts
-from agent.reporting.serving import UsableRoles, usable_roles
 from agent.reporting.state_report import state_report
 from agent.reporting.status import (
     CheckStatus,
@@ -43,6 +42,7 @@ from agent.reporting.status import (
     StatusDocument,
     WatchdogStatus,
 )
+from agent.reporting.usable_roles import UsableRoles, usable_roles
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.configuration.followers import commands_of
 from agent.configuration.model import Configuration, Group, RemoteFence
+from agent.configuration.routing import commands_of
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.peers.keys import AcceptedKeys
-from agent.group.tools import RemoteFence as Means
+from agent.group.context import RemoteFence as Means
 from agent.routing.hooks import HookSpec
 from agent.toolkit.clock import Clock
 

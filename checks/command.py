@@ -17,7 +17,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
 
 OUTPUT_LIMIT_BYTES = 1 << 20

@@ -17,8 +17,8 @@ from pydantic import Field, SecretStr, TypeAdapter, model_validator
 from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.option_types import Duration
+from agent.toolkit.text import clean
 from agent.toolkit.units import parse_duration_s
-from agent.toolkit.words import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json

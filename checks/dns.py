@@ -23,7 +23,7 @@ import dns.resolver
 from pydantic import AfterValidator
 
 from agent.toolkit.option_types import Duration
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, conclude, degraded, healthy, joined, unhealthy
 from checks.network import Failure, ProbeFailed, Progress, Reason, TargetCheck, explain_os_error, split_address, validated_by

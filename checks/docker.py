@@ -16,7 +16,7 @@ from pydantic import AfterValidator, Field
 
 from actions.base import ActionError
 from actions.docker_engine import Container, ContainerState, DockerEngine
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.findings import Cause, Finding, alert_only, degraded, healthy, joined, unhealthy, unknown
 from checks.http_client import explain_client_error

@@ -17,7 +17,7 @@ from itertools import islice
 from pathlib import Path
 from typing import ClassVar
 
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.command import Command, CommandResult, run_command
 from checks.findings import Cause, degraded, healthy, unhealthy, unknown

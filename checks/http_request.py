@@ -19,7 +19,7 @@ from aiohttp.http import SERVER_SOFTWARE, HttpProcessingError
 from yarl import URL
 
 from agent.toolkit.http_session import read_stream
-from agent.toolkit.names import is_address
+from agent.toolkit.resolver import is_address
 from checks.http_client import CONNECTING, HttpClient, HttpResponse, explain_client_error, note_connected, resolve_as_step
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, explain_os_error
 from checks.tls_trust import explain_certificate, explain_handshake

@@ -21,9 +21,9 @@ from typing import Annotated, TypeVar
 
 from pydantic import AfterValidator
 
-from agent.toolkit import names
+from agent.toolkit import resolver
 from agent.toolkit.hosts import is_host
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.base import Check, Level, OptionsT, Result, RunLog, Status
 from checks.findings import Cause, Finding, alert_only, unhealthy, unknown
 
@@ -154,7 +154,7 @@ _ERRNO_BY_TYPE = ((TimeoutError, errno.ETIMEDOUT), (ConnectionError, errno.ECONN
 
 def explain_os_error(error: OSError, target: str) -> Failure:
     """Convert a socket error into a classified failure of `target`."""
-    if isinstance(error, names.UnresolvedName):
+    if isinstance(error, resolver.UnresolvedName):
         return Failure(Reason.UNRESOLVED, str(error))
     if isinstance(error, socket.gaierror):
         return Failure(Reason.UNRESOLVED, f"the name of {target} cannot be resolved: {error.strerror}")
@@ -305,15 +305,15 @@ class Resolver:
         """Return the addresses of `host`, at least one. Raises ProbeFailed(UNRESOLVED)."""
         try:
             return await self._addresses_of(host)
-        except names.UnresolvedName as error:
+        except resolver.UnresolvedName as error:
             raise ProbeFailed(Reason.UNRESOLVED, str(error)) from None
 
     async def _addresses_of(self, host: str) -> list[str]:
-        return await names.RESOLVER.resolve(host)
+        return await resolver.RESOLVER.resolve(host)
 
 
 RESOLVER = Resolver()
-LAST_KNOWN = names.FallbackResolver(timeout_s=0.1)
+LAST_KNOWN = resolver.FallbackResolver(timeout_s=0.1)
 """The addresses of primaries, whose names may disappear when their hosts fail. It waits half as long as the shortest probe lasts."""
 
 

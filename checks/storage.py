@@ -20,7 +20,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field
 
-from agent.toolkit.words import clean, size_text
+from agent.toolkit.text import clean, size_text
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, degraded, healthy, unhealthy

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Literal, NamedTuple, Self
 from pydantic import model_validator
 
 from agent.toolkit.option_types import Duration
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, degraded, healthy, unhealthy
 from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address

@@ -6,9 +6,9 @@ import re
 import ssl
 from typing import ClassVar
 
+from agent.toolkit.text import clean
 from agent.toolkit.tls import Tls, TlsError
 from agent.toolkit.tls_options import TlsOptions
-from agent.toolkit.words import clean
 from checks.base import CheckOptions
 from checks.findings import Cause
 from checks.network import Failure, ProbeFailed, Reason

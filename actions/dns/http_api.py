@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 from actions.base import ActionError
 from actions.endpoint import RateLimited
 from actions.url_rotation import UrlRotation
-from agent.toolkit.words import as_suffix
+from agent.toolkit.text import as_suffix
 
 if TYPE_CHECKING:
     import aiohttp

@@ -31,9 +31,9 @@ from actions.dns.zone import (
     zone_file_values,
 )
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.names import addresses_of
+from agent.toolkit.resolver import addresses_of
 from agent.toolkit.secrets import read_small_file
-from agent.toolkit.words import reason_of
+from agent.toolkit.text import reason_of
 
 QUERY_TIMEOUT_S = 3.0
 UPDATE_TIMEOUT_S = 5.0

@@ -9,7 +9,7 @@ import psycopg
 import structlog
 
 from actions.base import ActionError
-from actions.postgres import install, places
+from actions.postgres import external_directories, install
 from actions.postgres.archive_history import History
 from actions.postgres.instance import Upstream
 from actions.postgres.pgbackrest import Stanza
@@ -54,7 +54,7 @@ class Clone(Copy):
         history = History(facts.timeline, facts.history)
         source = await find_source(self._stanza, Search(timeline=history, system_identifier=facts.system_identifier))
         replayed = await stage.restore(source, Target(lsn=max(source.backup.stop_lsn, source.last_segment * source.segment_bytes)))
-        if replayed.is_promoted or await asyncio.to_thread(places.has_tablespaces, stage.instance.data_dir):
+        if replayed.is_promoted or await asyncio.to_thread(external_directories.has_tablespaces, stage.instance.data_dir):
             raise ActionError("the restored copy cannot continue as a standby")
         await self._require_wal(facts, (source.last_segment + 1) * source.segment_bytes)  # the copy has all of the last segment
         await stage.stop()

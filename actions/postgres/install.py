@@ -8,7 +8,7 @@ from pathlib import Path
 
 from actions.base import ActionError
 from actions.disk_space import RESERVE_BYTES, require_space
-from actions.postgres import files, keep, places, rejoin, replaced_data
+from actions.postgres import external_directories, files, rejoin, replaced_data, saved_files
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.lifecycle import standby_settings
 from actions.postgres.stage import staged_bytes
@@ -29,11 +29,13 @@ def require_disk_space(instance: PostgresInstance, restored_bytes: int, *, is_st
     parent = instance.data_dir.parent
     if not replaced_data.can_keep(data_dir):
         raise ActionError(f"cannot keep the present data, because the agent may not create directories in {parent}")
-    if places.has_tablespaces(data_dir):
+    if external_directories.has_tablespaces(data_dir):
         raise ActionError(TABLESPACES_MESSAGE)
     needed_bytes = staged_bytes(restored_bytes) + RESERVE_BYTES
     if not data_dir.is_dir() or (is_same_file_system(data_dir, parent) and not data_dir.is_mount()):
-        is_linked = (data_dir / places.WAL).is_symlink() and not is_same_file_system(data_dir / places.WAL, parent)
+        is_linked = (data_dir / external_directories.WAL).is_symlink() and not is_same_file_system(
+            data_dir / external_directories.WAL, parent
+        )
         require_space(parent, needed_bytes + (_wal_bytes(data_dir) if is_linked else 0), "the restored data beside the present data")
         return
     require_space(data_dir, needed_bytes, "the restored data")
@@ -51,15 +53,15 @@ def move_to_staging(instance: PostgresInstance, staged: Path) -> Path:
         rejoin.make_staging(data_dir, instance.owner_uid).rmdir()  # it creates a missing data directory, and removes an earlier copy
         files.write_durably(marker, b"")
     move(staged, staging)
-    wal = staging / places.WAL
-    current_wal_dir = places.link_target(data_dir, places.WAL)
+    wal = staging / external_directories.WAL
+    current_wal_dir = external_directories.link_target(data_dir, external_directories.WAL)
     if current_wal_dir is not None and not wal.is_symlink():
-        new_wal_dir = places.alternate_directory(current_wal_dir, instance.node)
+        new_wal_dir = external_directories.alternate_directory(current_wal_dir, instance.node)
         if wal.exists():
-            moving = wal.with_name(f"{places.WAL}.moving")
+            moving = wal.with_name(f"{external_directories.WAL}.moving")
             delete(new_wal_dir)
             wal.rename(moving)
-        move(staging / f"{places.WAL}.moving", new_wal_dir)
+        move(staging / f"{external_directories.WAL}.moving", new_wal_dir)
         wal.symlink_to(new_wal_dir)
     return staging
 
@@ -76,7 +78,7 @@ def _prepare(instance: PostgresInstance, staged: Path) -> None:
     if is_moved and ((staging / rejoin.COMPLETE_MARKER).exists() or not has_pending_copy(instance)):
         return
     move_to_staging(instance, staged)
-    keep.copy_own_files(instance.data_dir, staging)
+    saved_files.copy_own_files(instance.data_dir, staging)
     files.write_role_settings(staging, standby_settings(instance, None))
     files.write_durably(staging / rejoin.COMPLETE_MARKER, b"")
 
@@ -95,4 +97,4 @@ def swap(instance: PostgresInstance) -> None:
 
 
 def _wal_bytes(data_dir: Path) -> int:
-    return rejoin.disk_usage_bytes((data_dir / places.WAL).glob("*"))
+    return rejoin.disk_usage_bytes((data_dir / external_directories.WAL).glob("*"))

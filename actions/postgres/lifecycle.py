@@ -38,7 +38,6 @@ from actions.postgres.files import (
     write_role_settings,
 )
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
-from actions.postgres.keep import is_rewind_unfinished, make_private_directory, saved_files_dir
 from actions.postgres.offline import OfflineFacts, is_shut_down, read_offline, read_setting, settings_to_raise
 from actions.postgres.process import (
     current_postmaster,
@@ -50,6 +49,7 @@ from actions.postgres.process import (
     wait_until_gone,
 )
 from actions.postgres.recovery import lock, needs_more_wal, needs_single_user_recovery, recover_single_user, unlock
+from actions.postgres.saved_files import is_rewind_unfinished, make_private_directory, saved_files_dir
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_recovery_status

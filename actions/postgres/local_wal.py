@@ -7,7 +7,7 @@ import asyncio
 from actions.postgres.commands import ProgramResult, run
 from actions.postgres.files import newest_timeline, read_history
 from actions.postgres.instance import PostgresInstance
-from agent.toolkit.words import format_lsn
+from agent.toolkit.text import format_lsn
 
 WALDUMP_TIMEOUT_S = 10.0
 WINDOW_BYTES = 16 << 20

@@ -17,7 +17,7 @@ from actions.base import ActionError
 from actions.postgres.commands import run
 from actions.postgres.files import is_initialised, segment_suffix
 from actions.postgres.instance import PostgresInstance, parse_lsn
-from actions.postgres.keep import is_rewind_unfinished
+from actions.postgres.saved_files import is_rewind_unfinished
 
 CONTROLDATA_TIMEOUT_S = 10.0
 STATE_OFFSET = 16

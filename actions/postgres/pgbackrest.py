@@ -22,8 +22,8 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
 from actions.postgres.process import kill_leftovers
 from actions.program import Tail
+from agent.toolkit.text import size_text
 from agent.toolkit.threads import in_thread
-from agent.toolkit.words import size_text
 
 PROGRAM = "pgbackrest"
 READ_TIMEOUT_S = 120.0

@@ -28,7 +28,7 @@ from actions.postgres.commands import launch
 from actions.postgres.files import SEAL, newest_timeline, read_auto_conf, read_bytes, seal, write_auto_conf
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import ControlState, OfflineFacts, read_offline
-from agent.toolkit.words import format_lsn
+from agent.toolkit.text import format_lsn
 
 LOCK_SETTING = "superuser_reserved_connections = 262143 # quorate: its recovery is not finished, and nobody else may start it"
 """This exceeds any max_connections, so the server refuses to start. Single-user mode ignores it."""

@@ -29,7 +29,7 @@ from psycopg.sql import SQL, Identifier
 from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance import Login
 from actions.ownership import set_path_owner
-from actions.postgres import files, keep, places, replaced_data
+from actions.postgres import external_directories, files, replaced_data, saved_files
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive_gaps import COPY_LABEL
 from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, run
@@ -53,7 +53,7 @@ from actions.postgres.settings import wait_for_replay_end
 from actions.program import Tail
 from agent.toolkit.files import sync_directory
 from agent.toolkit.mounts import missing_mount
-from agent.toolkit.words import format_lsn, size_text
+from agent.toolkit.text import format_lsn, size_text
 
 WRITE_MARKERS = (b"need to copy", b"%) copied")
 """pg_rewind prints the first just before it starts writing, and the second once a second. After half an hour, only that is buffered."""
@@ -133,7 +133,7 @@ class Rewind(_Rejoin):
 
     async def _apply(self, guard: Guard) -> None:
         instance = self.instance
-        if keep.is_rewind_unfinished(instance.data_dir):
+        if saved_files.is_rewind_unfinished(instance.data_dir):
             raise ActionError("an earlier rewind was interrupted, so this member needs a new base backup")
         await self._require_primary()
         await guard.step("recover")
@@ -147,12 +147,12 @@ class Rewind(_Rejoin):
         await self._wait_for_checkpoint(facts)
         await self._require_primary()  # again, because the replay takes time, and pg_rewind accepts a standby as its source
         await guard.step("rewind")
-        await asyncio.to_thread(keep.save_own_files, instance.data_dir)
+        await asyncio.to_thread(saved_files.save_own_files, instance.data_dir)
         await self._rewind()
         await guard.step("settings")
         await asyncio.to_thread(self._restore_configuration, facts)
         await self._require_upstream_wal(facts)
-        await asyncio.to_thread(keep.discard_saved_files, instance.data_dir)
+        await asyncio.to_thread(saved_files.discard_saved_files, instance.data_dir)
         await self._start_and_follow(facts, guard)
 
     async def _was_shut_down_cleanly(self) -> bool:
@@ -204,13 +204,13 @@ class Rewind(_Rejoin):
                 raise ActionError(f"pg_rewind failed: {result.error_line}")
         except BaseException:
             if not any(marker in output.content for marker in WRITE_MARKERS):
-                keep.discard_saved_files(data_dir)  # nothing was written, so the data is intact
+                saved_files.discard_saved_files(data_dir)  # nothing was written, so the data is intact
             raise
 
     def _restore_configuration(self, facts: UpstreamFacts) -> None:
         data_dir = self.instance.data_dir
         files.seal(data_dir)
-        keep.restore_own_files(data_dir)
+        saved_files.restore_own_files(data_dir)
         files.write_role_settings(data_dir, standby_settings(self.instance, self.upstream, facts.slot))
 
     async def _require_upstream_wal(self, facts: UpstreamFacts) -> None:
@@ -310,21 +310,23 @@ class Copy(_Rejoin):
         """
         instance = self.instance
         data_dir = self.instance.data_dir
-        wal = places.link_target(data_dir, places.WAL)
+        wal = external_directories.link_target(data_dir, external_directories.WAL)
         try:
             async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_TIMEOUT_S) as source:
                 rows = await with_deadline(source, fetch(source, TABLESPACES_QUERY), UPSTREAM_TIMEOUT_S)
         except (ActionError, psycopg.Error) as error:
-            if places.has_tablespaces(data_dir):
+            if external_directories.has_tablespaces(data_dir):
                 raise ActionError(f"cannot read the tablespace locations of {self.upstream.node}: {error_summary(error)}") from None
             rows = []
         for _, location, is_same_host in rows:
-            if is_same_host and places.has_tablespace_in(data_dir, location):
+            if is_same_host and external_directories.has_tablespace_in(data_dir, location):
                 raise ActionError(
                     f"{self.upstream.node} and this member share the tablespace directory {location}. Give each member its own directory"
                 )
         locations = {int(oid): str(location) for oid, location, _ in rows}
-        return places.tablespace_mapping(data_dir, instance.node, locations), wal and places.alternate_directory(wal, instance.node)
+        return external_directories.tablespace_mapping(
+            data_dir, instance.node, locations
+        ), wal and external_directories.alternate_directory(wal, instance.node)
 
     async def _check_disk_space(self, *, may_discard: bool = False) -> bool:
         """Return whether the old data must be deleted first. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
@@ -386,8 +388,8 @@ class Copy(_Rejoin):
         """Give the copy standby.signal and this member's configuration and role settings, and then mark it complete."""
         staging = staging_directory(self.instance.data_dir)
         files.seal(staging)
-        saved_files = keep.saved_files_dir(self.instance.data_dir)
-        keep.copy_own_files(saved_files if saved_files.is_dir() else self.instance.data_dir, staging)
+        saved_dir = saved_files.saved_files_dir(self.instance.data_dir)
+        saved_files.copy_own_files(saved_dir if saved_dir.is_dir() else self.instance.data_dir, staging)
         files.write_role_settings(staging, standby_settings(self.instance, self.upstream, facts.slot))
         files.write_durably(staging / COMPLETE_MARKER, b"")
 
@@ -399,7 +401,7 @@ def tables_bytes(data_dir: Path) -> int:
 
 def _wal_bytes(data_dir: Path) -> int:
     """Return the size of the WAL, or 0 if it is in a separate directory."""
-    return 0 if (data_dir / places.WAL).is_symlink() else disk_usage_bytes((data_dir / places.WAL).glob("*"))
+    return 0 if (data_dir / external_directories.WAL).is_symlink() else disk_usage_bytes((data_dir / external_directories.WAL).glob("*"))
 
 
 def disk_usage_bytes(paths: Iterable[Path]) -> int:
@@ -419,8 +421,8 @@ def discard(data_dir: Path) -> None:
         return
     files.write_durably(data_dir / DISCARDED_MARKER, b"")
     _remove_control_file(data_dir)
-    places.remove_linked_files(data_dir)
-    for name in ("base", places.WAL):
+    external_directories.remove_linked_files(data_dir)
+    for name in ("base", external_directories.WAL):
         shutil.rmtree(data_dir / name, ignore_errors=True)  # does not remove a symbolic link
 
 
@@ -467,7 +469,7 @@ def make_staging(data_dir: Path, owner_uid: int, new_directories: Sequence[Path]
     if not data_dir.exists():
         data_dir.mkdir(mode=0o700)
         set_path_owner(data_dir, owner_uid)
-    keep.make_private_directory(staging, data_dir.stat())
+    saved_files.make_private_directory(staging, data_dir.stat())
     return staging
 
 
@@ -492,14 +494,14 @@ def swap(data_dir: Path) -> None:
     sync_directory(data_dir)
     (staging / "global").rename(data_dir / "global")
     sync_directory(data_dir)
-    keep.discard_saved_files(data_dir)
+    saved_files.discard_saved_files(data_dir)
     shutil.rmtree(staging)
 
 
 def _remove_old_data(data_dir: Path, staging: Path) -> None:
     """Remove everything except the copy and lost+found. The control file is removed first, durably."""
     _remove_control_file(data_dir)
-    places.remove_linked_files(data_dir)
+    external_directories.remove_linked_files(data_dir)
     for entry in data_dir.iterdir():
         if entry == staging or entry.name == "lost+found":
             continue

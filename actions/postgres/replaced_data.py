@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from actions.postgres import files, places
+from actions.postgres import external_directories, files
 from actions.relocation import make_directory, move
 
 CONTROL_DIRECTORY = "global"
@@ -39,11 +39,11 @@ def set_aside(data_dir: Path, excluded: Path) -> None:
         files.seal(data_dir)
     make_directory(target, data_dir.stat())
     for entry in sorted(data_dir.iterdir(), key=lambda path: path.name != CONTROL_DIRECTORY):
-        if entry.name == places.WAL and entry.is_symlink():
-            make_directory(target / places.WAL, data_dir.stat())
+        if entry.name == external_directories.WAL and entry.is_symlink():
+            make_directory(target / external_directories.WAL, data_dir.stat())
             for file in list(entry.iterdir()):
-                if not file.name.startswith(places.DIRECTORY_PREFIX) and file.name != "lost+found":
-                    move(file, target / places.WAL / file.name)
+                if not file.name.startswith(external_directories.DIRECTORY_PREFIX) and file.name != "lost+found":
+                    move(file, target / external_directories.WAL / file.name)
             entry.unlink()
         elif entry != excluded and entry.name != "lost+found":
             move(entry, target / entry.name)

@@ -23,7 +23,7 @@ from psycopg.sql import SQL, Identifier
 
 from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance_process import POLL_S
-from actions.postgres import files, half_record
+from actions.postgres import files, partial_record
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive import ArchiveHangs
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, parse_lsn, slot_name
@@ -41,7 +41,7 @@ from actions.postgres.settings import (
     wait_for_startup_reload,
 )
 from actions.postgres.slots import drop_slots
-from agent.toolkit.words import format_lsn
+from agent.toolkit.text import format_lsn
 
 UPSTREAM_TIMEOUT_S = 2.0
 RECEIVER_POLLS = 60
@@ -313,13 +313,13 @@ class Follow(PostgresAction[None]):
         data_dir = self.instance.data_dir
         local_timeline = await asyncio.to_thread(files.newest_timeline, data_dir)
         switch_lsn = dict(facts.history).get(local_timeline)
-        if switch_lsn is None or not await asyncio.to_thread(half_record.record_spans_segments, data_dir, local_timeline, switch_lsn):
+        if switch_lsn is None or not await asyncio.to_thread(partial_record.record_spans_segments, data_dir, local_timeline, switch_lsn):
             return
         await Stop(self.instance, self.session).apply(guard)
         child = next((timeline for timeline, _ in facts.history if timeline > local_timeline), facts.timeline)
         await asyncio.to_thread(files.write_durably, files.history_path(data_dir, facts.timeline), facts.history_file)
         # This is done last, because a retry that finds the segment skips this method.
-        await asyncio.to_thread(half_record.create_first_segment, data_dir, local_timeline, switch_lsn, child)
+        await asyncio.to_thread(partial_record.create_first_segment, data_dir, local_timeline, switch_lsn, child)
         self.extend_deadline()
         await Start(self.instance, self.session, group=facts.group).apply(guard)
 

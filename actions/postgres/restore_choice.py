@@ -18,8 +18,8 @@ from actions.postgres.archive_history import (
     timelines_in,
 )
 from actions.postgres.restore_target import Target
+from agent.toolkit.text import format_lsn
 from agent.toolkit.time_text import format_time
-from agent.toolkit.words import format_lsn
 
 LATE_WAL_S = 60.0
 """How long after a promotion the previous primary's last WAL may still arrive."""

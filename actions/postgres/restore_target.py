@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from agent.toolkit.text import clean, format_lsn
 from agent.toolkit.time_text import format_time, parse_time
-from agent.toolkit.words import clean, format_lsn
 
 MAX_NAME_BYTES = 63
 FIRST_XID = 3

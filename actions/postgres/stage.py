@@ -22,7 +22,7 @@ from actions.base import ActionError, Guard
 from actions.disk_space import RESERVE_BYTES, require_space
 from actions.instance_process import last_lines
 from actions.ownership import set_path_owner
-from actions.postgres import files, places
+from actions.postgres import external_directories, files
 from actions.postgres.archive_history import segment_number
 from actions.postgres.commands import launch
 from actions.postgres.lifecycle import Fence, Stop
@@ -34,7 +34,7 @@ from actions.postgres.restore_target import Target
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession, error_summary
 from actions.relocation import delete, make_directory
-from agent.toolkit.words import format_lsn, size_text
+from agent.toolkit.text import format_lsn, size_text
 
 T = TypeVar("T")
 
@@ -288,7 +288,7 @@ class Stage:
         The WAL record that creates a tablespace contains its location, so replaying it would write into the member's own files.
         """
         member_links, staged = (
-            set((instance.data_dir / places.TABLESPACES).glob("*")) for instance in (self.stanza.instance, self.instance)
+            set((instance.data_dir / external_directories.TABLESPACES).glob("*")) for instance in (self.stanza.instance, self.instance)
         )
         if new := sorted({link.name for link in member_links} - {link.name for link in staged}):
             raise ActionError(f"the tablespace with OID {new[0]} is newer than the backup, and cannot be relocated. Take a new backup")

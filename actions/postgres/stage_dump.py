@@ -13,7 +13,7 @@ from actions.disk_space import require_space
 from actions.postgres import commands
 from actions.postgres.stage import WATCH_INTERVAL_S, Stage
 from actions.postgres.stage_repair import DATABASES_QUERY
-from agent.toolkit.words import clean, size_text
+from agent.toolkit.text import clean, size_text
 
 TIMEOUT_S = 7 * 24 * 3600.0
 MAX_LISTED = 10

@@ -10,7 +10,7 @@ from actions.base import ActionError
 from actions.postgres import commands
 from actions.postgres.stage import Stage
 from actions.program import Tail
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 TIMEOUT_S = 7 * 24 * 3600.0
 FEATURES_QUERY = "SELECT current_setting('data_checksums') = 'on', EXISTS (SELECT FROM pg_available_extensions WHERE name = 'amcheck')"

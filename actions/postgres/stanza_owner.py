@@ -18,7 +18,7 @@ from actions.base import ActionError
 from actions.ownership import set_path_owner
 from actions.postgres.pgbackrest import Repository, Stanza
 from agent.toolkit.codec import CodecError, dumps, loads
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 OWNER_FILE = "quorate.owner"
 RENEW_INTERVAL_S = 30.0

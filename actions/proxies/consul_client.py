@@ -18,7 +18,7 @@ from actions.base import ActionError
 from actions.proxies.options import ConsulAccess, ConsulConfig
 from actions.secret_file import secret_of
 from actions.url_rotation import UrlRotation
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 if TYPE_CHECKING:
     from actions.http_exchange import HttpResponse

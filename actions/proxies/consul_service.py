@@ -14,9 +14,9 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
+from actions.proxies.common import UpdateMark, check_epoch, join_address, port_of
 from actions.proxies.consul_client import ConsulClient, Operation, retry_cas
 from actions.proxies.options import ConsulConfig, Port
-from actions.proxies.parts import UpdateMark, check_epoch, join_address, port_of
 
 TAG: Final = "primary"
 

@@ -17,9 +17,9 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
+from actions.proxies.common import read_all, request_deadline, split_socket, update_all
 from actions.proxies.options import EndpointOptions, Identifier, Socket
-from actions.proxies.parts import read_all, request_deadline, split_socket, update_all
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 RESPONSE_LIMIT_BYTES = 1 << 20
 _MAINT = 0x01 | 0x02 | 0x20

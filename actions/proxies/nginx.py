@@ -28,8 +28,7 @@ from pydantic import AfterValidator, BaseModel, Field, model_validator
 from actions.base import ActionError, Guard
 from actions.command import exit_error, inherited_environment, run_command
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.options import Command, EndpointOptions, Port
-from actions.proxies.parts import (
+from actions.proxies.common import (
     AtomicFile,
     MarkedFile,
     UpdateMark,
@@ -40,8 +39,9 @@ from actions.proxies.parts import (
     request_deadline,
     split_socket,
 )
+from actions.proxies.options import Command, EndpointOptions, Port
 from agent.toolkit.option_types import AbsolutePath
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 RESPONSE_LIMIT_BYTES = 4096
 POLL_S = 0.05

@@ -23,7 +23,7 @@ from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.parts import MarkedFile, join_address, poll_with_timeout, port_of, read_all, resolve_host, update_all
+from actions.proxies.common import MarkedFile, join_address, poll_with_timeout, port_of, read_all, resolve_host, update_all
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 
 if TYPE_CHECKING:

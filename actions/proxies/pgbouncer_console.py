@@ -14,10 +14,10 @@ from psycopg.conninfo import make_conninfo
 
 from actions.base import ActionError
 from actions.postgres.session import Connection, error_summary, with_deadline
-from actions.proxies.parts import request_deadline, split_socket
+from actions.proxies.common import request_deadline, split_socket
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from actions.secret_file import secret_of
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 SOCKET_NAME = ".s.PGSQL."
 SHOW_STATE_VERSION = (1, 19)

@@ -20,9 +20,9 @@ from pydantic import AfterValidator, BaseModel, Field, JsonValue, model_validato
 
 from actions.base import Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
+from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, join_address, port_of
 from actions.proxies.consul_client import ConsulClient, Operation, kv_operation, retry_cas
 from actions.proxies.options import ConsulConfig, EndpointOptions, KeyPrefix, Port
-from actions.proxies.parts import MarkedFile, UpdateMark, check_epoch, join_address, port_of
 from agent.toolkit.option_types import AbsolutePath
 
 

@@ -17,7 +17,7 @@ from actions.redis.instance import RedisInstance
 from actions.redis.persistence import read_persistence
 from actions.relocation import delete
 from agent.toolkit.files import sync_directory
-from agent.toolkit.words import reason_of
+from agent.toolkit.text import reason_of
 
 PREFIX = "quorate.diverged-"
 MAX_KEPT_SETS = 3

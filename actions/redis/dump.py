@@ -13,8 +13,8 @@ from actions.redis import programs
 from actions.redis.instance import RedisInstance
 from actions.redis.session import connected
 from actions.redis.snapshots import Snapshot, parse_check
+from agent.toolkit.text import clean
 from agent.toolkit.tls import Tls
-from agent.toolkit.words import clean
 
 COPY_TIMEOUT_S = 3600.0
 INFO_TIMEOUT_S = 30.0

@@ -12,7 +12,7 @@ from actions.base import ActionError, ActionTimeout
 from actions.ownership import set_path_owner
 from actions.program import Credentials, Tail, credentials_of_user, run_to_end
 from actions.redis.instance import RedisInstance
-from agent.toolkit.words import reason_of
+from agent.toolkit.text import reason_of
 
 OUTPUT_BYTES = 1 << 16
 

@@ -21,7 +21,7 @@ from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
 from actions.redis.snapshots import TAG, Entry, Snapshot, parse_listing, parse_unreadable
 from agent.toolkit.files import open_nonblocking
-from agent.toolkit.words import clean, reason_of
+from agent.toolkit.text import clean, reason_of
 
 FILE_NAME = "dump.rdb"
 NOTE_NAME = "restore.txt"

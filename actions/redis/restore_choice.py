@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from actions.base import ActionError
 from actions.redis.catalog import Catalog
 from actions.redis.snapshots import Entry, Snapshot
+from agent.toolkit.text import pluralise
 from agent.toolkit.time_text import format_time
-from agent.toolkit.words import pluralise
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from actions.redis.restic import FILE_NAME, Restic
 from actions.redis.session import RedisRefused, connected
 from actions.redis.snapshots import Snapshot
 from actions.relocation import delete, move
-from agent.toolkit.words import clean, size_text
+from agent.toolkit.text import clean, size_text
 
 POLL_S = 0.05
 LIFETIME_S = 3 * 86400.0

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 
 from actions.base import ActionError, ActionTimeout
-from actions.proxies.parts import AtomicFile
+from actions.proxies.common import AtomicFile
 from actions.vip.address import NetlinkVip, Vip
 from actions.vip.external import ExternalVip
 from actions.vip.options import KeepalivedVipOptions

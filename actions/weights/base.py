@@ -10,7 +10,7 @@ from typing import ClassVar, Generic, TypeVar
 from pydantic import BaseModel, ConfigDict
 
 from actions.base import ActionError
-from actions.proxies.parts import AtomicFile
+from actions.proxies.common import AtomicFile
 from agent.toolkit.option_types import Duration
 
 Weights = Mapping[str, int]

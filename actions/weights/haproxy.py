@@ -18,11 +18,11 @@ from typing import Annotated, ClassVar
 from pydantic import BaseModel, Field
 
 from actions.base import ActionError
+from actions.proxies.common import request_deadline
 from actions.proxies.haproxy import Server, label_of, read_servers, send_commands
 from actions.proxies.options import Identifier, Socket
-from actions.proxies.parts import request_deadline
 from actions.weights.base import Counters, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, server_weights
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 MAX_WEIGHT = 256
 _SET_TO_MAINT = 0x01

@@ -14,9 +14,9 @@ from pydantic import BaseModel, Field, TypeAdapter, ValidationError, model_valid
 
 from actions.base import ActionError
 from actions.command import exit_error, inherited_environment, run_command
+from actions.proxies.common import AtomicFile, poll_with_timeout
 from actions.proxies.nginx import DEFAULT_RELOAD, ListenAddress, Settings, UpstreamName, query_listener
 from actions.proxies.options import Command
-from actions.proxies.parts import AtomicFile, poll_with_timeout
 from actions.weights.base import (
     HEADER,
     POLL_S,

@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from actions.base import ActionError
-from actions.proxies.parts import join_address, split_socket
+from actions.proxies.common import join_address, split_socket
 from actions.weights.base import Counters
 from actions.weights.statuses import Result, grpc_result, http_result
-from agent.toolkit.names import addresses_of
+from agent.toolkit.resolver import addresses_of
+from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
-from agent.toolkit.words import reason_of
 
 MAX_READ_BYTES = 1 << 19
 """If the log has grown by more between two readings, only its end is counted."""

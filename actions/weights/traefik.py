@@ -14,14 +14,14 @@ from urllib.parse import quote
 from pydantic import BaseModel, Field, TypeAdapter, ValidationError
 
 from actions.base import ActionError
+from actions.proxies.common import AtomicFile, poll_with_timeout
 from actions.proxies.options import BaseUrl
-from actions.proxies.parts import AtomicFile, poll_with_timeout
 from actions.proxies.traefik import YamlPath
 from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_managed_file
 from actions.weights.traefik_metrics import parse_counters
 from agent.toolkit.option_types import AbsolutePath
+from agent.toolkit.text import as_suffix
 from agent.toolkit.tls_options import TlsOptions
-from agent.toolkit.words import as_suffix
 
 if TYPE_CHECKING:
     from actions.http_exchange import HttpResponse

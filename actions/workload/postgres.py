@@ -14,7 +14,7 @@ from psycopg.sql import SQL, Composed, Identifier
 
 from actions.base import ActionError
 from actions.postgres.session import Connection, PostgresSession, error_summary, fetch, with_deadline
-from agent.toolkit.names import addresses_of
+from agent.toolkit.resolver import addresses_of
 
 DRILL_TABLE = "quorate_drill"
 _CREATE = SQL("CREATE TABLE IF NOT EXISTS {} (id bigint PRIMARY KEY)")

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from actions.base import ActionError
 from actions.redis.instance import Address
 from actions.redis.session import RedisSession, connected
-from agent.toolkit.names import addresses_of
+from agent.toolkit.resolver import addresses_of
 
 KEY = "quorate:drill"
 

@@ -11,7 +11,7 @@ from actions.base import ActionError
 from actions.workload.ledger import Ledger
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import NANOSECONDS
-from agent.toolkit.words import clean, reason_of
+from agent.toolkit.text import clean, reason_of
 
 TIMEOUT_S = 5.0
 MIN_TIMEOUT_S = 0.2

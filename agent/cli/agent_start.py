@@ -10,8 +10,8 @@ from pathlib import Path
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import report_error
 from agent.toolkit.errors import QuorateError
-from agent.toolkit.lean import blocked_import
 from agent.toolkit.memory import use_single_arena
+from agent.toolkit.optional_imports import blocked_import
 from agent.toolkit.priority import high_priority
 
 OPTION_NAMES = {"--config": "config", "-c": "config", "--node": "node"}

@@ -34,7 +34,7 @@ from agent.reporting.backup_status import RepositoryStatus, utc_text
 from agent.reporting.job_status import JobList
 from agent.reporting.status import from_json
 from agent.toolkit.errors import ConfigurationError, QuorateError, UsageError
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 if TYPE_CHECKING:
     from agent.engines.backup_tool import BackupTool
@@ -242,7 +242,7 @@ def _require_backups_configured(configuration: Configuration, group: str) -> Non
 
 
 def _backup_tool(configuration: Configuration, group: str, node: str) -> BackupTool:
-    from agent.configuration.this_host import require_os_users  # noqa: PLC0415 - slow, and not always needed
+    from agent.configuration.host_checks import require_os_users  # noqa: PLC0415 - slow, and not always needed
     from agent.engines.backup_tool import backup_tool_of  # noqa: PLC0415 - slow, and not always needed
 
     require_os_users(configuration, node)

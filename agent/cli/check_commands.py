@@ -11,14 +11,14 @@ import typer
 
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, NodeOption, console, echo, echo_json, echo_stderr, load_configuration, local_node
+from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration
-from agent.configuration.wording import did_you_mean
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.probing import Prober
 from agent.monitoring.scheduler import ScheduledCheck
 from agent.toolkit.errors import UsageError
 from agent.toolkit.secrets import hide_secrets
-from agent.toolkit.words import size_text, without_controls
+from agent.toolkit.text import size_text, without_controls
 from checks.base import Check, Result, Status, Unit
 from checks.measuring import Measured
 

@@ -19,15 +19,15 @@ import yaml
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NoAgentReachable
 from agent.cli.options import ConfigOption, NodeOption, echo, echo_json, echo_stderr, local_node
-from agent.configuration.cautions import configuration_warnings, value_warnings
+from agent.configuration.effective import effective_configuration
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, has_sites
+from agent.configuration.host_checks import host_problems, missing_users_and_files
 from agent.configuration.loader import load, load_with_document
 from agent.configuration.model import Configuration
 from agent.configuration.notification_files import missing_apprise_errors, notification_file_problems
 from agent.configuration.schema import schema as schema_of_file
-from agent.configuration.shown import effective_configuration
-from agent.configuration.this_host import host_problems, missing_users_and_files
+from agent.configuration.warnings import configuration_warnings, value_warnings
 from agent.engines.contract import Findings
 from agent.engines.parts import parts_of
 from agent.reload_result import WAIT_TIMEOUT_S, request_reload

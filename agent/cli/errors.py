@@ -6,7 +6,7 @@ import contextlib
 import sys
 
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, UsageError
-from agent.toolkit.words import without_controls
+from agent.toolkit.text import without_controls
 
 
 class Refused(QuorateError):

@@ -58,7 +58,7 @@ def _text(path: PurePosixPath) -> str:
 
 
 def _write(texts: dict[Path, str], *, force: bool) -> None:
-    from agent.setup.whole_files import has_text, write_if_changed  # noqa: PLC0415 - not needed for --help
+    from agent.setup.atomic_files import has_text, write_if_changed  # noqa: PLC0415 - not needed for --help
 
     differing = [str(path) for path, text in texts.items() if os.path.lexists(path) and not has_text(path, text)]
     if differing and not force:

@@ -18,12 +18,12 @@ from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, Ti
 from agent.configuration.engine_section import seen_from
 from agent.configuration.loader import parse
 from agent.toolkit.errors import ConfigurationError, UsageError
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 if TYPE_CHECKING:
     from agent.setup.assembly import InitOptions, Server
+    from agent.setup.detect_postgres import RunningPostgres
     from agent.setup.draft import Draft
-    from agent.setup.here import RunningPostgres
 
 app = typer.Typer()
 
@@ -69,9 +69,9 @@ def init(
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
-    from agent.setup import assembly, here  # noqa: PLC0415 - pydantic and a client library are not needed for --help
-    from agent.setup.reading import to_name  # noqa: PLC0415 - slow, and not always needed
-    from agent.setup.whole_files import write_if_changed  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup import assembly, detect_postgres  # noqa: PLC0415 - pydantic and a client library are not needed for --help
+    from agent.setup.atomic_files import write_if_changed  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.import_result import to_name  # noqa: PLC0415 - slow, and not always needed
 
     options = assembly.InitOptions(
         node=node or to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
@@ -94,7 +94,7 @@ def init(
     is_complete = _write(draft, output, _agent_uid(draft, server))
     for file, text in consul_files.items():
         echo(write_if_changed(file, text, 0o644))
-    if isinstance(server, here.RunningPostgres):
+    if isinstance(server, detect_postgres.RunningPostgres):
         _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
     elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
         echo_stderr("action required: no roles were created because PostgreSQL is not running here. Run this as root on the primary's host")
@@ -197,8 +197,8 @@ def _agent_uid(draft: Draft, server: Server | None) -> int | None:
 
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     """Write the secrets, then the file that refers to them. Return whether the configuration is complete."""
-    from agent.setup.page import render_configuration  # noqa: PLC0415 - slow, and not always needed
-    from agent.setup.whole_files import set_owner, write_atomically, write_if_changed  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.atomic_files import set_owner, write_atomically, write_if_changed  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.render import render_configuration  # noqa: PLC0415 - slow, and not always needed
 
     text = render_configuration(draft.keys)
     directory = output.absolute().parent
@@ -224,27 +224,27 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
 
 def _prepare_postgres(draft: Draft, directory: Path, server: RunningPostgres, *, apply: bool) -> None:
     """Create the roles and pg_hba.conf entries of this host's group, or without `apply` print them for the operator."""
-    from agent.setup import here, postgres_rights  # noqa: PLC0415 - imports a client library
+    from agent.setup import detect_postgres, postgres_roles  # noqa: PLC0415 - imports a client library
 
     group = next(group for group in draft.groups().values() if group["engine"] == "postgres")
     section = group["postgres"]
     assert isinstance(section, dict)
-    roles = postgres_rights.roles_in(section)
+    roles = postgres_roles.roles_in(section)
     addresses = [str(node.get("address", "127.0.0.1")) for node in draft.nodes().values()]
     tls = section.get("tls")
     requires_tls = isinstance(tls, dict) and tls.get("mode") not in ("disable", "allow", "prefer")
     database = str(section.get("database", "postgres"))
-    lines = [*postgres_rights.pg_hba_entries(roles, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
+    lines = [*postgres_roles.pg_hba_entries(roles, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
     if apply:
-        with here.session(server, database) as connection:
-            for sentence in (*postgres_rights.create_roles(connection, roles), postgres_rights.update_pg_hba(connection, lines)):
+        with detect_postgres.session(server, database) as connection:
+            for sentence in (*postgres_roles.create_roles(connection, roles), postgres_roles.update_pg_hba(connection, lines)):
                 echo(sentence)
-            postgres_rights.verify_logins(connection, roles)
+            postgres_roles.verify_logins(connection, roles)
         echo("each role can log in")
         echo("Add these pg_hba.conf entries on the other members too, and copy to every node the files in " + str(directory))
         return
     echo(f"\nRun this on the primary as a superuser, in the database {database} (or repeat the command with --apply):\n")
-    for line in postgres_rights.role_script(roles):
+    for line in postgres_roles.role_script(roles):
         echo(f"  {line}")
     echo("\nAdd these entries at the top of pg_hba.conf on every member, then run SELECT pg_reload_conf():\n")
     for line in lines:

@@ -23,7 +23,7 @@ from agent.reporting.status import GroupStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed
-from agent.toolkit.words import without_controls
+from agent.toolkit.text import without_controls
 
 if TYPE_CHECKING:
     from agent.configuration.model import Configuration
@@ -60,7 +60,7 @@ def prompt(question: str) -> str:
 
 def require_member(configuration: Configuration, group: str, node: str, option: str) -> None:
     """Raise UsageError, suggesting the closest name, unless the node is a member. The message begins with `option`."""
-    from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - slow, and not always needed
+    from agent.configuration.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not always needed
 
     members = configuration.groups[group].members
     if node not in members:

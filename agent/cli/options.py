@@ -21,7 +21,7 @@ import typer
 
 from agent.cli.defaults import DEFAULT_FILE, TOKEN_VARIABLE
 from agent.toolkit.errors import ConfigurationError, UsageError
-from agent.toolkit.words import escape_controls, without_controls
+from agent.toolkit.text import escape_controls, without_controls
 
 if TYPE_CHECKING:  # the configuration's model and rich are slow to import; `--help` needs neither
     from rich.console import Console
@@ -160,7 +160,7 @@ def local_node(configuration: Configuration, node_option: str | None) -> str:
 def require_known(noun: str, name: str, known: Collection[str]) -> None:
     """Raise UsageError, suggesting the closest name, if `name` is not known. `noun` is "group", "gate", "channel" or the like."""
     if name not in known:
-        from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - slow, and not needed for --help
+        from agent.configuration.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not needed for --help
 
         raise UsageError(f"unknown {noun} {name}{did_you_mean(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
 

@@ -14,7 +14,7 @@ from agent.cli.errors import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK, EXIT_UNKNO
 from agent.cli.operator_requests import POLL_S, REQUEST_TIMEOUT_S, await_clients, operator_name
 from agent.cli.options import echo_stderr
 from agent.decision.command import IntentOutcome
-from agent.decision.order import ABANDON_AFTER_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
+from agent.decision.operator.order import ABANDON_AFTER_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, ServiceState
 from agent.reporting.group_status import is_streaming
 from agent.reporting.orders import percent_of, progress_text

@@ -22,7 +22,7 @@ from agent.reporting.job_status import JobOutcome, JobStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from agent.toolkit.instant import observer_elapsed_s
-from agent.toolkit.words import reason_of, size_text
+from agent.toolkit.text import reason_of, size_text
 
 DOWNLOAD_ATTEMPTS = 3
 WITHOUT_TRIGGERS = "env PGOPTIONS=-csession_replication_role=replica"

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from agent.toolkit.words import without_controls
+from agent.toolkit.text import without_controls
 
 
 class SafeConsole(Console):

@@ -14,7 +14,7 @@ from rich.text import Text
 from agent.cli.options import Output, console, echo, echo_json, echo_stderr
 from agent.simulation import run, trace
 from agent.simulation.engines import EngineName
-from agent.simulation.mutants import hunting
+from agent.simulation.mutants import runner
 from agent.simulation.plan import Plan
 from agent.simulation.report import Bucket, FailedRun, MutantResult, RecoveryTimes, RunTotals
 from agent.simulation.search import SearchResult, search, shrink_plan, shrink_seed
@@ -274,8 +274,8 @@ def _test_mutants(options: SimulateOptions, summary: SimulationReport, progress:
         summary.mutants.append(result)
         progress.show(f"{len(summary.mutants)} mutants tested, {sum(not mutant.caught for mutant in summary.mutants)} survived")
 
-    is_complete = hunting.check_all_mutants(on_result, options.jobs, first_seed=options.seed)
-    failed = hunting.unmutated_failures(summary.mutants, options.jobs) if is_complete else []
+    is_complete = runner.check_all_mutants(on_result, options.jobs, first_seed=options.seed)
+    failed = runner.unmutated_failures(summary.mutants, options.jobs) if is_complete else []
     progress.clear()
     summary.mutants.sort(key=lambda mutant: mutant.name)
     summary.violations += len(failed)

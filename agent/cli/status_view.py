@@ -12,7 +12,7 @@ from rich.text import Text
 
 from agent.cli.traffic_view import traffic_lines
 from agent.coordination.history import LEADER_CHANGES, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
-from agent.decision.explain import PAUSED, Blocker
+from agent.decision.forecast import PAUSED, Blocker
 from agent.decision.group import FenceLayer
 from agent.decision.view import ServiceState, VipState
 from agent.reporting.backup_status import BackupStatus
@@ -37,7 +37,7 @@ from agent.reporting.status import (
     state_label,
 )
 from agent.reporting.verdict import error_line
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 COLOURS = {"healthy": "green", "degraded": "yellow", "unhealthy": "red", "unknown": "yellow"}
 GATE_COLOURS = {"open": "green", "closed": "red", "unknown": "yellow"}

@@ -11,11 +11,11 @@ from collections.abc import Mapping
 
 from agent.configuration.document import Path, Problem, SourceLocation
 from agent.configuration.engine_section import instance_of
+from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gate_references import checks_needed
 from agent.configuration.model import CheckEntry, Configuration
 from agent.configuration.remediation_references import checks_used_by_remediations
 from agent.configuration.validation import Section, validate
-from agent.configuration.wording import did_you_mean
 from agent.decision.severity import Severity
 from agent.toolkit.errors import ConfigurationError
 from checks.base import AnyCheck, CheckOptions, Level

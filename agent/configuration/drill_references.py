@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 
 from agent.configuration.document import Document, Path, Problem
 from agent.configuration.drills import DrillClient, Drills
+from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration, Group
-from agent.configuration.wording import did_you_mean
 from agent.decision.group import Durability
 
 _REDIS_KEYS = ("host", "port", "user", "password_file", "tls")

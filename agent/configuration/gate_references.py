@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from agent.configuration.document import Document, Path, Problem
+from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gates import MAX_COMPONENTS, Alternative, Choice, Condition
 from agent.configuration.model import Configuration
-from agent.configuration.wording import did_you_mean
 from agent.policies.gates import Component, GateSpec, Requirement
 
 

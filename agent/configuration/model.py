@@ -28,10 +28,10 @@ from agent.configuration.address import host_and_port
 from agent.configuration.backups import Backups
 from agent.configuration.document import Tree
 from agent.configuration.drills import Drills, Objectives
-from agent.configuration.follower_kinds import Dns, with_kinds
 from agent.configuration.gates import Gate, Ha
 from agent.configuration.notifications import Channel
 from agent.configuration.remediations import Alerts, Remediation
+from agent.configuration.routing_kinds import Dns, with_kinds
 from agent.configuration.section import MASKED_SECRET, Name, Secret, Section
 from agent.configuration.traffic import Split
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby

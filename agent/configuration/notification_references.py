@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
 from agent.configuration.document import Path, Problem
+from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration
 from agent.configuration.notifications import EVENTS, Channel, Webhook
-from agent.configuration.wording import did_you_mean
 
 MIN_HEARTBEAT_INTERVAL_S = 1.0
 EVENT_ONLY_KEYS = ("urls_file", "events", "after", "repeat", "at_most")

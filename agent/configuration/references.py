@@ -15,7 +15,7 @@ from agent.configuration.check_kinds import validate_options
 from agent.configuration.document import Document, Path, Problem
 from agent.configuration.drill_references import validate_drills
 from agent.configuration.engine_section import merged_section
-from agent.configuration.followers import validate_routing
+from agent.configuration.error_messages import did_you_mean, planned_value_message
 from agent.configuration.gate_references import validate_gates
 from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason, has_sites
 from agent.configuration.instances import INSTANCES, Instance
@@ -23,8 +23,8 @@ from agent.configuration.model import Configuration, ConsulConnection, Group, No
 from agent.configuration.notification_references import validate_notifications
 from agent.configuration.remediation_references import validate_remediations
 from agent.configuration.remote_fence import validate_remote_fences
+from agent.configuration.routing import validate_routing
 from agent.configuration.traffic_references import traffic_problems
-from agent.configuration.wording import did_you_mean, planned_value_message
 from agent.decision.group import Durability, FenceLayer
 from agent.toolkit.units import format_duration
 from checks.loading import is_plugin

@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.document import Document, Problem
 from agent.configuration.document import Path as Place
+from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration, Node
 from agent.configuration.remediations import AGENT, ALL, LABEL, Remediation, RunBudget, Step
-from agent.configuration.wording import did_you_mean
 from agent.policies.matchers import parse_matcher
 from agent.policies.remediation import TARGET_NODE, Budget, Limits, Mode, RemediationSpec
-from agent.policies.remediation_turn import StepKind
+from agent.policies.step_assignment import StepKind
 
 
 def limits_of(configuration: Configuration) -> Limits:

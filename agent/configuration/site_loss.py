@@ -10,9 +10,9 @@ from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.engine_section import instance_of
 from agent.configuration.group_spec import consul_sites, group_spec_of
 from agent.configuration.model import Configuration
+from agent.decision.election.quorum import votes_needed
 from agent.decision.group import Durability, GroupSpec, SyncStandby
-from agent.decision.quorum import votes_needed
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 SEE_DOCS = "See docs/regions.md"
 

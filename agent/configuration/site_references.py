@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator
 
 from agent.configuration.document import Document, Path, Problem
+from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gate_references import check_of, needs_in
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration, Consul, Group
-from agent.configuration.wording import did_you_mean
 from agent.decision.lease import Terms
 from agent.toolkit.units import format_duration
 

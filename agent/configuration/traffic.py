@@ -10,8 +10,8 @@ from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, Wi
 
 from actions.loading import Package, known_kinds
 from agent.configuration.drills import Url
-from agent.configuration.follower_kinds import with_kinds
 from agent.configuration.gates import Condition
+from agent.configuration.routing_kinds import with_kinds
 from agent.configuration.section import Name, Section
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrZero
 from agent.toolkit.tls_options import TlsOptions

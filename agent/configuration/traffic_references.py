@@ -7,11 +7,11 @@ from collections.abc import Iterator
 
 from actions.loading import Package, known_kinds
 from agent.configuration.document import Document, Path, Problem
+from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gate_references import check_of, condition_problems, needs_in
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.traffic import Split
-from agent.configuration.wording import did_you_mean
 from agent.toolkit.units import format_duration
 from checks.base import Level
 from checks.loading import is_plugin

@@ -1,7 +1,7 @@
 """Validates a tree of values against a model. Returns every error with its path, and the part of the model that is valid. Pure.
 
 Validation uses pydantic's strict JSON mode, which coerces nothing. A rejected value is retried in the expected spelling if its meaning is
-unambiguous (spelling.py).
+unambiguous (coercion.py).
 
 Invalid parts are removed (`removed` lists them) until the rest is valid, so that references can be checked even in a file with errors.
 """
@@ -17,9 +17,9 @@ from typing import Generic, TypeVar
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
+from agent.configuration.coercion import Coerced, coerce, coerce_discriminator
 from agent.configuration.document import Path, Problem, SourceLocation, Tree
-from agent.configuration.spelling import Coerced, coerce, coerce_discriminator
-from agent.configuration.wording import closest_key, error_message, known_keys
+from agent.configuration.error_messages import closest_key, error_message, known_keys
 
 ModelT = TypeVar("ModelT", bound=BaseModel)
 

@@ -9,7 +9,7 @@ from agent.coordination.intents import MAX_TEXT_LENGTH
 from agent.coordination.values import decode, encode
 from agent.decision.command import IntentOutcome
 from agent.decision.lease import order_key
-from agent.decision.order import Order, slot_of
+from agent.decision.operator.order import Order, slot_of
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.errors import CoordinationRefused
 

@@ -16,7 +16,7 @@ from agent.coordination.coordinator import Snapshot
 from agent.coordination.intents import decode_intent
 from agent.coordination.values import ConsentValue, MemberValue, VipValue, VoteValue, decode, decode_lease
 from agent.decision.lease import LeaseRecord, ObservedLease, Receipt, group_prefix, lease_key, observe
-from agent.decision.order import OpenOrder, Order
+from agent.decision.operator.order import OpenOrder, Order
 from agent.decision.transaction import Entry
 from agent.decision.view import BootstrapConfirmation, Intent, LeaseView, MemberView, ReceiptView, VipView, VoteView
 from agent.toolkit.instant import Instant, observer_elapsed_s

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from agent.decision.transaction import Transaction, Verb
 from agent.toolkit.errors import CoordinationRefused
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 MAX_OPERATIONS = 64
 MAX_VALUES_BYTES = 256 * 1024

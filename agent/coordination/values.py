@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import ClassVar, TypeVar, cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
-from agent.decision.order import Divergence, NodeEpochState
+from agent.decision.operator.order import Divergence, NodeEpochState
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import Branch, EndpointView, Inventory, PrimarySighting, RebuildProgress, ServiceState, Storage
 from agent.toolkit.codec import CodecError, dumps, loads

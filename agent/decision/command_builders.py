@@ -30,14 +30,14 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.context import Context
-from agent.decision.divergence import may_have_extra_writes
+from agent.decision.election.succession import initial_sync_names
+from agent.decision.election.votes import local_vote
 from agent.decision.engine_contract import RejoinStep
-from agent.decision.intents import next_finished_intent
 from agent.decision.lease import RESERVED_LSN, CountedVote, LeaseRecord, Position, Promotion
-from agent.decision.succession import initial_sync_names
+from agent.decision.operator.intents import next_finished_intent
+from agent.decision.replication.divergence import may_have_extra_writes
+from agent.decision.routing.vips import pending_role_change
 from agent.decision.view import ServiceState
-from agent.decision.vips import pending_role_change
-from agent.decision.votes import local_vote
 from agent.decision.wording import service_name
 from agent.toolkit.instant import holder_elapsed_s
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 
 from agent.decision import records, safeguards, sites
-from agent.decision.candidate import ObjectionKind
 from agent.decision.command import (
     BootstrapGroup,
     Command,
@@ -27,18 +26,19 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.context import BACKOFF_S, Context
-from agent.decision.divergence import keeps_failing_to_start
-from agent.decision.engine_contract import RejoinStep
-from agent.decision.group import FenceLayer
-from agent.decision.quorum import is_fresh
-from agent.decision.situation import Situation
-from agent.decision.succession import (
+from agent.decision.election.candidate import ObjectionKind
+from agent.decision.election.quorum import is_fresh
+from agent.decision.election.succession import (
     can_adopt_running_primary,
     is_best_for_bootstrap,
     is_ruled_out_for_bootstrap,
     is_takeover_due,
     unreachable_members,
 )
+from agent.decision.engine_contract import RejoinStep
+from agent.decision.group import FenceLayer
+from agent.decision.replication.divergence import keeps_failing_to_start
+from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
 from agent.toolkit.instant import has_passed, holder_elapsed_s, observer_elapsed_s
 

@@ -6,18 +6,20 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, cast
 
-from agent.decision import acknowledged, candidate, cooldown, divergence, durability, failsafe, quorum, sites, veto
-from agent.decision.candidate import Ranking
+from agent.decision import failsafe, sites
 from agent.decision.command import Command, FenceService, PromoteService, Resource
-from agent.decision.cooldown import Cooldown
-from agent.decision.durability import SyncPlan, SyncWait
+from agent.decision.election import candidate, cooldown, quorum, veto
+from agent.decision.election.candidate import Ranking
+from agent.decision.election.cooldown import Cooldown
+from agent.decision.election.veto import Veto
 from agent.decision.engine_contract import Engine, Loss, RejoinStep
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, HeldLease, LeaseRecord, LeaseState, Override, is_expired, is_same_boot
 from agent.decision.memory import Memory
 from agent.decision.once import once
-from agent.decision.order import Divergence, OpenOrder
-from agent.decision.veto import Veto
+from agent.decision.operator.order import Divergence, OpenOrder
+from agent.decision.replication import acknowledged, divergence, durability
+from agent.decision.replication.durability import SyncPlan, SyncWait
 from agent.decision.view import Intent, IntentKind, MemberView, ServiceState, View
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
 

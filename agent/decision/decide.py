@@ -9,15 +9,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from agent.decision import explain, rules, safeguards, sites, stale_clients, timers
+from agent.decision import forecast, rules, safeguards, sites, timers
 from agent.decision.command import Command, Resource
 from agent.decision.context import Context
 from agent.decision.diagnosis import diagnose
-from agent.decision.durability import UNRESPONSIVE_STATES, SyncWait, unresponsive_since
 from agent.decision.engine_contract import Engine
-from agent.decision.explain import FailoverForecast
+from agent.decision.forecast import FailoverForecast
 from agent.decision.memory import Memory
 from agent.decision.once import once
+from agent.decision.replication.durability import UNRESPONSIVE_STATES, SyncWait, unresponsive_since
+from agent.decision.routing import stale_clients
 from agent.decision.rules import Rule
 from agent.decision.situation import Situation
 from agent.decision.view import ServiceState, View
@@ -44,7 +45,7 @@ class Decision:
     @once
     def forecast(self) -> FailoverForecast:
         """Return what a failover would do now. It is computed on demand, because most decisions are never reported."""
-        return explain.failover_forecast(self.context)
+        return forecast.failover_forecast(self.context)
 
     @property
     def reason(self) -> str:

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from agent.decision import conditions
 from agent.decision.command import StopService
 from agent.decision.context import Context
+from agent.decision.election.succession import can_adopt_running_primary, unreachable_members
 from agent.decision.engine_contract import RejoinStep
 from agent.decision.safeguards import switchover_target
 from agent.decision.situation import Situation
-from agent.decision.succession import can_adopt_running_primary, unreachable_members
 from agent.decision.view import ServiceState
 from agent.toolkit.instant import observer_elapsed_s
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import acknowledged, candidate, cooldown, quorum
 from agent.decision.command import BootstrapGroup, PromoteService, RenewLease, SetSyncNames, UnsealService, VacateLease
 from agent.decision.context import Context
+from agent.decision.election import candidate, cooldown, quorum
+from agent.decision.election.quorum import is_fresh
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Debt, LeaseRecord, LeaseState, Position, Promotion
-from agent.decision.quorum import is_fresh
+from agent.decision.replication import acknowledged
 from agent.decision.safeguards import must_yield_to_votes, reserved_timeline, resume_refusal, should_pause, switchover_target
 from agent.decision.view import IntentKind, ServiceState
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decision import command_builders, conditions, order_rules, safeguards, shutdown, signposts, sites, stale_clients, vips
+from agent.decision import command_builders, conditions, safeguards, shutdown, sites
 from agent.decision.command import (
     AssignVips,
     CastVote,
@@ -26,8 +26,10 @@ from agent.decision.command import (
     UnsealService,
 )
 from agent.decision.context import Context
-from agent.decision.intents import next_finished_intent
-from agent.decision.votes import should_vote_down, should_withdraw_vote
+from agent.decision.election.votes import should_vote_down, should_withdraw_vote
+from agent.decision.operator import order_rules
+from agent.decision.operator.intents import next_finished_intent
+from agent.decision.routing import endpoints, stale_clients, vips
 
 
 @dataclass(frozen=True, slots=True)
@@ -478,13 +480,13 @@ TABLE: tuple[Rule, ...] = (
     _endpoints(
         "signposts-rest",
         "This node is no longer the primary. Stop maintaining DNS records and proxies; the next leader updates them.",
-        signposts.must_stop_pointing,
+        endpoints.must_stop_pointing,
         lambda ctx: (StopPointingEndpoints(conditions.current_epoch(ctx)),),
     ),
     _endpoints(
         "signposts-point",
         "This node holds a valid lease and its service accepts writes. Point DNS records and proxies at it, and keep them there.",
-        signposts.must_point,
+        endpoints.must_point,
         lambda ctx: (PointEndpoints(conditions.current_epoch(ctx)),),
     ),
     # -------- hooks

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import cast
 
-from agent.decision.candidate import has_replay_backlog
 from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
+from agent.decision.election.candidate import has_replay_backlog
+from agent.decision.election.quorum import is_fresh
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import CAUSE_KILLED, LeaseState
-from agent.decision.quorum import is_fresh
 from agent.decision.view import IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
 

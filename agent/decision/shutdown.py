@@ -7,11 +7,12 @@ the shutdown, the node takes no lease and starts nothing.
 
 from __future__ import annotations
 
-from agent.decision import conditions, safeguards, vips
-from agent.decision.candidate import exclusion_by_settings, has_replay_backlog
+from agent.decision import conditions, safeguards
 from agent.decision.command import Resource, StopService, TakeLease
 from agent.decision.context import Context
-from agent.decision.quorum import is_fresh
+from agent.decision.election.candidate import exclusion_by_settings, has_replay_backlog
+from agent.decision.election.quorum import is_fresh
+from agent.decision.routing import vips
 from agent.decision.view import ServiceState
 from agent.toolkit.instant import Instant, observer_elapsed_s
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from agent.decision.election.quorum import FRESH_PERIODS, has_heartbeat_since, is_fresh
 from agent.decision.group import GroupSpec
-from agent.decision.order import ASSUME_DOWN_AFTER_S, OpenOrder, OrderKind, OrderRequest
-from agent.decision.quorum import FRESH_PERIODS, has_heartbeat_since, is_fresh
+from agent.decision.operator.order import ASSUME_DOWN_AFTER_S, OpenOrder, OrderKind, OrderRequest
 from agent.decision.view import CoordinationView, MemberView, ServiceState, StandbySite, View
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 

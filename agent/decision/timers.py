@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from math import ceil
 
-from agent.decision.candidate import POSITION_WAIT_S
 from agent.decision.command import FenceRemotely, FenceService
 from agent.decision.conditions import (
     FOLLOW_RETRY_S,
@@ -20,16 +19,17 @@ from agent.decision.conditions import (
     REQUEST_PROMISES_AFTER_PERIODS,
 )
 from agent.decision.context import BACKOFF_S, INTENT_TIMEOUT_S, REPLAY_WAIT_S, UNREACHABLE_AFTER_PERIODS, Context
-from agent.decision.cooldown import WINDOW_S, cooldown_end
+from agent.decision.election.candidate import POSITION_WAIT_S
+from agent.decision.election.cooldown import WINDOW_S, cooldown_end
+from agent.decision.election.quorum import FRESH_PERIODS
+from agent.decision.election.succession import takeover_due_at
 from agent.decision.failsafe import binding_period_s
-from agent.decision.order import ABANDON_AFTER_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S
-from agent.decision.quorum import FRESH_PERIODS
+from agent.decision.operator.order import ABANDON_AFTER_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S
+from agent.decision.routing.stale_clients import converged_after_s
+from agent.decision.routing.vips import CONFLICT_RETRY_S, PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.decision.safeguards import min_promotion_time_s
 from agent.decision.shutdown import CANDIDATE_WAIT_S, SYNC_SET_WAIT_S
 from agent.decision.sites import evidence_lifetime_s
-from agent.decision.stale_clients import converged_after_s
-from agent.decision.succession import takeover_due_at
-from agent.decision.vips import CONFLICT_RETRY_S, PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.toolkit.instant import NANOSECONDS, Instant
 
 MAX_SLEEP_NS = NANOSECONDS

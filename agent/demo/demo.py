@@ -24,7 +24,7 @@ from agent.demo.throwaway_postgres import find_bin_dir, pypi_bin_dir, usable_bin
 from agent.demo.timeline import Step, StepEvent, Timeline, follow_events
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
-from agent.toolkit.words import without_controls
+from agent.toolkit.text import without_controls
 
 READY_TIMEOUT_S = 120.0
 WARM_UP_S = 2.0

@@ -16,7 +16,7 @@ from agent.decision.failsafe import Promise, PromiseReply, PromiseRequest, Voter
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import GroupState
+from agent.group.disk.state_directory import GroupState
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.site_reading import SiteReading
 from agent.toolkit.clock import Clock

@@ -14,7 +14,7 @@ from agent.decision.context import BACKOFF_MAX_S
 from agent.decision.view import ServiceState, ServiceView
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.secrets import hide_secrets
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 MAX_LENGTH = 300
 FAILURE_RETENTION_S = BACKOFF_MAX_S + 5.0

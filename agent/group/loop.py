@@ -16,14 +16,15 @@ import structlog
 
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.values import heartbeat_operation
-from agent.decision import order_rules, shutdown
+from agent.decision import shutdown
 from agent.decision.command import CommandResult, FenceService, RejoinService, RenewLease, StartService
 from agent.decision.decide import Decision
+from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.failsafe import guaranteed_fields, restored_attempts, restored_lease
 from agent.decision.group import GroupSpec
 from agent.decision.lease import HeldLease, LeaseState, group_prefix
 from agent.decision.memory import Memory
-from agent.decision.quorum import FRESH_PERIODS
+from agent.decision.operator import order_rules
 from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
 from agent.engines.contract import LeaderProbe, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
@@ -33,10 +34,10 @@ from agent.group.commands.executor import Executor
 from agent.group.commands.failsafe import announce_recovery
 from agent.group.commands.lease import arm_fences
 from agent.group.commands.orders import adopt_recovered_store
+from agent.group.context import ExecutorContext
 from agent.group.failsafe_voter import clear_lost_mark_if_safe, save_settled_vote
+from agent.group.fence_state import armed_fences, should_release_watchdog
 from agent.group.last_error import after_command
-from agent.group.standing_fences import armed_fences, should_release_watchdog
-from agent.group.tools import ExecutorContext
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s, remaining_s

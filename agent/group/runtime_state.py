@@ -15,17 +15,17 @@ from agent.coordination.reading import EMPTY_READING, GroupReading, ObservedTime
 from agent.coordination.values import MemberValue
 from agent.decision import failsafe
 from agent.decision.command import Command, IntentOutcome, RunHooks
-from agent.decision.durability import SyncWait, with_signs_of_life, write_refusal
+from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
+from agent.decision.election.veto import primaries_to_watch
 from agent.decision.failsafe import Promise, PromiseRequest
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, Position, reconcile
-from agent.decision.order import Divergence, NodeEpochState, OpenOrder
-from agent.decision.quorum import FRESH_PERIODS, is_fresh
+from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder
+from agent.decision.replication.durability import SyncWait, with_signs_of_life, write_refusal
 from agent.decision.settings import for_heartbeat
 from agent.decision.sites import is_move
 from agent.decision.transaction import Operation
-from agent.decision.veto import primaries_to_watch
 from agent.decision.view import (
     CoordinationView,
     EndpointView,
@@ -44,7 +44,7 @@ from agent.decision.view import (
 )
 from agent.engines.rules import ENGINES
 from agent.group.changes import has_changes, urgent_heartbeat_fields
-from agent.group.disk.state_folder import SentVote
+from agent.group.disk.state_directory import SentVote
 from agent.group.last_error import Failure, after_poll, last_error
 from agent.group.site_reading import SiteReading
 from agent.toolkit.errors import CoordinationRefused

@@ -10,7 +10,7 @@ from agent.coordination.coordinator import Committed
 from agent.coordination.values import heartbeat_operation
 from agent.decision import sites
 from agent.decision.lease import group_prefix
-from agent.group.tools import ExecutorContext
+from agent.group.context import ExecutorContext
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.files import StorageError
 from agent.toolkit.repeated_warning import RepeatedWarning

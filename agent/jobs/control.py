@@ -27,7 +27,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.job_status import JobList, JobOutcome, JobPlanStatus, JobRequest, JobStatus
 from agent.toolkit.codec import to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 PLAN_TIMEOUT_S = 6.0
 WRITE_ATTEMPTS = 8

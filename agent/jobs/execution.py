@@ -26,8 +26,8 @@ from agent.reporting.status import format_elapsed
 from agent.toolkit.codec import CodecError, from_json, to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
+from agent.toolkit.text import clean
 from agent.toolkit.waiting import wait_for_event
-from agent.toolkit.words import clean
 
 log = structlog.get_logger()
 

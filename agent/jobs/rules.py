@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from agent.jobs.record import Job, Placement, Runner, Step, Summary
 from agent.reporting.job_status import JobEvent, JobOutcome
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 HEARTBEAT_INTERVAL_S = 2.0
 """Interval at which a runner rewrites the record."""

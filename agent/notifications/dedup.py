@@ -16,8 +16,8 @@ from typing import ClassVar
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
 from agent.decision.transaction import Operation, Verb
+from agent.notifications.conditions import AlertCondition
 from agent.notifications.notices import Message, Notice, Stage
-from agent.notifications.troubles import AlertCondition
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 KEY_PREFIX = "_notify/"

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from agent.configuration.notifications import Channel
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.decision.event_kind import ConditionKind, EventKind
+from agent.notifications.conditions import AlertCondition, event_notice, is_wanted
 from agent.notifications.dedup import (
     KEY_PREFIX,
     ChannelTiming,
@@ -28,7 +29,6 @@ from agent.notifications.dedup import (
 )
 from agent.notifications.notices import build_message
 from agent.notifications.outbox import Outbox
-from agent.notifications.troubles import AlertCondition, event_notice, is_wanted
 from agent.reporting.events import Event
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError

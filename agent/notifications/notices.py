@@ -14,7 +14,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from agent.reporting.status import Level, format_elapsed
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 VERSION = 1
 MAX_NOTICES = 20

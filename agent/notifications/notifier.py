@@ -18,12 +18,12 @@ from agent.configuration.model import Configuration
 from agent.configuration.notifications import Channel
 from agent.coordination.coordinator import Coordinator
 from agent.monitoring.gates import GateKeeper
+from agent.notifications.conditions import alert_conditions, channel_condition
 from agent.notifications.dedup import KEY_PREFIX, RateLimit, VersionedLog, parse_logs
 from agent.notifications.dispatcher import ChannelDispatcher
 from agent.notifications.notices import VERSION, escape_for_chat, format_timestamp
 from agent.notifications.outbox import Outbox
 from agent.notifications.transports import WEBHOOK_TIMEOUT_S, WebhookTransport, build_transport
-from agent.notifications.troubles import alert_conditions, channel_condition
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, StatusDocument, Verdict

@@ -24,7 +24,7 @@ from agent.configuration.notifications import Channel, Webhook
 from agent.notifications.notices import Message, text_of, title_of, webhook_body
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.linux import memory_file
-from agent.toolkit.words import as_suffix
+from agent.toolkit.text import as_suffix
 
 WEBHOOK_TIMEOUT_S = 10.0
 APPRISE_TIMEOUT_S = 60.0

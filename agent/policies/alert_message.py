@@ -9,7 +9,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from agent.toolkit.words import clean, size_text
+from agent.toolkit.text import clean, size_text
 
 MAX_BYTES = 1 << 20
 """The size limit of one payload, which is enough for about 1,600 alerts."""

@@ -12,7 +12,7 @@ from enum import StrEnum
 
 from agent.policies.matchers import Matcher
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.words import as_suffix
+from agent.toolkit.text import as_suffix
 
 TARGET_NODE = 0
 """As a value in `confirm`: the target node itself must find the check unhealthy."""

@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 from actions.base import ActionError
 from agent.configuration.remediations import Alerts
 from agent.policies.matchers import Matcher
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 TIMEOUT_S = 3.0
 """For all queries to one Alertmanager."""

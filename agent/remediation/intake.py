@@ -21,7 +21,7 @@ from agent.coordination.coordinator import Committed, Coordinator
 from agent.coordination.remediation_runs import KEY_PREFIX, StoredRun, parse_runs, run_to_open, write_operation
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation
-from agent.policies.alert_calls import MatchedAlerts, alert_name, match_alerts
+from agent.policies.alert_matching import MatchedAlerts, alert_name, match_alerts
 from agent.policies.alert_message import TRUNCATED, AlertMessage
 from agent.policies.remediation import RemediationSpec
 from agent.reporting.events import EventLog

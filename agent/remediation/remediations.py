@@ -17,7 +17,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.group.loop import GroupLoop
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
-from agent.policies.alert_calls import MatchedAlerts
+from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.alert_message import AlertMessage
 from agent.remediation.intake import AlertIntake
 from agent.reporting.events import EventLog

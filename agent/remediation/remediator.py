@@ -36,9 +36,9 @@ from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
-from agent.policies.alert_calls import MatchedAlerts
+from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.remediation import Evidence, Limits, Mode, PastRun, RemediationInput, RemediationSpec, Run, Verdict, evaluate
-from agent.policies.remediation_turn import StepAssignment, assign_step
+from agent.policies.step_assignment import StepAssignment, assign_step
 from agent.remediation.alertmanagers import fetch_open_alerts
 from agent.remediation.intake import match_alerts_cooperatively
 from agent.remediation.steps import execute_step

@@ -20,7 +20,7 @@ from agent.reporting.status import (
     urgency,
 )
 from agent.reporting.traffic_verdict import traffic_verdict
-from agent.toolkit.words import pluralise
+from agent.toolkit.text import pluralise
 from checks.base import Status
 
 MAX_NODES_NAMED = 5

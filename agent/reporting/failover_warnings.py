@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from agent.decision.candidate import exclusion_by_settings, has_replay_backlog
-from agent.decision.quorum import is_fresh
+from agent.decision.election.candidate import exclusion_by_settings, has_replay_backlog
+from agent.decision.election.quorum import is_fresh
 from agent.decision.view import Inventory, View
 from agent.reporting.access_warnings import access_warnings
 from agent.toolkit.instant import Instant
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 MAX_LINES = 5
 

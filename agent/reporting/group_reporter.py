@@ -14,7 +14,6 @@ from actions.base import ActionTimeout, ActionTooLate
 from actions.endpoint import EndpointEvent, EndpointEventKind
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.history import HistoryEntry, HistoryReason, append, append_predecessor_steps
-from agent.decision.acknowledged import lost_bytes
 from agent.decision.command import (
     BootstrapGroup,
     CastVote,
@@ -39,12 +38,13 @@ from agent.decision.command import (
 )
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
 from agent.decision.decide import Decision
-from agent.decision.durability import SyncWait
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import TimedMark
 from agent.decision.lease import CAUSE_KILLED, Acknowledged, LeaseRecord
-from agent.decision.order import Order, OrderKind
+from agent.decision.operator.order import Order, OrderKind
+from agent.decision.replication.acknowledged import lost_bytes
+from agent.decision.replication.durability import SyncWait
 from agent.decision.rules import CRASH_CAUSES
 from agent.decision.safeguards import CAUSE_CRASHED
 from agent.decision.situation import Situation
@@ -54,7 +54,7 @@ from agent.reporting.failover_timeline import FailoverTimeline
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
 from agent.reporting.state_report import is_routine, state_report
-from agent.reporting.writes import WriteAvailability
+from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.decision.candidate import shared_settings_mismatch
-from agent.decision.durability import SyncWait
-from agent.decision.explain import Reason
+from agent.decision.election.candidate import shared_settings_mismatch
+from agent.decision.election.quorum import counted_votes, is_fresh
 from agent.decision.failsafe import is_in_force, promise_count
+from agent.decision.forecast import Reason
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
-from agent.decision.quorum import counted_votes, is_fresh
+from agent.decision.replication.durability import SyncWait
 from agent.decision.sites import has_recent_read, is_standby_site_reachable, with_all_heartbeats
 from agent.decision.view import EndpointView, MemberView, ServiceState, View, VipState, VipView
 from agent.decision.wording import state_text
@@ -30,7 +30,7 @@ from agent.reporting.status import (
     VoteStatus,
 )
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
-from agent.toolkit.words import format_lsn
+from agent.toolkit.text import format_lsn
 
 
 def position_text(position: Position) -> str:

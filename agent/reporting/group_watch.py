@@ -5,17 +5,17 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from agent.decision.durability import SyncWait
+from agent.decision.election.quorum import is_fresh
 from agent.decision.high_water_mark import TimedMark
 from agent.decision.lease import LeaseRecord, LeaseState
-from agent.decision.order_advice import Advice
-from agent.decision.quorum import is_fresh
+from agent.decision.operator.order_advice import Advice
+from agent.decision.replication.durability import SyncWait
 from agent.decision.view import RefusalCause, View
 from agent.reporting.group_status import view_for_display
 from agent.reporting.lag import LagWatch
 from agent.reporting.status import GroupStatus, MemberStatus, Role, WritesStatus
 from agent.reporting.verdict import with_verdict
-from agent.reporting.writes import WriteAvailability, WriteObservation, next_availability, observe_writes
+from agent.reporting.write_availability import WriteAvailability, WriteObservation, next_availability, observe_writes
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 if TYPE_CHECKING:

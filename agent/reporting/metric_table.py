@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import permutations
 
-from agent.decision.explain import Blocker
+from agent.decision.forecast import Blocker
 from agent.decision.group import FenceLayer
 from agent.decision.situation import SentinelSituation, Situation
 from agent.decision.view import CircuitState, EndpointView, RefusalCause

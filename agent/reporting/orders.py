@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agent.decision.order import DataLoss, Order, OrderRequest
-from agent.decision.order_advice import Advice
-from agent.decision.order_plan import OrderPlan
+from agent.decision.operator.order import DataLoss, Order, OrderRequest
+from agent.decision.operator.order_advice import Advice
+from agent.decision.operator.order_plan import OrderPlan
 from agent.decision.view import RebuildProgress
 from agent.reporting.status import OrderStatus, Step
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 
 @dataclass(frozen=True, slots=True)

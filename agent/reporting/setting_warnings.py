@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.decision.quorum import is_fresh
+from agent.decision.election.quorum import is_fresh
 from agent.decision.settings import DIGEST_PREFIX
 from agent.decision.view import Inventory, View
 from agent.toolkit.instant import Instant

@@ -6,7 +6,7 @@ It is imported only for a group that has `sites`.
 from __future__ import annotations
 
 from agent.decision import sites
-from agent.decision.quorum import is_fresh
+from agent.decision.election.quorum import is_fresh
 from agent.decision.view import ServiceState, View
 from agent.reporting.group_status import lag_bytes, leadership
 from agent.reporting.lag import LagWatch

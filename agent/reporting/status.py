@@ -16,7 +16,7 @@ from typing import Annotated
 from pydantic import BeforeValidator, TypeAdapter, ValidationError
 
 from agent.decision.group import FenceLayer
-from agent.decision.order import DataLoss, Divergence
+from agent.decision.operator.order import DataLoss, Divergence
 from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
 from agent.reporting import older_agents
 from agent.reporting.backup_status import BackupStatus

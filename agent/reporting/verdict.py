@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
-from agent.decision.explain import Blocker
-from agent.decision.order import OrderKind
-from agent.decision.order_advice import Advice
+from agent.decision.forecast import Blocker
+from agent.decision.operator.order import OrderKind
+from agent.decision.operator.order_advice import Advice
 from agent.decision.situation import Situation
 from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name

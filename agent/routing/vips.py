@@ -1,4 +1,4 @@
-"""Manages a group's VIPs and their routes on this node. decision/vips.py decides when they change.
+"""Manages a group's VIPs and their routes on this node. decision/routing/vips.py decides when they change.
 
 Each is a VipDriver (for a VIP, actions/vip/address.py). `Vips` checks, probes, assigns, renews and removes them, tracks their state, and
 repeats the announcements. The lease guard permits each change, and an address's lifetime is the remaining lease time. One lock keeps a
@@ -17,8 +17,8 @@ from typing import Protocol
 import structlog
 
 from actions.base import ActionError, ActionTooLate, Guard, Lifetime
+from agent.decision.routing.vips import PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.decision.view import VipView
-from agent.decision.vips import PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import observer_elapsed_s
 

@@ -10,13 +10,13 @@ from typing import Any
 
 from agent.configuration.document import UnreadableDocument, read_document
 from agent.configuration.loader import format_problems, read_text
-from agent.setup import catalogue, defaults, here, neighbours, sources
+from agent.setup import catalogue, defaults, detect_postgres, neighbours, sources
+from agent.setup.detect_redis import RunningRedis, read_redis, running_redis
 from agent.setup.draft import PER_MEMBER_KEYS, Draft, as_list, subsections
-from agent.setup.reading import SECRETS_DIR, WILDCARDS, Keys, Remark, ThisHost, Value, host_and_port, to_name
-from agent.setup.redis_here import RunningRedis, read_redis, running_redis
+from agent.setup.import_result import SECRETS_DIR, WILDCARDS, Keys, Remark, ThisHost, Value, host_and_port, to_name
 from agent.toolkit.errors import ConfigurationError, UsageError
 
-Server = here.RunningPostgres | RunningRedis
+Server = detect_postgres.RunningPostgres | RunningRedis
 _GROUP: Keys = {"members": {"*": {}}, "postgres": {login: {} for login in defaults.LOGINS}, "redis": {}, "sentinel": {}, "service": {}}
 ANSWER_SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
 """The sections of the answers that this module extends, and that must therefore be mappings. The rest is validated with the file."""
@@ -60,14 +60,14 @@ def discover(options: InitOptions) -> tuple[Draft, Server | None]:
         if isinstance(server, RunningRedis):
             draft.merge(read_redis(server, host.name, host.address), "the running Redis")
         else:
-            draft.merge(here.read_postgres(server, host.name, host.address), "the running Postgres")
+            draft.merge(detect_postgres.read_postgres(server, host.name, host.address), "the running Postgres")
         if options.port is None and options.data_dir is None:
             neighbours.add_neighbours(draft, host.name, server.port)
         return draft, server
     data_dirs = [options.data_dir] if options.data_dir else _find_values(described, "data_dir")
     real_data_dirs = {Path(os.path.realpath(str(data_dir))) for data_dir in data_dirs}
     local_server = (
-        next((running for running in here.running_postgres() if running.data_dir in real_data_dirs), None)
+        next((running for running in detect_postgres.running_postgres() if running.data_dir in real_data_dirs), None)
         if "postgres" in engines
         else None
     )
@@ -79,13 +79,15 @@ def discover(options: InitOptions) -> tuple[Draft, Server | None]:
 
 def _select_server(options: InitOptions) -> Server:
     """Return the local server to configure. Postgres has precedence over Redis, and a Sentinel over the servers that it monitors."""
-    postgres = [server for server in here.running_postgres() if options.data_dir is None or server.data_dir == options.data_dir.resolve()]
+    postgres = [
+        server for server in detect_postgres.running_postgres() if options.data_dir is None or server.data_dir == options.data_dir.resolve()
+    ]
     redis = running_redis() if options.data_dir is None else ()
     kinds: tuple[Sequence[Server], ...] = (postgres, [server for server in redis if server.is_sentinel], redis)
     for kind in kinds:
         servers = [server for server in kind if options.port in (None, server.port)]
         if len(servers) > 1:
-            raise here.ServerUnavailable(
+            raise detect_postgres.ServerUnavailable(
                 "several servers are running on this host (ports "
                 f"{', '.join(str(server.port) for server in servers)}); select one with --port"
             )
@@ -93,10 +95,10 @@ def _select_server(options: InitOptions) -> Server:
             return servers[0]
     criteria = (f" in {options.data_dir}" if options.data_dir else "") + (f" on port {options.port}" if options.port else "")
     advice = "Start the primary, run this command as root, or describe the setup with --from or --answers"
-    raise here.ServerUnavailable(f"found no running Postgres, Redis or Sentinel{criteria} that this user can inspect. {advice}")
+    raise detect_postgres.ServerUnavailable(f"found no running Postgres, Redis or Sentinel{criteria} that this user can inspect. {advice}")
 
 
-def _add_server(draft: Draft, server: here.RunningPostgres) -> None:
+def _add_server(draft: Draft, server: detect_postgres.RunningPostgres) -> None:
     """Add what the files omit and the running server knows: its paths, and whether it replicates synchronously."""
     for name, group in list(draft.groups().items()):
         if group["engine"] != "postgres":
@@ -108,9 +110,9 @@ def _add_server(draft: Draft, server: here.RunningPostgres) -> None:
             if Path(os.path.realpath(str(member.get("data_dir") or section.get("data_dir") or server.data_dir))) == server.data_dir
         ]
         try:
-            paths = here.server_paths(server)
-            replication = here.read_replication(server, name)
-        except here.ServerUnavailable as error:
+            paths = detect_postgres.server_paths(server)
+            replication = detect_postgres.read_replication(server, name)
+        except detect_postgres.ServerUnavailable as error:
             draft.remarks.append(
                 (name, Remark("config_file and socket_dir", f"check these values, which could not be detected because {error}"))
             )

@@ -13,8 +13,8 @@ from pathlib import Path
 from psycopg.conninfo import make_conninfo
 
 from agent.setup.draft import DEFAULT_PORTS, Draft, as_list, subsections
+from agent.setup.import_result import MAX_NAME_LENGTH, Keys, Remark, Value, host_and_port, to_name
 from agent.setup.postgres_safety import TLS_FILES
-from agent.setup.reading import MAX_NAME_LENGTH, Keys, Remark, Value, host_and_port, to_name
 from agent.setup.sentinel import SENTINEL_PORT
 
 ALIVE: Keys = {"level": "liveness", "every": "1s", "fall": 1}

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from ipaddress import ip_address
 
 from agent.setup.draft import subsections
-from agent.setup.reading import Keys
+from agent.setup.import_result import Keys
 from agent.toolkit.errors import UsageError
 
 MAX_SERVERS = 5

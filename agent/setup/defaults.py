@@ -7,7 +7,7 @@ from itertools import count
 from pathlib import Path
 
 from agent.setup.draft import Draft
-from agent.setup.reading import SECRETS_DIR, Keys, Remark, with_port
+from agent.setup.import_result import SECRETS_DIR, Keys, Remark, with_port
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.secrets import read_secret
 

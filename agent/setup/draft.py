@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from agent.setup.reading import ImportResult, Keys, Remark, Value
+from agent.setup.import_result import ImportResult, Keys, Remark, Value
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 KeyPath = tuple[str, ...]
 

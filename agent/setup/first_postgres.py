@@ -24,8 +24,8 @@ from agent.coordination.values import ConsentValue, decode
 from agent.decision.lease import bootstrap_key, group_prefix, lease_key
 from agent.decision.transaction import Entry
 from agent.engines.instances import login_of
-from agent.engines.postgres.configured import instance_and_upstreams
-from agent.setup import postgres_rights
+from agent.engines.postgres.settings import instance_and_upstreams
+from agent.setup import postgres_roles
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.files import sync_directory
@@ -167,10 +167,10 @@ async def _create_cluster(final: PostgresInstance, section: Postgres) -> None:
 
 def _create_roles(instance: PostgresInstance, section: Postgres) -> None:
     with psycopg.connect(instance.local_conninfo, autocommit=True, client_encoding="UTF8", connect_timeout=REQUEST_TIMEOUT_S) as connection:
-        postgres_rights.create_or_update_role(connection, instance.admin, "LOGIN", ())
-        for key, privileges in postgres_rights.PRIVILEGES.items():
+        postgres_roles.create_or_update_role(connection, instance.admin, "LOGIN", ())
+        for key, privileges in postgres_roles.PRIVILEGES.items():
             if (login := getattr(section, key)) is not None:
-                postgres_rights.create_or_update_role(connection, login_of(login), *privileges)
+                postgres_roles.create_or_update_role(connection, login_of(login), *privileges)
 
 
 async def _run(instance: PostgresInstance, program: str, *arguments: str) -> None:

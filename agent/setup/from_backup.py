@@ -13,7 +13,7 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.disk_space import RESERVE_BYTES, require_space
 from actions.instance import Login
-from actions.postgres import files, install, places, rejoin
+from actions.postgres import external_directories, files, install, rejoin
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.lifecycle import standby_settings
 from actions.postgres.pgbackrest import Stanza
@@ -193,7 +193,7 @@ async def _restore(
     commit = staged.replayed.last_commit_wall_s
     last = "nothing was committed after it" if commit is None else f"the last commit is of {format_time(commit)}"
     lines = [f"restored backup {source.backup.label} from repository {source.repository} into {data_dir}; {last}"]
-    if wal_dir and not await asyncio.to_thread((data_dir / places.WAL).is_symlink):
+    if wal_dir and not await asyncio.to_thread((data_dir / external_directories.WAL).is_symlink):
         lines.append(f"WARNING: pg_wal was a link to {wal_dir}, and is now in the data directory. See docs/restore.md to move it back")
     problems = [f"{error}. If it was being dropped, restore again with an earlier --to" for error in staged.unreadable.values()]
     problems += [f"the role {role} is not in the backup. Create it, because quorate needs it" for role in missing]

@@ -7,9 +7,9 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_interface
 
+from agent.setup.import_result import NOT_IMPORTED, ImportResult, Keys, ThisHost, Value, host_of, to_name
 from agent.setup.keepalived_syntax import Block, parse
 from agent.setup.placeholders import resolve_placeholders
-from agent.setup.reading import NOT_IMPORTED, ImportResult, Keys, ThisHost, Value, host_of, to_name
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.units import format_duration
 

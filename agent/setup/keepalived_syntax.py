@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from agent.setup.placeholders import resolve_placeholders
 from agent.setup.settings import integer
-from agent.setup.words import QUOTED, unquoted
+from agent.setup.tokens import QUOTED, unquoted
 from agent.toolkit.errors import ConfigurationError
 
 MAX_DEPTH = 20

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from actions.instance_process import all_pids
 from agent.configuration.loader import read_text
-from agent.setup import here, redis_here
+from agent.setup import detect_postgres, detect_redis
 from agent.setup.draft import Draft, subsections
-from agent.setup.reading import SECRETS_DIR, Keys, Remark, with_port
+from agent.setup.import_result import SECRETS_DIR, Keys, Remark, with_port
 from agent.toolkit.errors import ConfigurationError
 
 SOURCE = "this host"
@@ -23,7 +23,7 @@ def add_redis_directories(draft: Draft, node: str) -> None:
     """Add the data directory of the local Redis to each Sentinel group and assume it for all members, since Sentinel does not know it."""
     for name, access in draft.redis_access.items():
         port = subsections(draft.groups()[name], "members").get(node, {}).get("port")
-        for server in () if port is None else redis_here.running_redis():
+        for server in () if port is None else detect_redis.running_redis():
             if server.port == port and server.data_dir is not None:
                 access["data_dir"] = str(server.data_dir)
 
@@ -31,39 +31,39 @@ def add_redis_directories(draft: Draft, node: str) -> None:
 def add_neighbours(draft: Draft, node: str, port: int) -> None:
     """Add this host's other servers, apart from the one on `port` from which the groups were derived."""
     covered = {port, *(subsections(group, "members").get(node, {}).get("port") for group in draft.groups().values())}
-    for postgres in here.running_postgres():
+    for postgres in detect_postgres.running_postgres():
         if postgres.port not in covered:
             draft.remarks.append((SOURCE, Remark(f"Postgres on port {postgres.port}", "not monitored, because it has no role for quorate")))
-    for server in redis_here.running_redis():
+    for server in detect_redis.running_redis():
         if server.port not in covered:
             try:
                 draft.neighbours[f"{'sentinel' if server.is_sentinel else 'redis'}-{server.port}"] = _redis_check_keys(draft, server)
-            except here.ServerUnavailable as error:
+            except detect_postgres.ServerUnavailable as error:
                 draft.remarks.append((SOURCE, Remark(f"port {server.port}", f"not monitored: {error}", is_warning=True)))
     for host, pooler_port in running_poolers():  # the pooler has its own users, so only the port can be checked
         draft.neighbours[f"pgbouncer-{pooler_port}"] = {"type": "tcp", "address": with_port(host, pooler_port), "severity": "critical"}
 
 
-def _redis_check_keys(draft: Draft, server: redis_here.RunningRedis) -> Keys:
+def _redis_check_keys(draft: Draft, server: detect_redis.RunningRedis) -> Keys:
     """Return the keys for the checks of this server. Raises ServerUnavailable."""
     keys: Keys = {"type": "sentinel" if server.is_sentinel else "redis", "host": server.host, "port": server.port}
     try:
-        facts = redis_here.query_server(server, None)
-    except here.ServerUnavailable:
-        if not (password := os.environ.get(redis_here.PASSWORD_VARIABLE)):
+        facts = detect_redis.query_server(server, None)
+    except detect_postgres.ServerUnavailable:
+        if not (password := os.environ.get(detect_redis.PASSWORD_VARIABLE)):
             raise
-        facts = redis_here.query_server(server, password)
+        facts = detect_redis.query_server(server, password)
         draft.secrets["redis.password"] = password
         keys["password_file"] = f"{SECRETS_DIR}/redis.password"
     if server.is_sentinel:
-        return keys | {"severity": "warning", "master": redis_here.first_master(facts).get("name", "mymaster")}
+        return keys | {"severity": "warning", "master": detect_redis.first_master(facts).get("name", "mymaster")}
     return keys | {"severity": "critical" if facts["role"] == "master" else "warning", "data_dir": facts["dir"]}
 
 
 def running_poolers() -> Iterator[tuple[str, int]]:
     """Yield the address and port of each PgBouncer that listens on TCP."""
     for pid in all_pids():
-        process = here.PROC / str(pid)
+        process = detect_postgres.PROC / str(pid)
         with contextlib.suppress(OSError, ConfigurationError):
             if (process / "comm").read_bytes() == b"pgbouncer\n":
                 args = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
@@ -76,4 +76,4 @@ def _listen_address(text: str) -> Iterator[tuple[str, int]]:
     host = settings.get("listen_addr", "")
     port = settings.get("listen_port", str(POOLER_PORT))
     if host and re.fullmatch("[0-9]{1,5}", port):
-        yield redis_here.LOOPBACK_FOR_WILDCARD.get(host, host), int(port)
+        yield detect_redis.LOOPBACK_FOR_WILDCARD.get(host, host), int(port)

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 from agent.configuration.document import Tree
 from agent.setup import patroni_cluster
+from agent.setup.import_result import WILDCARDS, ImportResult, ThisHost, host_and_port, to_name, with_port
 from agent.setup.postgres_safety import POSTGRES_PORT, TLS_PARAMETERS, put_tls
-from agent.setup.reading import WILDCARDS, ImportResult, ThisHost, host_and_port, to_name, with_port
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from agent.configuration.document import UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
+from agent.setup.import_result import NOT_IMPORTED, ImportResult, Value
 from agent.setup.postgres_safety import PAUSE_HINT, put_synchronous
-from agent.setup.reading import NOT_IMPORTED, ImportResult, Value
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.units import format_size

@@ -6,9 +6,9 @@ import os
 import re
 
 from agent.configuration.document import expand
-from agent.setup.words import without_comment
+from agent.setup.tokens import without_comment
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 REFERENCE = re.compile(r"\$\{[A-Za-z_]\w*+(?::-[^{}]*+)?\}", re.ASCII)
 """An environment variable, as quorate.yaml and Compose write it."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.setup.reading import ImportResult, Keys
+from agent.setup.import_result import ImportResult, Keys
 from agent.toolkit.errors import ConfigurationError
 
 POSTGRES_PORT = 5432

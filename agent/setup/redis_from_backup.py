@@ -26,7 +26,7 @@ from agent.setup.from_backup import Request, next_step_hint, progress_reporter, 
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from agent.toolkit.mounts import missing_mount
-from agent.toolkit.words import pluralise
+from agent.toolkit.text import pluralise
 
 QUERY_TIMEOUT_S = 3.0
 COPY_NOTE = "This copy does not write to the repositories. Give it repositories of its own, or remove its backups section"

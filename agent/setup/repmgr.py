@@ -11,11 +11,11 @@ from psycopg import ProgrammingError
 from psycopg.conninfo import conninfo_to_dict
 
 from agent.configuration.address import is_ip_address
+from agent.setup.import_result import ImportResult, Keys, ThisHost, host_and_port, host_of, to_name
 from agent.setup.placeholders import resolve_placeholders
 from agent.setup.postgres_safety import PAUSE_HINT, POSTGRES_PORT, put_synchronous, put_tls
-from agent.setup.reading import ImportResult, Keys, ThisHost, host_and_port, host_of, to_name
 from agent.setup.settings import Settings, integer
-from agent.setup.words import without_comment
+from agent.setup.tokens import without_comment
 from agent.toolkit.errors import ConfigurationError
 
 GROUP = "postgres"

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from agent.configuration.address import is_local_only
+from agent.setup.import_result import ImportResult, Keys, ThisHost, Value, host_of, with_port
 from agent.setup.placeholders import resolve_placeholders
-from agent.setup.reading import ImportResult, Keys, ThisHost, Value, host_of, with_port
 from agent.setup.settings import Settings, integer
-from agent.setup.words import split_tokens
+from agent.setup.tokens import split_tokens
 from agent.toolkit.errors import ConfigurationError
 
 SENTINEL_PORT = 26379

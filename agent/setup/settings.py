@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from agent.configuration.document import Tree
 from agent.setup.placeholders import resolve_placeholders
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 ON = ("true", "yes", "on", "1")
 OFF = ("false", "no", "off", "0")

@@ -8,16 +8,16 @@ from pathlib import Path
 
 from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
-from agent.setup import container_names, keepalived, patroni, repmgr, sentinel, variables
+from agent.setup import container_variables, keepalived, patroni, repmgr, sentinel, variables
+from agent.setup.import_result import ImportResult, ThisHost
 from agent.setup.placeholders import PLACEHOLDER, refuse_template
-from agent.setup.reading import ImportResult, ThisHost
 from agent.setup.settings import Settings
-from agent.setup.words import without_comment
+from agent.setup.tokens import without_comment
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 KNOWN_FORMATS = "patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or a file of environment variables"
-SERVICE_VARIABLES = f"REPMGR_PARTNER_NODES, {' or '.join(container_names.SERVICES)}"
+SERVICE_VARIABLES = f"REPMGR_PARTNER_NODES, {' or '.join(container_variables.SERVICES)}"
 MAX_LINES = 20_000
 MAX_SERVICES = 32
 UNDECODABLE = "\ufffd"
@@ -103,13 +103,13 @@ def _read_compose(text: str, host: ThisHost) -> Iterator[tuple[str, ImportResult
 def _read_variables(environment: Mapping[str, str], reading: ImportResult, host: ThisHost) -> bool:
     """Import the variables, if they describe a service. Return whether they do."""
     is_repmgr = "REPMGR_PARTNER_NODES" in environment or "REPMGR_NODE_NAME" in environment
-    if not is_repmgr and not any(environment.get(name) for name in container_names.SERVICES):
+    if not is_repmgr and not any(environment.get(name) for name in container_variables.SERVICES):
         return False
     variables.refuse_templates(environment)
     if is_repmgr:
         repmgr.read_environment(Settings(environment), reading)
     else:
-        container_names.read(Settings(environment), reading, host)
+        container_variables.read(Settings(environment), reading, host)
     return True
 
 

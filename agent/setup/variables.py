@@ -9,8 +9,8 @@ from collections import ChainMap
 from collections.abc import Iterator, Mapping
 
 from agent.configuration.document import Tree, expand
+from agent.setup.import_result import ImportResult
 from agent.setup.placeholders import MAX_VALUE_LENGTH, REFERENCE, refuse_template
-from agent.setup.reading import ImportResult
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import is_secret_key

@@ -21,8 +21,8 @@ from agent.simulation.store import Store, StoreBackup
 from agent.toolkit.errors import CoordinationError
 
 if TYPE_CHECKING:
+    from agent.simulation.agent_process import AgentProcess
     from agent.simulation.host import Host
-    from agent.simulation.life import AgentProcess
     from agent.simulation.world import World
 
 SESSION_TTL_S = 10.0

@@ -10,7 +10,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from agent.decision.lease import lease_key
-from agent.decision.order import ASSUME_DOWN_AFTER_S
+from agent.decision.operator.order import ASSUME_DOWN_AFTER_S
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind
 from agent.simulation import faults

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 from agent.decision.high_water_mark import HighWaterMark
 from agent.group.disk.journal import JournalOutcome
-from agent.group.disk.state_folder import SAVE_TIMEOUT_S, GroupState, Writer
+from agent.group.disk.state_directory import SAVE_TIMEOUT_S, GroupState, Writer
 from agent.toolkit.files import StorageError, WriteOutcomeUnknown
 
 if TYPE_CHECKING:
-    from agent.simulation.life import AgentProcess
+    from agent.simulation.agent_process import AgentProcess
 
 SAVE_S = (0.0005, 0.004)
 SLOW_SAVE_S = (0.05, 1.0)
@@ -73,7 +73,7 @@ class SimulatedStateStorage:
 
 
 class SimulatedJournal:
-    """A simulated `agent.group.tools.CommandJournal`. It stores nothing, but takes time and fails on a full disk."""
+    """A simulated `agent.group.context.CommandJournal`. It stores nothing, but takes time and fails on a full disk."""
 
     def __init__(self, agent: AgentProcess) -> None:
         self._agent = agent

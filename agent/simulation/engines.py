@@ -12,14 +12,14 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from agent.decision.group import Durability
-from agent.simulation import plain, redis
+from agent.simulation import dataless_service, redis
 from agent.simulation.plan import Plan
 from agent.simulation.postgres import Database, Replication
 from agent.simulation.service import SimulatedService
 
 if TYPE_CHECKING:
+    from agent.simulation.agent_process import AgentProcess
     from agent.simulation.host import Host
-    from agent.simulation.life import AgentProcess
     from agent.simulation.world import World
 
 
@@ -43,8 +43,12 @@ class EngineParts:
 
 POSTGRES = EngineParts(Database, SimulatedService, Replication)
 REDIS = EngineParts(redis.RedisServer, redis.SimulatedRedisAdapter, redis.RedisReplication)
-SERVICE_ON_LEADER = EngineParts(plain.LeaderOnlyService, plain.LeaderOnlyAdapter, plain.NoReplication, has_data=False)
-SERVICE_EVERYWHERE = EngineParts(plain.EverywhereService, plain.EverywhereAdapter, plain.NoReplication, has_data=False)
+SERVICE_ON_LEADER = EngineParts(
+    dataless_service.LeaderOnlyService, dataless_service.LeaderOnlyAdapter, dataless_service.NoReplication, has_data=False
+)
+SERVICE_EVERYWHERE = EngineParts(
+    dataless_service.EverywhereService, dataless_service.EverywhereAdapter, dataless_service.NoReplication, has_data=False
+)
 
 
 def engine_parts(plan: Plan) -> EngineParts:

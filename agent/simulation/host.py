@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from agent.decision.group import GroupSpec
+from agent.simulation.agent_process import AgentProcess
 from agent.simulation.clocks import HostClocks
 from agent.simulation.disk import StateDisk
 from agent.simulation.kernel import HostVip, SimulatedPort
-from agent.simulation.life import AgentProcess
 from agent.simulation.plan import HOST_NAMES
 from agent.simulation.postgres import DiskSnapshot
 from agent.simulation.watchdog import HostWatchdog

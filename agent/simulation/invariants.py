@@ -18,9 +18,9 @@ from agent.simulation.plan import GROUP
 from agent.toolkit.instant import has_passed
 
 if TYPE_CHECKING:
+    from agent.simulation.agent_process import AgentProcess
     from agent.simulation.consul import Commit
     from agent.simulation.host import Host
-    from agent.simulation.life import AgentProcess
     from agent.simulation.postgres import Database
     from agent.simulation.world import World
 

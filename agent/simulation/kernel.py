@@ -12,8 +12,8 @@ from actions.port import MIN_LEASE_MS, PortExpired, PortFilter, PortFilterState
 from agent.toolkit.threads import Ticket
 
 if TYPE_CHECKING:
+    from agent.simulation.agent_process import AgentProcess
     from agent.simulation.host import Host
-    from agent.simulation.life import AgentProcess
 
 T = TypeVar("T")
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from agent.coordination.values import decode
 from agent.decision.lease import Override, order_key
-from agent.decision.order import DataLoss, Order, OrderKind
+from agent.decision.operator.order import DataLoss, Order, OrderKind
 from agent.simulation.plan import GROUP
 
 if TYPE_CHECKING:

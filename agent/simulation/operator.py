@@ -12,16 +12,16 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.coordination import orders
-from agent.decision.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
-from agent.decision.order_advice import advice, best_in_site
-from agent.decision.order_plan import OrderPlan, plan
+from agent.decision.operator.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
+from agent.decision.operator.order_advice import advice, best_in_site
+from agent.decision.operator.order_plan import OrderPlan, plan
 from agent.simulation.plan import GROUP
 from agent.simulation.redis import RedisServer
 from agent.toolkit.errors import CoordinationError
 
 if TYPE_CHECKING:
+    from agent.simulation.agent_process import AgentProcess
     from agent.simulation.host import Host
-    from agent.simulation.life import AgentProcess
     from agent.simulation.world import World
 
 STATUS_INTERVAL_S = (1.0, 4.0)

@@ -15,7 +15,7 @@ from agent.decision.view import Branch, Replica, ServiceState
 from agent.simulation.clocks import UNIX_TIME_S
 
 if TYPE_CHECKING:
-    from agent.group.disk.state_folder import GroupState
+    from agent.group.disk.state_directory import GroupState
     from agent.simulation.host import Host
     from agent.simulation.world import World
 

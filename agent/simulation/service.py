@@ -18,7 +18,7 @@ from agent.simulation.postgres import SYSTEM_IDENTIFIER, Database
 from agent.watchdog.deadline import TargetKind
 
 if TYPE_CHECKING:
-    from agent.simulation.life import AgentProcess
+    from agent.simulation.agent_process import AgentProcess
 
 POLL_S = 0.05
 PROMOTE_TIMEOUT_S = 10.0

@@ -10,7 +10,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from agent.decision.group import Candidacy, GroupSpec, Sites, SyncStandby
-from agent.decision.order import ASSUME_DOWN_AFTER_S
+from agent.decision.operator.order import ASSUME_DOWN_AFTER_S
 from agent.simulation import disasters, faults
 from agent.simulation.plan import CONSUL_NAMES, HOST_NAMES, WARM_UP_S, FaultEvent, Plan
 

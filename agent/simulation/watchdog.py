@@ -17,8 +17,8 @@ from agent.watchdog import deadline as rules
 from agent.watchdog.deadline import Deadline, GroupState, Moment, Refusal, Target, TargetKind
 
 if TYPE_CHECKING:
+    from agent.simulation.agent_process import AgentProcess
     from agent.simulation.host import Host
-    from agent.simulation.life import AgentProcess
 
 RESTART_S = 0.1
 FENCE_DURATION_S = (0.001, 0.03)
@@ -201,7 +201,7 @@ class HostWatchdog:
 
 
 class WatchdogConnection:
-    """An agent's connection to the watchdog (`agent.group.tools.Watchdog`). It breaks when that watchdog process exits."""
+    """An agent's connection to the watchdog (`agent.group.context.Watchdog`). It breaks when that watchdog process exits."""
 
     def __init__(self, agent: AgentProcess) -> None:
         self._agent = agent

@@ -15,16 +15,16 @@ from random import Random
 
 from agent.decision.decide import Decision
 from agent.decision.lease import lease_key
-from agent.decision.order import OrderKind
+from agent.decision.operator.order import OrderKind
 from agent.decision.view import ServiceState
 from agent.engines.postgres.rules import newest_promotion
 from agent.simulation import disasters, faults, site_faults
+from agent.simulation.agent_process import AgentProcess
 from agent.simulation.clocks import HostClocks
 from agent.simulation.consul import Commit, Consul
 from agent.simulation.engines import engine_parts
 from agent.simulation.host import Host
 from agent.simulation.invariants import Invariants, InvariantViolation
-from agent.simulation.life import AgentProcess
 from agent.simulation.network import Network
 from agent.simulation.operator import Operator
 from agent.simulation.plan import GROUP, WARM_UP_S, FaultEvent, Plan

@@ -24,7 +24,7 @@ from enum import Enum
 from functools import cache
 from typing import Any, TypeVar, cast
 
-from agent.toolkit.words import shorten
+from agent.toolkit.text import shorten
 
 CLASS_KEY = "class"
 """The JSON key that holds a class name. It is a Python keyword, so no field can have that name."""

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from agent.toolkit.names import addresses_of
+from agent.toolkit.resolver import addresses_of
 
 Resolve = Callable[[str], Awaitable[list[str]]]
 """Returns the IP addresses of a host name."""

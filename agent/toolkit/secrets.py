@@ -14,7 +14,7 @@ from pathlib import Path
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import open_nonblocking
 from agent.toolkit.reloading_files import ReloadingFile
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 MAX_SECRET_BYTES = 16384
 

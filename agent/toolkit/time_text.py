@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime
 
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 EXAMPLE = "2027-01-05 14:29:00+01"
 _TIME = re.compile(r"(\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?([A-Z]{1,4}|[+-]\d\d(?::?[0-5]\d)?)?", re.ASCII)

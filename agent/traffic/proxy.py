@@ -13,7 +13,7 @@ from agent.policies.canary import Counts
 from agent.policies.traffic import SplitState, Weights, routable_weights
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 
 RETRY_INTERVAL_S = 5.0
 """The interval between attempts at the same update. An attempt may run a command."""

@@ -14,7 +14,7 @@ from agent.coordination.job_marker import TRAFFIC_PREFIX
 from agent.reporting.traffic_status import TrafficStatus
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.restarting import start_loop
-from agent.traffic.tools import TrafficContext
+from agent.traffic.context import TrafficContext
 
 if TYPE_CHECKING:
     from agent.traffic.split import TrafficSplit

@@ -24,9 +24,9 @@ from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatu
 from agent.toolkit.errors import CoordinationError, RequestRefused
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.waiting import wait_for_event
+from agent.traffic.context import TrafficContext
 from agent.traffic.proxy import LocalProxy
 from agent.traffic.state_file import StateFile
-from agent.traffic.tools import TrafficContext
 
 log = structlog.get_logger()
 

@@ -15,8 +15,8 @@ from agent.watchdog import deadline as rules
 from agent.watchdog.address import remove_address
 from agent.watchdog.deadline import NANOSECONDS, Deadline, GroupState, Moment, Refusal, Target, TargetKind
 from agent.watchdog.evidence import is_in_production, is_postmaster_alive, is_writable
+from agent.watchdog.guarded_group import Fence, GuardedGroup, keepalive_objection, longest_lease_and_budget_ns
 from agent.watchdog.host import read_clocks
-from agent.watchdog.places import can_kill, is_active, kill_target
 from agent.watchdog.process import kill_once
 from agent.watchdog.protocol import (
     MAX_GROUPS,
@@ -32,7 +32,7 @@ from agent.watchdog.protocol import (
     Report,
     Suspend,
 )
-from agent.watchdog.watch import Fence, GuardedGroup, keepalive_objection, longest_lease_and_budget_ns
+from agent.watchdog.targets import can_kill, is_active, kill_target
 
 MILLISECOND_NS = 1_000_000
 KILL_INTERVAL_NS = 2 * MILLISECOND_NS

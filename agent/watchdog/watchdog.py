@@ -18,7 +18,6 @@ from agent.watchdog import host
 from agent.watchdog.control_socket import ControlSocket
 from agent.watchdog.deadline import NANOSECONDS, Moment, Refusal
 from agent.watchdog.device import Feeder
-from agent.watchdog.folder import StateDirectory, StateDirectoryError
 from agent.watchdog.guard import Guard
 from agent.watchdog.process import kill_once, start_ticks
 from agent.watchdog.protocol import (
@@ -38,6 +37,7 @@ from agent.watchdog.protocol import (
     Suspend,
     UseDevice,
 )
+from agent.watchdog.state_directory import StateDirectory, StateDirectoryError
 
 USAGE = """\
 usage: quorate watchdog --state-dir DIR

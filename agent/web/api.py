@@ -20,7 +20,7 @@ from agent.reporting.exposition import content_type_for
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.words import without_controls
+from agent.toolkit.text import without_controls
 from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import GroupSource, StatusSource
 from agent.web.streams import WRITE_TIMEOUT_S, Streams

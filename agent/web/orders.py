@@ -10,7 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from agent.configuration.model import Text
 from agent.configuration.section import Name
-from agent.decision.order import Order, OrderKind, OrderRequest
+from agent.decision.operator.order import Order, OrderKind, OrderRequest
 from agent.reporting.orders import order_status, plan_status
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.web.api import COORDINATOR_TIMEOUT_S, MAX_WHO, MAX_WHY, OperatorRequest, json_body, json_response, one_line, requester_of

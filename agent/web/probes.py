@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from agent.reporting.serving import UsableRoles
+from agent.reporting.usable_roles import UsableRoles
+from agent.toolkit.text import size_text
 from agent.toolkit.units import parse_size_bytes
-from agent.toolkit.words import size_text
 from agent.web.api import cached_json, json_response
 from agent.web.health import ALL, health_of
 from agent.web.single_flight import CachedResponse, SingleFlight

@@ -22,8 +22,8 @@ from agent.configuration.address import is_local_only
 from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, RequestRefused
+from agent.toolkit.text import size_text
 from agent.toolkit.tls import TlsError, server_context
-from agent.toolkit.words import size_text
 from agent.web import alerts, api, gates, jobs, orders, page, probes, traffic
 from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection

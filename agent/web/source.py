@@ -8,19 +8,19 @@ from typing import Protocol
 
 from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
-from agent.decision.order import Order, OrderRequest
-from agent.decision.order_plan import OrderPlan
+from agent.decision.operator.order import Order, OrderRequest
+from agent.decision.operator.order_plan import OrderPlan
 from agent.decision.view import IntentKind
 from agent.monitoring.check_report import CheckReport
 from agent.monitoring.overview import Overview
-from agent.policies.alert_calls import MatchedAlerts
+from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
 from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobStatus
-from agent.reporting.serving import UsableRoles
 from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
 from agent.reporting.traffic_status import TrafficStatus
+from agent.reporting.usable_roles import UsableRoles
 
 
 class JobSource(Protocol):

@@ -15,8 +15,8 @@ from urllib.parse import urlencode
 
 from pydantic import TypeAdapter
 
+from checks.cloudspace.api_objects import ObjectList
 from checks.cloudspace.credentials import Credentials
-from checks.cloudspace.listed import ObjectList
 from checks.http_client import BODY_LIMIT_BYTES, HttpResponse, HttpSession, parse_json, server_time_of
 from checks.network import ProbeFailed, Reason
 

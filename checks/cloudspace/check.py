@@ -22,8 +22,8 @@ from checks.base import Check, CheckOptions, Level, Measurement, Result, RunLog,
 from checks.cloudspace.access import Access, in_cluster
 from checks.cloudspace.cluster import ClusterClient, PollSettings, Snapshot
 from checks.cloudspace.credentials import ClusterAuth
+from checks.cloudspace.evaluation import Reading, evaluate
 from checks.cloudspace.facts import CloudspaceFacts, pools_of
-from checks.cloudspace.judging import Reading, evaluate
 from checks.cloudspace.kubeconfig import read_kubeconfig
 from checks.cloudspace.provider import CachedProvider, ProviderState
 from checks.cloudspace.provider_kubernetes import KubernetesOptions

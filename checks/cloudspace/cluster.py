@@ -10,11 +10,11 @@ from datetime import datetime
 from pydantic import Field, TypeAdapter
 from pydantic.dataclasses import dataclass as parsed
 
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.cloudspace.api import ApiSession, RejectedError
+from checks.cloudspace.api_objects import Metadata, ObjectList
 from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.facts import Cluster, Node, Waiting
-from checks.cloudspace.listed import Metadata, ObjectList
 from checks.http_client import server_time_of
 from checks.network import Failure, ProbeFailed, Progress, Reason, attempt
 

@@ -19,8 +19,8 @@ from yarl import URL
 
 from agent.toolkit.files import open_regular
 from agent.toolkit.hosts import is_host
+from agent.toolkit.text import clean
 from agent.toolkit.tls import Pem, Tls
-from agent.toolkit.words import clean
 from checks.cloudspace.access import Access, CredentialCommand
 from checks.cloudspace.kubeconfig_yaml import InvalidKubeconfigError, load_document
 from checks.network import ProbeFailed, Reason, join_some

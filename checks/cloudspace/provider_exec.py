@@ -11,7 +11,7 @@ from typing import Literal
 
 from pydantic import TypeAdapter, ValidationError
 
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.cloudspace.facts import ProviderFacts
 from checks.cloudspace.provider import Provider, ProviderOptions
 from checks.command import Command, output_of

@@ -15,9 +15,9 @@ from pydantic import Field, SecretStr, TypeAdapter, ValidationError, model_valid
 from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.files import open_regular
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
+from checks.cloudspace.api_objects import Metadata, ObjectList
 from checks.cloudspace.facts import Leaving, ProviderFacts, ProviderPool
-from checks.cloudspace.listed import Metadata, ObjectList
 from checks.cloudspace.provider import Provider, ProviderOptions
 from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json, server_time_of
 from checks.network import ProbeFailed, Progress, Reason

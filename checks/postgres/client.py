@@ -22,9 +22,9 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.pq.abc import PGconn
 from pydantic import SecretStr
 
-from agent.toolkit.names import is_address
+from agent.toolkit.resolver import is_address
+from agent.toolkit.text import clean
 from agent.toolkit.waiting import shielded
-from agent.toolkit.words import clean
 from checks.base import RunLog
 from checks.findings import Cause
 from checks.network import (

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pydantic import TypeAdapter
 
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 from checks.findings import Cause, Finding, degraded
 from checks.postgres.client import Connection, bounded_sql
 from checks.postgres.facts import USABLE_CONNECTIONS_SQL, query_json

@@ -13,7 +13,7 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field, model_validator
 
 from agent.toolkit.option_types import Duration, Size
-from agent.toolkit.words import pluralise, size_text
+from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy, worst_first
 from checks.network import ProbeFailed, Progress, Reason, parse_host, validated_by

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 from pydantic import SecretStr
 
 from agent.toolkit.resp import MAX_REPLY_BYTES, ErrorReply, InvalidReply, Reply, ReplyTooLarge, RespConnection
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.findings import Cause
 from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Resolver, abort, explain_os_error
 from checks.tls_trust import explain_certificate, explain_handshake

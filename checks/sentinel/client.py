@@ -5,7 +5,7 @@ config/catalog/sentinel.yaml lists the permissions that its user needs.
 
 from __future__ import annotations
 
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.network import ProbeFailed, Reason
 from checks.redis.client import Refused, Session, Target
 from checks.sentinel.facts import SentinelFacts, address_of, parse_facts

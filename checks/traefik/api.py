@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from pydantic import TypeAdapter
 
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.http_client import HttpResponse, HttpSession, parse_json
 from checks.network import ProbeFailed, Reason, join_some

@@ -19,7 +19,7 @@ from pydantic import AfterValidator, Field, SecretStr, TypeAdapter, model_valida
 from yarl import URL
 
 from agent.toolkit.option_types import Duration
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.base import CheckOptions, Level, Result, Status
 from checks.default_level import DefaultLevelOptions, FallbackCheck
 from checks.findings import Cause, Finding, conclude, degraded, unhealthy, worst_first

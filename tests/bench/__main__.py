@@ -32,7 +32,7 @@ from tests.install.parts import CannotObtain, cache_bin
 from tests.lab.network import LabFailed, unsupported_reason
 from tests.lab.priority import high_cpu_share
 from tests.lab.servers.consul.consul import ConsulNotReady
-from tests.tidy import written
+from tests.tidy import generate
 
 PASSES = 3
 """A run that did not start, or whose sampler was late, is repeated in the next pass."""
@@ -71,7 +71,7 @@ def main() -> int:
         return 1
     if arguments.publish:
         results.publish(results.Published(machine.describe(), tuple(runs)))
-        written.main()
+        generate.main()
         print_progress("updated README.md, its chart and docs/measurements.md")
     return 0
 

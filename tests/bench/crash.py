@@ -17,9 +17,9 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 from tests.bench.table import markdown
-from tests.lab.measures import read_ledger
+from tests.lab.measurement.measures import read_ledger
+from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import ROOT
-from tests.lab.wire import now_ns
 
 STEPS = {
     "service.fenced": "detect the crash and fence",

@@ -20,8 +20,8 @@ from tests.bench.parts import POSTGRES_BIN
 from tests.bench.patroni import Patroni
 from tests.bench.quorate import Quorate
 from tests.bench.repmgr import Repmgr
-from tests.bench.scene import LEADER, Testbed
 from tests.bench.sentinel import Sentinel
+from tests.bench.testbed import LEADER, Testbed
 from tests.install import needs
 from tests.lab.network import LabFailed
 

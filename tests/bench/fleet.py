@@ -27,9 +27,9 @@ from pathlib import Path
 from agent.coordination.values import MemberValue, decode, decode_lease
 from agent.decision.lease import LeaseRecord
 from agent.toolkit.processes import cpu_time_s, stat_fields
+from tests.bench.resource_usage import pss_mb
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents
-from tests.bench.weight import pss_mb
-from tests.integration.test_weight import proc_status
+from tests.integration.agent.test_resource_usage import proc_status
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async

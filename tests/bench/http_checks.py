@@ -32,8 +32,8 @@ from agent.demo.throwaway_postgres import free_port
 from agent.monitoring.worker.handle import PARALLEL
 from agent.toolkit.http_session import open_session
 from agent.toolkit.processes import cpu_time_s, stat_fields
+from tests.bench.resource_usage import workers_of
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents
-from tests.bench.weight import workers_of
 from tests.install import debian, needs
 from tests.install.parts import Part, find_program
 from tests.lab.servers.consul.consul import loopback_cluster

@@ -15,8 +15,8 @@ from agent.watchdog.process import service_pids
 from tests.bench.contenders import KeepalivedSettings
 from tests.bench.driver import START_TIMEOUT_S
 from tests.bench.lab_driver import VIP, LabPeerDriver
-from tests.bench.scene import LEADER
 from tests.bench.services import PROXY_PAIR
+from tests.bench.testbed import LEADER
 from tests.lab.engines.service import PORT, service_dir, traefik_command
 from tests.lab.group_file import INTERFACE
 from tests.lab.host import LabHost

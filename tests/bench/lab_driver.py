@@ -2,7 +2,7 @@
 
 The lab is built from a scenario without steps. The benchmark injects the faults itself, so that the same rules decide their timing for
 every contender. quorate runs this way for every service, and so do the other tools except those for Postgres, which create their own data
-directories (see scene.py).
+directories (see testbed.py).
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from pydantic import JsonValue
 from tests.bench.contenders import ConsulSettings
 from tests.bench.driver import Driver
 from tests.bench.faults import Fault
-from tests.bench.scene import LEADER, with_settings
 from tests.bench.services import Service
+from tests.bench.testbed import LEADER, with_settings
 from tests.lab.host import LabHost
 from tests.lab.lab import Lab
 from tests.lab.scenario import Expect, HostSpec, Scenario, Start

@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.bench.contenders import PatroniSettings
 from tests.bench.driver import START_TIMEOUT_S
 from tests.bench.postgres_peer import PostgresPeerDriver
-from tests.bench.scene import HBA, LEADER, PORT, POSTGRES_SETTINGS, Testbed, as_postgres
+from tests.bench.testbed import HBA, LEADER, PORT, POSTGRES_SETTINGS, Testbed, as_postgres
 from tests.lab.network import Host
 from tests.polling import eventually
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from tests.bench.driver import START_TIMEOUT_S, Driver
 from tests.bench.faults import Fault
-from tests.bench.scene import LEADER, Testbed
+from tests.bench.testbed import LEADER, Testbed
+from tests.lab.engines.postgres_template import SQL
 from tests.lab.network import LabFailed
-from tests.lab.template import SQL
 from tests.polling import eventually
 
 ROLES_SQL = ("CREATE ROLE plain LOGIN", "CREATE ROLE quorate_rewind LOGIN")

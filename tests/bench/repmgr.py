@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.bench.contenders import RepmgrSettings
 from tests.bench.driver import START_TIMEOUT_S
 from tests.bench.postgres_peer import PostgresPeerDriver
-from tests.bench.scene import HBA, LEADER, MEMBERS, POSTGRES_SETTINGS, Testbed, as_postgres
+from tests.bench.testbed import HBA, LEADER, MEMBERS, POSTGRES_SETTINGS, Testbed, as_postgres
 from tests.lab.network import Host, LabFailed
 from tests.polling import eventually
 

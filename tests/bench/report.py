@@ -1,4 +1,4 @@
-"""Generates the README's failover times and the manual's comparison from the published results. Pure; tests/tidy/written.py applies it."""
+"""Generates the README's failover times and the manual's comparison from the published results. Pure; tests/tidy/generate.py applies it."""
 
 from __future__ import annotations
 

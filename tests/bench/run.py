@@ -1,6 +1,6 @@
 """One benchmark run: start the hosts, wait until they are healthy, inject one fault, watch the result, and compute the figures.
 
-The figures are computed by tests/lab/measures.py from what the client recorded.
+The figures are computed by tests/lab/measurement/measures.py from what the client recorded.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from tests.bench.contenders import Contender
 from tests.bench.driver import START_TIMEOUT_S, Driver
 from tests.bench.faults import Fault
 from tests.bench.results import Run
-from tests.bench.scene import LEADER
 from tests.bench.table import BOUND_S
-from tests.lab import measures
-from tests.lab.measures import AcknowledgedRow, Samples
+from tests.bench.testbed import LEADER
+from tests.lab.measurement import measures
+from tests.lab.measurement.measures import AcknowledgedRow, Samples
+from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import LabFailed
-from tests.lab.wire import now_ns
 from tests.polling import eventually
 
 MAX_WATCH_S = BOUND_S + 20

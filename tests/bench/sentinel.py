@@ -9,8 +9,8 @@ from __future__ import annotations
 from tests.bench.contenders import SentinelSettings
 from tests.bench.driver import START_TIMEOUT_S
 from tests.bench.lab_driver import LabPeerDriver
-from tests.bench.scene import LEADER
 from tests.bench.services import REDIS
+from tests.bench.testbed import LEADER
 from tests.lab.engines.redis import PORT
 from tests.lab.engines.sentinel import configure_sentinel, is_sentinel_ready, start_redis, start_sentinel
 from tests.lab.host import LabHost

@@ -6,7 +6,7 @@ import pytest
 
 from tests.bench.faults import Fault
 from tests.bench.run import Observation, is_decided
-from tests.lab.measures import AcknowledgedRow, read_samples
+from tests.lab.measurement.measures import AcknowledgedRow, read_samples
 
 SECOND_NS = 1_000_000_000
 FAULT_NS = 100 * SECOND_NS

@@ -16,7 +16,7 @@ from tests.bench.contenders import (
     matching_quorate,
 )
 from tests.bench.parts import parts_of
-from tests.bench.scene import with_settings
+from tests.bench.testbed import with_settings
 from tests.install import needs
 from tests.lab.servers.consul.consul import ServerPlan
 

@@ -13,7 +13,7 @@ from tests.bench.contenders import CONTENDERS
 from tests.bench.faults import Fault
 from tests.bench.results import Machine, Published, Run, by_cell
 from tests.bench.services import POSTGRES, PROXY_PAIR, REDIS
-from tests.tidy import written
+from tests.tidy import generate
 
 RUN = Run(
     contender="quorate-postgres-tuned",
@@ -149,7 +149,7 @@ def test_the_pages_are_generated_from_the_published_results(tmp_path: Path, monk
     stored = results.published(tmp_path / "published.json")
     assert stored == COMPLETE
     monkeypatch.setattr(results, "published", lambda: stored)
-    files = written.files()
+    files = generate.files()
     assert report.headline(COMPLETE) in files["README.md"]
     assert report.comparison(COMPLETE) in files["docs/measurements.md"]
     assert files[report.CHART].startswith("<svg")

@@ -9,8 +9,8 @@ import pytest
 from agent.coordination.coordinator import Coordinator
 from agent.decision.transaction import Entry, Operation, Verb
 from agent.toolkit.errors import CoordinationRefused
-from tests.contract.calls import KEY, TIMEOUT_S, assert_refused, begin_wait, commit, put, read_entry, read_line
 from tests.contract.conftest import Connect, CoordinatorFactory, StartClient
+from tests.contract.coordinator_calls import KEY, TIMEOUT_S, assert_refused, begin_wait, commit, put, read_entry, read_line
 from tests.plugins.left_out import does_not_apply
 from tests.polling import eventually_async
 

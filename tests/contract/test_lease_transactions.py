@@ -21,9 +21,9 @@ from agent.decision.lease import (
     vote_key,
 )
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
-from tests.contract.calls import assert_refused, commit, put, read_entry, read_line
 from tests.contract.client import GROUP, make_record
 from tests.contract.conftest import CoordinatorFactory, StartClient
+from tests.contract.coordinator_calls import assert_refused, commit, put, read_entry, read_line
 
 LEASE = lease_key(GROUP)
 

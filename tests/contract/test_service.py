@@ -22,7 +22,7 @@ from agent.engines.redis.adapter import RedisAdapter
 from agent.engines.service.adapter import ServiceAdapter, target_of
 from agent.engines.service.container import container_of
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.places import kill_target
+from agent.watchdog.targets import kill_target
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from tests.install import needs
-from tests.lab import fences, running, scenario, soak
+from tests.lab import fence_latency, runner, scenario, soak
 from tests.lab.network import LabFailed
 from tests.lab.priority import high_cpu_share
 
@@ -97,13 +97,13 @@ def run_once(arguments: argparse.Namespace) -> int:
     """Run one scenario and return the exit code."""
     loaded = scenario.load(arguments.file)
     keep = threading.Event() if arguments.keep else None
-    outcome = running.run(loaded, arguments.file.stem, print_progress, keep, arguments.logs, untimed=arguments.untimed)
+    outcome = runner.run(loaded, arguments.file.stem, print_progress, keep, arguments.logs, untimed=arguments.untimed)
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(outcome.as_json()) if arguments.output == "json" else format_outcome(outcome), flush=True)
     return EX_OK if outcome.ok else EX_FAILED
 
 
-def format_outcome(outcome: running.Outcome) -> str:
+def format_outcome(outcome: runner.Outcome) -> str:
     """Format the timeline and then the figures as text."""
     lines = [f"{entry['at_s']:9.3f}  {entry['what']}" for entry in outcome.timeline]
     figures = {key: value for key, value in outcome.as_json().items() if key not in {"timeline", "failed", "outages_s"}}
@@ -119,10 +119,10 @@ def repeat(arguments: argparse.Namespace) -> int:
     exit_code = EX_OK
     for file in arguments.files:
         loaded = scenario.load(file)
-        outcomes: list[running.Outcome] = []
+        outcomes: list[runner.Outcome] = []
         for number in range(1, arguments.times + 1):
             progress_lines: list[str] = []
-            outcome = running.run(loaded, file.stem, progress_lines.append)
+            outcome = runner.run(loaded, file.stem, progress_lines.append)
             outcomes.append(outcome)
             if not outcome.ok:
                 exit_code = EX_FAILED
@@ -143,13 +143,13 @@ def run_soak(arguments: argparse.Namespace) -> int:
 
 def run_fences(arguments: argparse.Namespace) -> int:
     """Measure the fencing latency on a busy host. Return 1 if a fence was late."""
-    latencies = fences.run(arguments.runs, print_progress)
+    latencies = fence_latency.run(arguments.runs, print_progress)
     with contextlib.suppress(BrokenPipeError):
-        print(json.dumps(asdict(latencies)) if arguments.output == "json" else fences.format_latencies(latencies), flush=True)
+        print(json.dumps(asdict(latencies)) if arguments.output == "json" else fence_latency.format_latencies(latencies), flush=True)
     return EX_OK if latencies.ok else EX_FAILED
 
 
-def _format_run(name: str, outcome: running.Outcome) -> str:
+def _format_run(name: str, outcome: runner.Outcome) -> str:
     verdict = "ok" if outcome.ok else f"FAILED: {'; '.join(outcome.failed)}"
     figures = f"outage {outcome.outage_s:7.3f} s  overlap {outcome.writable_overlap_s:g}  lost {outcome.acknowledged_lost}"
     figures += f"  vip {outcome.vip_lag_s:.3f} s" if outcome.vip_lag_s is not None else ""
@@ -157,7 +157,7 @@ def _format_run(name: str, outcome: running.Outcome) -> str:
     return f"{name:<40}{figures}  Consul {outcome.consul_outage_s:6.3f} s  changes {outcome.leader_changes}  {verdict}"
 
 
-def _summarise(name: str, outcomes: list[running.Outcome]) -> dict[str, object]:
+def _summarise(name: str, outcomes: list[runner.Outcome]) -> dict[str, object]:
     outages = [outcome.outage_s for outcome in outcomes]
     return {
         "scenario": name,

@@ -19,10 +19,10 @@ from pathlib import Path
 from pydantic import JsonValue
 
 from agent.group.crash_points import ENVIRONMENT_VARIABLE, FILE_PREFIX
-from agent.group.disk.state_folder import GroupState
+from agent.group.disk.state_directory import GroupState
 from agent.toolkit.codec import CodecError, loads
-from tests.lab import disks, misery
 from tests.lab.engines.base import LabEngine
+from tests.lab.faults import disks, host_faults
 from tests.lab.group_file import with_changes
 from tests.lab.network import ROOT, Host, LabFailed, tail
 from tests.lab.scenario import GROUP
@@ -55,7 +55,7 @@ class LabHost:
     consul_is_down: bool = False
     crashes: int = 0
     """How often its agent died at a configured crash point."""
-    clock: misery.FakeWallClock | None = None
+    clock: host_faults.FakeWallClock | None = None
     """The wall clock that its agent sees, or None for the machine's real clock."""
     other_groups: list[LabHost] = field(default_factory=list)
     """This host as a member of each group beside `main`."""
@@ -63,7 +63,7 @@ class LabHost:
     """The address that `start_vip_sampler` samples."""
 
     def __post_init__(self) -> None:
-        self.faults = misery.HostFaults(self.host)
+        self.faults = host_faults.HostFaults(self.host)
         self._is_crash_armed = False
         self._original_config: str | None = None
 
@@ -171,7 +171,7 @@ class LabHost:
     def start_vip_sampler(self, address: str) -> None:
         """Start recording when this host has the address."""
         self.vip = address
-        command = [sys.executable, "-m", "tests.lab.vip_sampler", self.name, address, str(self.directory / "vip.samples")]
+        command = [sys.executable, "-m", "tests.lab.measurement.vip_sampler", self.name, address, str(self.directory / "vip.samples")]
         self.host.start_unit(f"vip {address}", command, self.directory / "vip.log", self._environment)
 
     # ------------------------------------------------------------------ faults

@@ -29,22 +29,23 @@ import yaml
 from agent.configuration.loader import load
 from agent.toolkit.errors import ConfigurationError
 from tests.install import needs
-from tests.lab import cgroups, disks, pager
-from tests.lab.alerting import AlertRecorder
+from tests.lab.dns_endpoints import CONSUL_DNS_PORT, DnsEndpoints
 from tests.lab.engines import ENGINES
 from tests.lab.engines.base import ConfigTree, LeaderSource
+from tests.lab.faults import cgroups, disks
+from tests.lab.faults.host_faults import FakeWallClock
 from tests.lab.group_file import API_PORT, CONSUL_PORT, configuration, configured_members
 from tests.lab.host import LabHost, disk_path, write_secrets
-from tests.lab.misery import FakeWallClock
+from tests.lab.measurement import pager
+from tests.lab.measurement.alert_recorder import AlertRecorder
+from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.measurement.processes import Client, Observer, TimelineEntry
+from tests.lab.measurement.status_recorder import StatusRecorder
 from tests.lab.network import ROOT, LabFailed, Network, unsupported_reason
 from tests.lab.other_groups import RunningGroup
 from tests.lab.scenario import GROUP, InvalidScenario, Scenario
 from tests.lab.servers.consul.consul import ServerPlan
-from tests.lab.signposts import CONSUL_DNS_PORT, DnsEndpoints
 from tests.lab.steps import CLIENT, SHOWN_CHARACTERS, Disk, Role, Selector, names_of
-from tests.lab.telling import StatusRecorder
-from tests.lab.watching import Client, Observer, TimelineEntry
-from tests.lab.wire import now_ns
 from tests.polling import WAIT_LIMIT_S
 
 FIRST_NUMBER = 11
@@ -251,7 +252,7 @@ class Lab:
     def _start_pager(self) -> ConfigTree:
         """Start the webhook receiver, and return the part of quorate.yaml that sends notifications to it."""
         host = self.client.host
-        command = [sys.executable, "-m", "tests.lab.pager", host.address, str(self.directory / NOTIFICATIONS)]
+        command = [sys.executable, "-m", "tests.lab.measurement.pager", host.address, str(self.directory / NOTIFICATIONS)]
         host.start_unit("pager", command, self.directory / "pager.log", {"PYTHONPATH": str(ROOT)})
         return {"notifications": {"pager": {"webhook": {"url": f"http://{host.address}:{pager.PORT}/"}}}}
 
@@ -260,7 +261,7 @@ class Lab:
 
     @staticmethod
     def _check_configuration(file: Path) -> None:
-        """Raise InvalidScenario with quorate's own messages if the configuration is invalid, since that is a mistake in the scenario file."""
+        """Raise InvalidScenario with quorate's messages if the configuration is invalid, since that is a mistake in the scenario."""
         try:
             load(file, {})
         except ConfigurationError as error:

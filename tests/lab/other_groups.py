@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from tests.lab import measures
 from tests.lab.engines import ENGINES
 from tests.lab.host import LabHost
-from tests.lab.measures import Samples
+from tests.lab.measurement import measures
+from tests.lab.measurement.measures import Samples
+from tests.lab.measurement.processes import Client
 from tests.lab.network import Host
 from tests.lab.scenario import OtherGroup
-from tests.lab.watching import Client
 
 
 class RunningGroup:

@@ -12,7 +12,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.lab import cgroups
+from tests.lab.faults import cgroups
 
 CONTROLLER = Path("/sys/fs/cgroup/cpu")
 PREFIX = "q-lab-"

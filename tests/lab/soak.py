@@ -17,15 +17,16 @@ from pathlib import Path
 
 import yaml
 
-from tests.lab import faults, measures
-from tests.lab.drawing import Round, draw_round
+from tests.lab.faults import injection
 from tests.lab.lab import Lab, ProgressCallback
+from tests.lab.measurement import measures
+from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.measurement.processes import TimelineEntry
 from tests.lab.network import LabFailed
-from tests.lab.running import build_timeline, read_lost_rows
+from tests.lab.runner import build_timeline, read_lost_rows
 from tests.lab.scenario import Scenario, parse
+from tests.lab.soak_rounds import Round, draw_round
 from tests.lab.steps import Disk, Fault, Step
-from tests.lab.watching import TimelineEntry
-from tests.lab.wire import now_ns
 
 BASE_SCENARIO = """
 about: The group of a soak.
@@ -122,8 +123,8 @@ class Soak:
         """Execute a step. A step that has no target right now is skipped, and noted in the timeline."""
         began_ns = now_ns()
         try:
-            sentence = faults.execute(self._lab, step)
-        except faults.NoTarget as error:
+            sentence = injection.execute(self._lab, step)
+        except injection.NoTarget as error:
             self._skipped_steps[step.name] += 1
             sentence = f"not done: {step.name}: {error}"
         self._lab.timeline.append(TimelineEntry(began_ns, f"step: {sentence}"))

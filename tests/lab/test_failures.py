@@ -14,10 +14,11 @@ from pathlib import Path
 import pytest
 
 from tests.install import needs
-from tests.lab import alerting, lab
+from tests.lab import lab
+from tests.lab.dns_endpoints import PARTS
+from tests.lab.measurement import alert_recorder
 from tests.lab.network import DIRECTORY_PREFIX, unsupported_reason
 from tests.lab.scenario import load
-from tests.lab.signposts import PARTS
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import WAIT_LIMIT_S, eventually
 
@@ -68,7 +69,7 @@ def run(name: str, timeout_s: float = RUN_TIMEOUT_S) -> None:
     if scenario.routing.dns is not None:
         require_part(PARTS[scenario.routing.dns])
     if scenario.expect.critical_alerts is not None:
-        require_part(alerting.PART)
+        require_part(alert_recorder.PART)
     command = [sys.executable, "-m", "tests.lab", "run", str(file), "--untimed", "--output", "json"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         try:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.running import GroupOutcome, Outcome, check_expectations
+from tests.lab.runner import GroupOutcome, Outcome, check_expectations
 from tests.lab.scenario import InvalidScenario, load, parse
 
 SCENARIO_FILES = sorted((Path(__file__).parent / "scenarios").glob("*.yaml"))

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.fences import FenceLatencies
-from tests.lab.fences import format_latencies as format_fences
+from tests.lab.fence_latency import FenceLatencies
+from tests.lab.fence_latency import format_latencies as format_fences
 from tests.lab.lab import missing_requirement
-from tests.lab.measures import AcknowledgedRow, Samples, Span, gaps_s, new_primary_after_s
+from tests.lab.measurement.measures import AcknowledgedRow, Samples, Span, gaps_s, new_primary_after_s
 from tests.plugins.left_out import left_out, require_part
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -13,6 +13,7 @@ from typing import Any
 
 from agent.decision.command import Command, HookRole, IntentOutcome, RejoinMode
 from agent.decision.context import Context
+from agent.decision.election.quorum import votes_needed
 from agent.decision.failsafe import Promise
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import (
@@ -29,8 +30,7 @@ from agent.decision.lease import (
     encode_record,
 )
 from agent.decision.memory import Memory
-from agent.decision.order import Divergence, NodeEpochState
-from agent.decision.quorum import votes_needed
+from agent.decision.operator.order import Divergence, NodeEpochState
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import (
@@ -56,7 +56,8 @@ from agent.decision.view import (
 )
 from agent.engines.rules import ENGINES
 from agent.toolkit.instant import Instant
-from tests.scenarios.pieces import (
+from tests.scenarios.values import Section, resolve
+from tests.scenarios.view_parts import (
     confirmations,
     endpoints,
     forced_epochs,
@@ -70,7 +71,6 @@ from tests.scenarios.pieces import (
     vips,
     with_changes,
 )
-from tests.scenarios.words import Section, resolve
 
 COMMAND_TYPES: Mapping[str, type[Command]] = {kind.stored_as: kind for kind in Command.__subclasses__() if hasattr(kind, "stored_as")}
 """The command classes by their stored names. `slots=True` creates each class twice, and the second one wins."""

@@ -29,7 +29,7 @@ from agent.engines.rules import decide
 from agent.toolkit.instant import remaining_s
 from tests.scenarios.building import Scene, build, memory
 from tests.scenarios.consistency import inconsistencies
-from tests.scenarios.words import InvalidScenario, Section, merge, resolve
+from tests.scenarios.values import InvalidScenario, Section, merge, resolve
 
 CASES = Path(__file__).parent / "cases"
 

@@ -14,7 +14,8 @@ import pytest
 
 from agent.coordination.intents import StoredIntent
 from agent.coordination.values import encode
-from agent.decision import candidate, lease, records, safeguards
+from agent.decision import lease, records, safeguards
+from agent.decision.election import candidate
 from agent.decision.group import Durability, GroupSpec, OnCrash
 from agent.decision.lease import Terms
 from agent.decision.transaction import Operation, Verb

@@ -15,7 +15,7 @@ from agent.toolkit.codec import dumps, loads
 from tests.scenarios.building import scene
 from tests.scenarios.consistency import inconsistencies
 from tests.scenarios.reading import CASES, differences, load, load_all, run_scenario
-from tests.scenarios.words import InvalidScenario
+from tests.scenarios.values import InvalidScenario
 
 FILES = sorted(CASES.glob("*.yaml"))
 RECORDS = sorted((Path(__file__).parent / "records").glob("*.json"))

@@ -23,7 +23,7 @@ from agent.engines.rules import decide
 from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.instant import NANOSECONDS, Instant, has_passed, remaining_s
 from agent.watchdog import deadline as watch
-from tests.scenarios.toy_hand import ToyExecutor
+from tests.scenarios.toy_executor import ToyExecutor
 from tests.scenarios.toy_parts import GROUP, Node, Service, Store
 
 STEP_S = 0.05

@@ -13,7 +13,7 @@ from actions.postgres.process import process_title, signal_server_process
 from agent.demo import client
 from agent.demo.throwaway_postgres import PostgresServer as DemoServer
 from agent.reporting.backup_status import BackupStatus
-from tests.integration.test_operators import LONG_LEASE, quorate
+from tests.integration.failover.test_operator_commands import LONG_LEASE, quorate
 from tests.polling import eventually, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 from tests.servers.pgbackrest import Repositories

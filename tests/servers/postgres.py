@@ -30,7 +30,7 @@ from agent.demo import throwaway_postgres
 from agent.demo.throwaway_postgres import *  # noqa: F403 - the same names, for tests
 from agent.demo.throwaway_postgres import OS_USER, PostgresFailed, chown_to_os_user, find_bin_dir, pypi_bin_dir, usable_bin_dir, wait_until
 from tests.polling import WAIT_LIMIT_S
-from tests.servers.giving import chown_tree
+from tests.servers.ownership import chown_tree
 
 MIN_FREE_BYTES = 8 << 30
 """The free memory that the servers of all concurrent tests need."""

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from agent.simulation import run
 from agent.simulation.mutants import catalogue as mutants
-from agent.simulation.mutants import hunting
+from agent.simulation.mutants import runner
 from agent.simulation.pool import cpu_count
 from agent.simulation.report import MutantResult
 
@@ -38,7 +38,7 @@ def main() -> int:
             survived.append(result.name)
 
     with run.quiet():
-        is_complete = hunting.check_all_mutants(record_result, cpu_count(), max_runs=arguments.most, names=arguments.names or None)
+        is_complete = runner.check_all_mutants(record_result, cpu_count(), max_runs=arguments.most, names=arguments.names or None)
     current_seeds = {name: seeds[name] for name in sorted(seeds) if name in mutants.BY_NAME}
     CAUGHT_SEEDS_FILE.write_text(json.dumps(current_seeds, indent=1) + "\n", encoding="utf-8")
     return int(bool(survived) or not is_complete)

@@ -6,7 +6,7 @@ import pytest
 
 from agent.simulation import run
 from agent.simulation.engines import EngineName
-from tests.simulation.failing import failure_report
+from tests.simulation.failure_report import failure_report
 
 SMOKE_RUNS = 10
 RUNS = 50

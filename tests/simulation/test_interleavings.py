@@ -11,19 +11,19 @@ from contextlib import AbstractContextManager
 
 import pytest
 
+from agent.simulation.mutants import failsafe as mutants_promises
 from agent.simulation.mutants import lease as mutants_lease
-from agent.simulation.mutants import promises as mutants_promises
-from agent.simulation.stepped.beginning import BY_NAME
+from agent.simulation.stepped.initial_state import BY_NAME
 from agent.simulation.stepped.interleavings import CONFIGURATIONS, Configuration, ExplorationResult, explore
-from tests.simulation import late_marks
+from tests.simulation import ordering_mutants
 
 MAX_STATES = 12_000
 """The limit for each configuration in these tests. `quorate simulate --interleavings` can explore more."""
 STEPS_PER_MEMBER = 8
 
 MUTANT_CASES = (
-    (late_marks.promise_marked_after_disk_write, "vote against promise", "vote-or-promise"),
-    (late_marks.vote_marked_after_disk_write, "vote against promise", "vote-or-promise"),
+    (ordering_mutants.promise_marked_after_disk_write, "vote against promise", "vote-or-promise"),
+    (ordering_mutants.vote_marked_after_disk_write, "vote against promise", "vote-or-promise"),
     (mutants_promises.acknowledges_despite_vote.apply, "vote against promise", "vote-or-promise"),
     (mutants_promises.acknowledgement_is_ignored.apply, "vote against promise", "vote-or-promise"),
     (mutants_lease.no_fence_budget.apply, "taking over", "single-writer"),

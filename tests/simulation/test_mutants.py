@@ -14,7 +14,7 @@ from agent.simulation import run, trace
 from agent.simulation.directed import catalogue as directed
 from agent.simulation.directed.schedule import DirectedSchedule
 from agent.simulation.mutants import catalogue as mutants
-from agent.simulation.mutants import hunting
+from agent.simulation.mutants import runner
 from agent.simulation.mutants.mutant import Mutant
 from tests.simulation.caught import CAUGHT_SEEDS_FILE
 
@@ -27,7 +27,7 @@ def assert_caught(mutant: Mutant) -> None:
         seed = CAUGHT_SEEDS.get(mutant.name)
         if seed is not None and mutants.run_mutated(mutant, seed).violation == mutant.invariant:
             return
-        result = hunting.check_mutant(mutant.name)
+        result = runner.check_mutant(mutant.name)
     if not result.caught:
         pytest.fail(f"{mutant.name} survived {result.runs} runs: {mutant.sentence} {mutant.invariant} should have broken", pytrace=False)
 

@@ -9,7 +9,7 @@ import pytest
 from agent.simulation import faults, run
 from agent.simulation.plan import Plan
 from agent.toolkit import codec
-from tests.simulation.failing import PLANS, failure_report
+from tests.simulation.failure_report import PLANS, failure_report
 
 PLAN_FILES = sorted(PLANS.glob("*.json"))
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from agent.simulation import run
-from tests.simulation.failing import failure_report
+from tests.simulation.failure_report import failure_report
 
 RUNS = 200
 SMOKE_RUNS = 20

@@ -18,7 +18,7 @@ from agent.simulation import run, trace
 from agent.simulation.directed import catalogue as directed
 from agent.simulation.mutants import patching
 from agent.simulation.pool import cpu_count, parallel_map
-from tests.simulation.failing import TRACE_TAIL_LINES, failure_report
+from tests.simulation.failure_report import TRACE_TAIL_LINES, failure_report
 
 VARIANTS_PER_SCHEDULE = 3
 SEEDS = 400

@@ -19,12 +19,12 @@ from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.decision.command import TakeLease
 from agent.decision.command_builders import take_free_lease
 from agent.decision.decide import Decision
-from agent.decision.durability import SyncWait
 from agent.decision.group import Candidacy, Sites
 from agent.decision.lease import CAUSE_KILLED, LeaseState
 from agent.decision.memory import Memory
-from agent.decision.order import Divergence, NodeEpochState
-from agent.decision.order_advice import advice
+from agent.decision.operator.order import Divergence, NodeEpochState
+from agent.decision.operator.order_advice import advice
+from agent.decision.replication.durability import SyncWait
 from agent.decision.safeguards import CAUSE_CRASHED
 from agent.decision.view import (
     FenceView,
@@ -39,8 +39,8 @@ from agent.decision.view import (
     VoteView,
 )
 from agent.engines.rules import decide
+from agent.notifications.conditions import alert_conditions
 from agent.notifications.notices import Stage, build_message, text_of, title_of
-from agent.notifications.troubles import alert_conditions
 from agent.reporting.explanation import build_explanation
 from agent.reporting.group_status import build_group_status, reason_statuses, sync_wait_status
 from agent.reporting.group_watch import GroupWatch

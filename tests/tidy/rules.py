@@ -29,7 +29,7 @@ SKIPS = re.compile(
 )
 SKIP_MODULE = "tests/plugins/left_out.py"
 CHOWN_FUNCTIONS = re.compile(r"(os|shutil)\.[fl]?chown")
-MAY_CHOWN = ("actions/ownership.py", "tests/servers/giving.py")
+MAY_CHOWN = ("actions/ownership.py", "tests/servers/ownership.py")
 MAY_SLEEP = ("tests/polling.py", "tests/lab/")
 
 Rule = Callable[[Module], Iterator[str]]

@@ -14,7 +14,7 @@ from checks.base import AnyCheck, Level, RunLog, Status
 from checks.findings import Cause
 from checks.measuring import measure
 from tests.tidy import code
-from tests.tidy.written import check_types
+from tests.tidy.generate import check_types
 
 PAGES = tuple(path for path in code.files() if path.endswith(".md"))
 LINK = re.compile(r"\]\(([^()\s]+)\)|<img src=\"([^\"]+)\"")

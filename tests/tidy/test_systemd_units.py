@@ -1,4 +1,7 @@
-"""The settings of the shipped units that a lab host cannot show. tests/lab/test_debian_hosts.py runs the units under a real systemd."""
+"""The settings of the shipped units that a lab host cannot show.
+
+tests/lab/installation/test_debian_hosts.py runs the units under a real systemd.
+"""
 
 from __future__ import annotations
 

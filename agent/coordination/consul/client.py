@@ -27,8 +27,8 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.http_session import open_session, read_body
 from agent.toolkit.instant import Instant, remaining_s
-from agent.toolkit.names import FallbackResolver
-from agent.toolkit.words import size_text
+from agent.toolkit.resolver import FallbackResolver
+from agent.toolkit.text import size_text
 
 MAX_RESPONSE_BYTES = 64 << 20
 MIN_ATTEMPT_TIMEOUT_S = 0.5

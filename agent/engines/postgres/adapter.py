@@ -27,11 +27,11 @@ from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView
 from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
-from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logins import login_rejection, standby_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
+from agent.engines.postgres.settings import instance_and_upstreams
 from agent.engines.postgres.storage import StorageMeter
 from agent.engines.postgres.stuck_start import STUCK_S, StuckStart
 from agent.toolkit.background_poller import BackgroundPoller

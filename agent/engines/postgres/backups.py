@@ -27,8 +27,8 @@ from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.backup_tool import BackupTool, Repair, Requirement
 from agent.engines.instances import login_of
-from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected, with_owner
+from agent.engines.postgres.settings import instance_and_upstreams
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange, utc_text
 from agent.toolkit.clock import SystemClock
 

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from agent.toolkit.words import size_text
+from agent.toolkit.text import size_text
 
 MIN_FREE_BYTES = 32 * 2**20
 """Two WAL segments of the default size. Postgres panics when it cannot create a new one."""

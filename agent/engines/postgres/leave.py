@@ -14,7 +14,7 @@ from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.settings import change_settings, read_recovery_status
 from actions.postgres.slots import drop_kept_slots
 from agent.configuration.model import Configuration
-from agent.engines.postgres.configured import instance_and_upstreams
+from agent.engines.postgres.settings import instance_and_upstreams
 
 STREAMING_WITHIN_S = 10.0
 POLL_S = 0.25

@@ -13,11 +13,11 @@ from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings
-from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.logins import FORBIDDEN_SETTINGS, RISKY_SETTINGS, LoginTarget, login_rejection, standby_logins, unsafe_settings
 from agent.engines.postgres.probe import PostgresProbe
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
+from agent.engines.postgres.settings import instance_and_upstreams
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import connect, query_value

@@ -22,9 +22,9 @@ from actions.base import ActionError
 from actions.instance_process import is_any_runnable, oldest_age_s
 from actions.postgres.files import reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
-from actions.postgres.keep import is_rewind_unfinished
 from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.process import was_started_with
+from actions.postgres.saved_files import is_rewind_unfinished
 from actions.postgres.server_log import exit_cause
 from agent.decision.lease import Position
 from agent.decision.view import Branch, RefusalCause, Replica, ServiceState, ServiceView

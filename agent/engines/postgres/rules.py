@@ -79,7 +79,7 @@ class PostgresEngine:
     def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
         """Report no loss, because Postgres loses nothing in a crash.
 
-        A disk that was restored to an earlier state is detected by decision/acknowledged.py.
+        A disk that was restored to an earlier state is detected by decision/replication/acknowledged.py.
         """
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from actions.postgres.instance import stream_name
 from agent.configuration.section import NAME_PATTERN
-from agent.decision.durability import NO_STANDBY
+from agent.decision.replication.durability import NO_STANDBY
 from checks.postgres.facts import ReplicaFacts
 
 UNKNOWN = "?"

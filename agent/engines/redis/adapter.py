@@ -43,7 +43,7 @@ from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
 from agent.watchdog.deadline import TargetKind
 from checks.network import ProbeFailed, Reason
-from checks.redis.asking import Server, execute_once
+from checks.redis.commands import Server, execute_once
 from checks.redis.facts import LinkFacts, RedisFacts, Role, parse_info
 
 MIN_MAX_LAG_S = 2

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from agent.decision.view import RefusalCause
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.network import ProbeFailed
-from checks.redis.asking import PROBE_KEY
 from checks.redis.client import Refused
+from checks.redis.commands import PROBE_KEY
 from checks.redis.facts import LinkFacts, RedisFacts, Role
 
 REQUIRED_COMMANDS = (

@@ -19,8 +19,8 @@ from agent.coordination.peers.keys import load_peer_keys
 from agent.decision.settings import with_settings
 from agent.decision.view import AclUser, Inventory, RedisAccess
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
-from agent.toolkit.words import clean
 
 COMPARED = (
     *("maxmemory", "maxmemory-policy", "maxclients", "databases", "timeout", "proto-max-bulk-len", "notify-keyspace-events"),

@@ -7,7 +7,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
 from agent.engines.redis.adapter import address_of
 from agent.engines.redis.reader import server_of
-from checks.redis.asking import is_writable
+from checks.redis.commands import is_writable
 
 
 class RedisProbe:

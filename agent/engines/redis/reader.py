@@ -32,8 +32,8 @@ from agent.toolkit.clock import SystemClock
 from agent.watchdog.process import service_pids
 from checks.network import INCONCLUSIVE, ProbeFailed, Reason
 from checks.redis import client as redis_client
-from checks.redis.asking import PooledConnection, Server
 from checks.redis.client import Refused, Target, network_target
+from checks.redis.commands import PooledConnection, Server
 from checks.redis.facts import RedisFacts, Role, parse_info
 
 STARTUP_GRACE_S = 1.0

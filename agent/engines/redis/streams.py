@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 from collections.abc import Iterable, Mapping
 
-from agent.toolkit.names import UnresolvedName, is_address
+from agent.toolkit.resolver import UnresolvedName, is_address
 from checks.network import LAST_KNOWN
 
 LOOKUP_TIMEOUT_S = 0.2

@@ -8,7 +8,7 @@ from agent.configuration.address import host_and_port
 from agent.configuration.instances import Sentinel
 from agent.engines.sentinel.watch import context_of, login_of
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, explain_os_error
 from checks.redis.client import Refused, connected

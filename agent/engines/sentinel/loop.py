@@ -21,8 +21,8 @@ from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
 from agent.decision.situation import SentinelSituation
 from agent.decision.view import EndpointView, IntentKind, VipView
-from agent.engines.sentinel.followers import FollowerSettings, SentinelFollower
 from agent.engines.sentinel.names import MemberNames
+from agent.engines.sentinel.routing import FollowerSettings, SentinelFollower
 from agent.engines.sentinel.rules import Choice, SentinelView, Verdict, evaluate
 from agent.engines.sentinel.servers import RedisServers
 from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
@@ -30,9 +30,9 @@ from agent.engines.sentinel.switchover import Switchover
 from agent.engines.sentinel.watch import SentinelWatch
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
-from agent.reporting.serving import UsableRoles
 from agent.reporting.status import GroupStatus
-from agent.reporting.writes import WriteAvailability, next_availability
+from agent.reporting.usable_roles import UsableRoles
+from agent.reporting.write_availability import WriteAvailability, next_availability
 from agent.routing.hooks import HookRunStore, HookSpec
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused

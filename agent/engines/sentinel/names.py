@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from agent.configuration.address import host_and_port
-from agent.toolkit.names import FallbackResolver, UnresolvedName
+from agent.toolkit.resolver import FallbackResolver, UnresolvedName
 from checks.sentinel.facts import SentinelFacts
 
 LOOKUP_TIMEOUT_S = 0.3

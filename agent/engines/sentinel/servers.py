@@ -17,9 +17,9 @@ from agent.configuration.secrets import read_login
 from agent.decision.view import RedisAccess
 from agent.engines.redis.inventory import read_access
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import TlsError
-from agent.toolkit.words import clean
 
 TIMEOUT_S = 2.0
 SURVEY_INTERVAL_S = 20.0

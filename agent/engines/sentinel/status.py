@@ -9,10 +9,10 @@ from agent.decision.view import EndpointView, RedisAccess, ServiceState, VipStat
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, Verdict, newest_view, rank_members
 from agent.reporting.access_warnings import access_warnings
 from agent.reporting.explanation import Explanation, RuleHeld
-from agent.reporting.serving import UsableRoles
 from agent.reporting.status import FenceStatus, GroupStatus, MemberStatus, Role, SentinelStatus, VipStatus, WritesStatus
+from agent.reporting.usable_roles import UsableRoles
 from agent.reporting.verdict import with_verdict
-from agent.reporting.writes import WriteAvailability, WriteObservation
+from agent.reporting.write_availability import WriteAvailability, WriteObservation
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 

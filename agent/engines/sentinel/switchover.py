@@ -23,7 +23,7 @@ from agent.engines.sentinel.servers import RedisServers
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import Instant, holder_elapsed_s
-from checks.redis.asking import PROBE_KEY
+from checks.redis.commands import PROBE_KEY
 
 PAUSE_S = 30.0
 CATCH_UP_TIMEOUT_S = 3.0

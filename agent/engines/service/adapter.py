@@ -32,14 +32,21 @@ from agent.decision.view import ServiceState, ServiceView
 from agent.engines.instances import log_of
 from agent.engines.service.container import ServiceContainer, container_of
 from agent.engines.service.health import STARTUP_GRACE_S, Health
-from agent.engines.service.place import autostart_problem, has_pending_start, is_systemd_responding, kill_during, start_error_of, target_of
+from agent.engines.service.processes import (
+    autostart_problem,
+    has_pending_start,
+    is_systemd_responding,
+    kill_during,
+    start_error_of,
+    target_of,
+)
 from agent.engines.service.rules import FIXED_POSITION
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.machine import boot_id
 from agent.watchdog.deadline import Target, TargetKind
-from agent.watchdog.places import kill_target, pids_of
 from agent.watchdog.process import start_ticks
+from agent.watchdog.targets import kill_target, pids_of
 from checks.base import Status
 
 log = structlog.get_logger()

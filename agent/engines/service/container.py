@@ -14,9 +14,9 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.docker_engine import Container, ContainerState, DockerEngine
 from agent.configuration.instances import Service as Section
-from agent.engines.service.place import MOUNTS, cgroup_root, kill_during, slice_directory
+from agent.engines.service.processes import MOUNTS, cgroup_root, kill_during, slice_directory
 from agent.watchdog.deadline import Target, TargetKind
-from agent.watchdog.places import can_kill, pids_of
+from agent.watchdog.targets import can_kill, pids_of
 
 DOCKER_TIMEOUT_S = 2.0
 """The deadline of a request to Docker."""

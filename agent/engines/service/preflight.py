@@ -7,7 +7,7 @@ import asyncio
 from agent.configuration.engine_section import service_of
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings
-from agent.engines.service.place import autostart_problem, read_unit_facts, unit_problem
+from agent.engines.service.processes import autostart_problem, read_unit_facts, unit_problem
 
 
 async def validate(configuration: Configuration, group: str, node: str) -> Findings:

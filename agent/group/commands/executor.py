@@ -18,8 +18,8 @@ from actions.base import ActionAbandoned, ActionError, CancellableWait
 from agent.decision import command as kinds
 from agent.decision.command import Command, CommandResult, FenceService, FollowLeader, RemoveVips, Resource
 from agent.decision.view import InFlight
-from agent.group.commands import failsafe, followers, lease, orders, receipts, remote_fence, service, votes
-from agent.group.tools import ExecutorContext
+from agent.group.commands import failsafe, lease, orders, receipts, remote_fence, routing, service, votes
+from agent.group.context import ExecutorContext
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import holder_elapsed_s
@@ -55,12 +55,12 @@ EXECUTORS: Mapping[type[Command], CommandHandler] = {
     kinds.UnsealService: service.unseal,
     kinds.SetSyncNames: service.set_sync_names,
     kinds.DisconnectClients: service.disconnect_clients,
-    kinds.AssignVips: followers.assign_vips,
-    kinds.RemoveVips: followers.remove_vips,
-    kinds.ProbeVips: followers.probe_vips,
-    kinds.PointEndpoints: followers.update_endpoints,
-    kinds.StopPointingEndpoints: followers.release_endpoints,
-    kinds.RunHooks: followers.run_hooks,
+    kinds.AssignVips: routing.assign_vips,
+    kinds.RemoveVips: routing.remove_vips,
+    kinds.ProbeVips: routing.probe_vips,
+    kinds.PointEndpoints: routing.update_endpoints,
+    kinds.StopPointingEndpoints: routing.release_endpoints,
+    kinds.RunHooks: routing.run_hooks,
 }
 
 

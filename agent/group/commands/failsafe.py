@@ -15,7 +15,7 @@ from agent.decision.command import RequestPromises
 from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.decision.lease import HeldLease
 from agent.group.commands.lease import arm_fences
-from agent.group.tools import ExecutorContext
+from agent.group.context import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused, PeerError
 from agent.toolkit.instant import Instant, has_passed
 

@@ -16,15 +16,15 @@ from dataclasses import replace
 from agent.coordination.coordinator import Committed
 from agent.decision import failsafe, lease
 from agent.decision.command import BootstrapGroup, Command, IntentOutcome, RecoverGroup, RenewLease, TakeLease, VacateLease
+from agent.decision.election.quorum import is_fresh
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import Attempt, HeldLease, LeaseRecord, LeaseState
-from agent.decision.quorum import is_fresh
 from agent.decision.transaction import Transaction
 from agent.decision.view import IntentKind
-from agent.group.commands.followers import renew_vips
+from agent.group.commands.routing import renew_vips
+from agent.group.context import ExecutorContext, Watchdog
 from agent.group.fences.watchdog_client import Armed
-from agent.group.tools import ExecutorContext, Watchdog
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, remaining_s

@@ -9,7 +9,7 @@ from agent.decision.command import ConsentToRecovery, FinishOrder, MoveToSite, R
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.sites import is_move
 from agent.group.commands.votes import commit
-from agent.group.tools import ExecutorContext
+from agent.group.context import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.files import StorageError
 

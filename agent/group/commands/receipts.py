@@ -13,7 +13,7 @@ from agent.decision.lease import Receipt, receipt_key
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import ServiceState
 from agent.group.commands.votes import commit
-from agent.group.tools import ExecutorContext
+from agent.group.context import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from actions.base import ActionError
 from agent.decision.command import FenceRemotely
-from agent.group.tools import ExecutorContext
+from agent.group.context import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
 
 

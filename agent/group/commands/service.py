@@ -26,11 +26,11 @@ from agent.decision.command import (
 )
 from agent.decision.lease import Position
 from agent.engines.contract import ServesReads, SupportsCheckpoint, SupportsIsolatedStart, SupportsKeepingFiles, SupportsSavingStop
+from agent.group.context import ExecutorContext, ignorable_disk_errors
 from agent.group.disk.journal import JournalOutcome
-from agent.group.tools import ExecutorContext, ignorable_disk_errors
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.files import StorageError
-from agent.toolkit.words import format_lsn
+from agent.toolkit.text import format_lsn
 
 log = structlog.get_logger()
 

@@ -14,8 +14,8 @@ from agent.decision.command import CastVote, Command, FinishIntent
 from agent.decision.lease import LeaseRecord, UnreadableRecord, bootstrap_key, decode_record, intent_key, lease_key, vote_key
 from agent.decision.transaction import Operation, Transaction, Verb
 from agent.decision.view import ServiceState
-from agent.group.disk.state_folder import SentVote
-from agent.group.tools import ExecutorContext
+from agent.group.context import ExecutorContext
+from agent.group.disk.state_directory import SentVote
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.files import StorageError
 

@@ -22,8 +22,8 @@ from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant
+from agent.toolkit.text import size_text
 from agent.toolkit.threads import JobTimeout, Ticket, Worker
-from agent.toolkit.words import size_text
 
 MAX_FILES = 500
 MAX_BYTES = 1 << 20

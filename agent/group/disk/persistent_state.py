@@ -14,12 +14,12 @@ from agent.decision.failsafe import StoredPromise
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import HeldLease, LeaseRecord
 from agent.decision.view import LastHookRun
-from agent.group.disk.state_folder import GroupState, OwnPromotion, SentVote, TakeoverIntent, Writer
+from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, TakeoverIntent, Writer
 from agent.toolkit.files import StorageError, WriteOutcomeUnknown
 
 
 class StateStorage(Protocol):
-    """Storage for the groups' states, implemented in state_folder.py."""
+    """Storage for the groups' states, implemented in state_directory.py."""
 
     @property
     def writer(self) -> Writer: ...

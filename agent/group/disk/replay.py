@@ -15,7 +15,7 @@ from agent.engines.rules import ENGINES, decide
 from agent.group.disk.decision_record import DecisionRecord, rule_names
 from agent.toolkit.codec import Json, to_json
 from agent.toolkit.errors import UsageError
-from agent.toolkit.words import shorten
+from agent.toolkit.text import shorten
 
 MAX_DIFFERENCES = 50
 """More differences than this add no information."""

@@ -23,8 +23,8 @@ import structlog
 from actions.base import ActionError, ActionTooLate
 from actions.port import Port, PortExpired, PortFilter, PortFilterState
 from agent.configuration.engine_section import instance_of
-from agent.configuration.followers import vips_of
 from agent.configuration.model import Configuration
+from agent.configuration.routing import vips_of
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, remaining_s

@@ -13,8 +13,8 @@ from actions.base import ActionError
 from agent.decision.event_kind import EventKind
 from agent.engines.backup_tool import BackupTool, backup_tool_of
 from agent.engines.contract import SupportsBackups
-from agent.jobs.backups.board import FileRequest, MemberReport, ReportBoard
-from agent.jobs.backups.survey import Survey
+from agent.jobs.backups.reports import FileRequest, MemberReport, ReportBoard
+from agent.jobs.backups.repository_monitor import Survey
 from agent.jobs.control import JobControl
 from agent.jobs.host import Host
 from agent.reporting.backup_status import BackupStatus

@@ -18,8 +18,8 @@ from agent.jobs.restores.postgres_staging import history_of
 from agent.reporting.group_status import is_streaming
 from agent.reporting.status import format_elapsed
 from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.text import size_text
 from agent.toolkit.time_text import format_time
-from agent.toolkit.words import size_text
 
 STALL_TIMEOUT_S = 3600.0
 """The backup to a repository is aborted after this time without progress.

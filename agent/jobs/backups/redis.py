@@ -21,8 +21,8 @@ from agent.jobs.host import Host
 from agent.jobs.record import Placement, Step
 from agent.jobs.restores.redis_staging import require_backups
 from agent.reporting.group_status import has_primary, is_streaming
+from agent.toolkit.text import pluralise, size_text
 from agent.toolkit.time_text import format_time
-from agent.toolkit.words import pluralise, size_text
 
 STEP_TIMEOUT_S = 2 * TRANSFER_TIMEOUT_S + 60
 WAIT_S = 120.0

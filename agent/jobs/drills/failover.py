@@ -31,7 +31,7 @@ from agent.reporting.status import GroupStatus, Role
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
 from agent.toolkit.threads import in_thread
 from agent.watchdog.deadline import Target
-from agent.watchdog.places import can_kill, kill_target
+from agent.watchdog.targets import can_kill, kill_target
 
 WRITE_INTERVAL_S = 0.02
 WARM_UP_S = 5.0
@@ -182,7 +182,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
         """Create the client's table. Without `drills.client`, the client logs in as the monitoring role, which may not create tables."""
         from actions.postgres.session import PostgresSession  # noqa: PLC0415 - only for this engine
         from actions.workload.postgres import create_table_for  # noqa: PLC0415 - only for this engine
-        from agent.engines.postgres.configured import instance_and_upstreams  # noqa: PLC0415 - only for this engine
+        from agent.engines.postgres.settings import instance_and_upstreams  # noqa: PLC0415 - only for this engine
 
         instance, _ = await in_thread(partial(instance_and_upstreams, self.host.configuration, self.subject, self.host.node))
         await context.ensure_owner()

@@ -9,7 +9,7 @@ from pydantic import Field
 
 from agent.configuration.site_choice import groups_for_site, nodes_named
 from agent.decision.command import IntentOutcome
-from agent.decision.order import OrderKind, OrderRequest
+from agent.decision.operator.order import OrderKind, OrderRequest
 from agent.jobs.contract import JobFailed, JobRefused, Plan
 from agent.jobs.drills import guards, verdict
 from agent.jobs.drills.failover import POLL_S, Context, FailoverDrill, Parameters, outage_since, stop_client

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar
 
-from agent.toolkit.words import pluralise, size_text
+from agent.toolkit.text import pluralise, size_text
 
 STEADY_S = 5.0
 """The drill watches until writes have been acknowledged for this long."""

@@ -17,11 +17,11 @@ from pydantic import AfterValidator, Field
 
 from actions.base import ActionError
 from agent.configuration.section import Name, Section
-from agent.decision.candidate import exclusion_by_settings
 from agent.decision.command import IntentOutcome, RejoinMode
+from agent.decision.election.candidate import exclusion_by_settings
 from agent.decision.lease import LeaseRecord
-from agent.decision.order import Order, OrderKind, OrderRequest
-from agent.decision.order_checks import reachable_nodes
+from agent.decision.operator.order import Order, OrderKind, OrderRequest
+from agent.decision.operator.order_checks import reachable_nodes
 from agent.decision.view import IntentKind, ServiceState, View
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, P, Plan
 from agent.jobs.record import Placement, Step

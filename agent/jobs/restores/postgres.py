@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
 from actions.base import ActionError, Guard
-from actions.postgres import install, places, replaced_data
+from actions.postgres import external_directories, install, replaced_data
 from actions.postgres.lifecycle import Stop, flush
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.restore_choice import Source
@@ -138,7 +138,7 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
             await self._require_databases(context, staged.unreadable)
         try:
             with refuse_on_error():
-                if await asyncio.to_thread(places.has_tablespaces, stage.instance.data_dir):
+                if await asyncio.to_thread(external_directories.has_tablespaces, stage.instance.data_dir):
                     raise ActionError(install.TABLESPACES_MESSAGE)
                 await self._set_logins(context, stage)
         except JobRefused as refusal:

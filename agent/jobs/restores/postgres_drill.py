@@ -25,7 +25,7 @@ from agent.jobs.restores.postgres_staging import history_of, job_stage, local_st
 from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
-from agent.toolkit.words import clean, pluralise, size_text
+from agent.toolkit.text import clean, pluralise, size_text
 
 ARCHIVE_WAIT_S = 300.0
 STALL_S = 3600.0

@@ -22,8 +22,8 @@ from agent.jobs.restores.postgres_source import SourceParameters, archive_newest
 from agent.jobs.restores.postgres_staging import job_stage, local_stanza, query, require_backups
 from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.group_status import has_primary
+from agent.toolkit.text import clean, size_text
 from agent.toolkit.time_text import format_time
-from agent.toolkit.words import clean, size_text
 
 FILE_NAME = "restored.dump"
 MAX_RESERVE_BYTES = 5 << 30

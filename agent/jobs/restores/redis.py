@@ -30,8 +30,8 @@ from agent.jobs.restores.installation import MINUTE_S, SHARED_STEPS, GroupRestor
 from agent.jobs.restores.redis_source import fetch_intact, find_source, record_restore
 from agent.jobs.restores.redis_staging import job_stage, require_backups
 from agent.reporting.backup_status import RepositoryStatus
+from agent.toolkit.text import pluralise
 from agent.toolkit.time_text import format_time, parse_time
-from agent.toolkit.words import pluralise
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from agent.jobs.restores.redis_staging import job_stage, require_backups
 from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
-from agent.toolkit.words import pluralise, size_text
+from agent.toolkit.text import pluralise, size_text
 
 
 @dataclass(frozen=True, slots=True)

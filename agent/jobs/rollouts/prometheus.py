@@ -11,7 +11,7 @@ from actions.base import ActionError
 from actions.http_exchange import Request, exchange, read_headers
 from agent.configuration.traffic import PrometheusCounts
 from agent.policies.canary import Counts
-from agent.toolkit.words import as_suffix
+from agent.toolkit.text import as_suffix
 
 TIMEOUT_S = 3.0
 

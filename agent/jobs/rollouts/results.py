@@ -9,7 +9,7 @@ from agent.policies.canary import Comparison, Counts, Margins
 from agent.policies.rollout import StepRules
 from agent.policies.traffic import ALL_PERCENT
 from agent.reporting.status import format_elapsed
-from agent.toolkit.words import pluralise
+from agent.toolkit.text import pluralise
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,8 @@ from agent.monitoring.worker.protocol import MAX_REPLY_BYTES, Drop, Reply, Run, 
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.processes import START_TIME_FIELD, cpu_time_s, stat_fields
+from agent.toolkit.text import clean
 from agent.toolkit.threads import JobTimeout, Ticket, Worker, in_thread
-from agent.toolkit.words import clean
 
 log = structlog.get_logger()
 

@@ -11,16 +11,16 @@ import gc
 
 from agent.simulation import run
 from agent.simulation.directed import (
-    beginnings,
+    adoption,
     data,
-    edits,
+    delayed_requests,
+    failsafe,
     fences,
-    late,
     lease,
     orders,
     pauses,
-    promises,
     promotions,
+    reconfiguration,
     redis,
     restarts,
     restores,
@@ -28,21 +28,21 @@ from agent.simulation.directed import (
     sites,
     strict,
 )
+from agent.simulation.directed.scenario import start_script
 from agent.simulation.directed.schedule import DirectedSchedule
-from agent.simulation.directed.stage import start_script
 from agent.simulation.world import RunResult, World
 
 _MODULES = (
     lease,
-    promises,
+    failsafe,
     fences,
     data,
     redis,
-    edits,
-    late,
+    reconfiguration,
+    delayed_requests,
     restarts,
     promotions,
-    beginnings,
+    adoption,
     pauses,
     orders,
     restores,

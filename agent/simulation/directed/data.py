@@ -9,8 +9,8 @@ from functools import partial
 from agent.decision.group import Durability
 from agent.decision.view import ServiceState
 from agent.simulation.consul import Interception, Request
+from agent.simulation.directed.scenario import Scenario, Script, writes_lease
 from agent.simulation.directed.schedule import default_plan, directed, reconfigure_host
-from agent.simulation.directed.stage import Scenario, Script, writes_lease
 from agent.simulation.host import Host
 from agent.simulation.plan import Plan
 from agent.simulation.redis import RedisServer

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from agent.decision.group import Durability
 from agent.simulation.consul import Interception
+from agent.simulation.directed.scenario import Scenario, Script, writes_lease, writes_receipt
 from agent.simulation.directed.schedule import FORCED_TAKEOVER_PLAN, default_plan, directed
-from agent.simulation.directed.stage import Scenario, Script, writes_lease, writes_receipt
 from agent.simulation.host import Host
 from agent.simulation.plan import CONSUL_NAMES, HOST_NAMES
 

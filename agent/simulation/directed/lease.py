@@ -9,6 +9,7 @@ from agent.decision.group import OnCrash
 from agent.decision.lease import LeaseState, Terms
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Interception
+from agent.simulation.directed.scenario import Scenario, Script, writes_heartbeat, writes_lease
 from agent.simulation.directed.schedule import (
     SLEWED_BOOT_RATES,
     SLOW_LEADER_RATES,
@@ -19,7 +20,6 @@ from agent.simulation.directed.schedule import (
     plan_with_timeouts,
     reconfigure_host,
 )
-from agent.simulation.directed.stage import Scenario, Script, writes_heartbeat, writes_lease
 from agent.simulation.host import Host
 from agent.simulation.store import StoreBackup
 

@@ -8,11 +8,11 @@ from functools import partial
 
 from agent.decision.group import Durability
 from agent.decision.lease import lease_key, order_key
-from agent.decision.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
+from agent.decision.operator.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
 from agent.decision.view import Branch, IntentKind
 from agent.simulation.consul import Interception, Request
+from agent.simulation.directed.scenario import Scenario, Script, writes_heartbeat, writes_lease
 from agent.simulation.directed.schedule import default_plan, directed, reconfigure_host
-from agent.simulation.directed.stage import Scenario, Script, writes_heartbeat, writes_lease
 from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.host import Host
 from agent.simulation.losses import NO_SILENT_LOSS as SILENT_LOSS

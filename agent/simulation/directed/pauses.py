@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Interception
+from agent.simulation.directed.scenario import Scenario, Script, writes_heartbeat
 from agent.simulation.directed.schedule import default_plan, directed
-from agent.simulation.directed.stage import Scenario, Script, writes_heartbeat
 from agent.simulation.host import Host
 
 

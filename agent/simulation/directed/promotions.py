@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from actions.base import ActionError
-from agent.decision.candidate import with_only_candidate
+from agent.decision.election.candidate import with_only_candidate
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseState, Terms
 from agent.decision.view import ServiceState
 from agent.simulation.consul import Interception
+from agent.simulation.directed.scenario import Scenario, Script, writes_lease
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed, directed_plan
-from agent.simulation.directed.stage import Scenario, Script, writes_lease
 from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.host import Host
 from agent.simulation.plan import Plan

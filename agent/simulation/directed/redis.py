@@ -7,8 +7,8 @@ from functools import partial
 
 from agent.decision.group import Durability
 from agent.decision.view import IntentKind
+from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import default_plan, directed
-from agent.simulation.directed.stage import Scenario, Script
 from agent.simulation.host import Host
 from agent.simulation.losses import NO_SILENT_LOSS as SILENT_LOSS
 from agent.simulation.plan import Plan

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from agent.decision.lease import Terms
 from agent.decision.view import IntentKind, ServiceState
+from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import default_plan, directed, reconfigure_host
-from agent.simulation.directed.stage import Scenario, Script
 from agent.simulation.host import Host
 
 

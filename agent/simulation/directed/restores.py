@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from agent.decision.group import Durability, OnCrash
 from agent.decision.view import IntentKind
+from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed
-from agent.simulation.directed.stage import Scenario, Script
 from agent.simulation.host import Host
 from agent.simulation.postgres import DiskSnapshot
 

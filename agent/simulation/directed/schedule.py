@@ -8,7 +8,7 @@ from random import Random
 
 from agent.decision.group import Durability, GroupSpec
 from agent.decision.lease import Terms
-from agent.simulation.directed.stage import Scenario, Script
+from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import CONSUL_NAMES, HOST_NAMES, WARM_UP_S, Plan, base_spec
 from agent.simulation.world import World

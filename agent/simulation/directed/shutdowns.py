@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from agent.decision.group import Durability
 from agent.decision.view import ServiceState
+from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed
-from agent.simulation.directed.stage import Scenario, Script
 
 TWO_ASYNC_MEMBERS = default_plan(
     60.0, members=SPEC_WITH_WITNESS.members, witnesses=SPEC_WITH_WITNESS.witnesses, durability=Durability.ASYNC

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from agent.decision.durability import STABLE_STREAMING_S
 from agent.decision.group import Durability, GroupSpec, SyncStandby
-from agent.decision.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
+from agent.decision.operator.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
+from agent.decision.replication.durability import STABLE_STREAMING_S
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Interception
+from agent.simulation.directed.scenario import Scenario, Script, writes_lease
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, directed, directed_plan
-from agent.simulation.directed.stage import Scenario, Script, writes_lease
 from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.host import Host
 from agent.simulation.losses import NO_SILENT_LOSS as SILENT_LOSS

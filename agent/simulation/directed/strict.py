@@ -7,8 +7,8 @@ from dataclasses import replace
 from agent.decision.group import Durability
 from agent.decision.view import IntentKind, ServiceState
 from agent.simulation.consul import Interception
+from agent.simulation.directed.scenario import Scenario, Script, writes_heartbeat
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed, reconfigure_host
-from agent.simulation.directed.stage import Scenario, Script, writes_heartbeat
 from agent.simulation.host import Host
 
 STRICT_PLAN = default_plan(50.0, is_strict=True)

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from agent.simulation import run
 from agent.simulation.directed import catalogue as directed
 from agent.simulation.mutants import (
+    delayed_requests,
     engines,
+    failsafe,
     fences,
     forced,
-    late,
     lease,
     orders,
     pauses,
-    promises,
     promotions,
     restarts,
     restores,
@@ -37,12 +37,12 @@ MAX_RUNS = 2000
 
 _MODULES = (
     lease,
-    promises,
+    failsafe,
     forced,
     fences,
     service,
     engines,
-    late,
+    delayed_requests,
     restarts,
     promotions,
     pauses,

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from agent.decision import candidate, conditions, divergence
+from agent.decision import conditions
 from agent.decision.context import Context
+from agent.decision.election import candidate
+from agent.decision.election.quorum import is_fresh
 from agent.decision.lease import Position
-from agent.decision.quorum import is_fresh
+from agent.decision.replication import divergence
 from agent.decision.view import MemberView, ServiceState
 from agent.engines.redis import rules as redis
 from agent.engines.redis.rules import RedisEngine

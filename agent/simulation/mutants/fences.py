@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from agent.decision.command import Command
 from agent.decision.view import IntentKind
-from agent.group.commands import followers as route_runner
 from agent.group.commands import lease as lease_writer
+from agent.group.commands import routing as route_runner
+from agent.group.context import ExecutorContext
 from agent.group.fences.kernel_lease import KernelLease
 from agent.group.loop import GroupLoop
-from agent.group.tools import ExecutorContext
 from agent.routing.vips import Vips
 from agent.simulation.clocks import HostClocks
 from agent.simulation.mutants.mutant import mutant

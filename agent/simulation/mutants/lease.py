@@ -5,14 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.coordination.coordinator import Snapshot
-from agent.decision import lease, quorum, records, safeguards
+from agent.decision import lease, records, safeguards
 from agent.decision.context import Context
+from agent.decision.election import quorum
 from agent.decision.lease import CountedVote, HeldLease, LeaseRecord, LeaseState, Terms
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.decision.view import View
 from agent.group.commands import lease as lease_writer
+from agent.group.context import ExecutorContext
 from agent.group.runtime_state import GroupRuntimeState
-from agent.group.tools import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
 from agent.toolkit.instant import Instant

@@ -6,10 +6,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from agent.decision import candidate, divergence, order_advice, order_checks, order_plan, order_rules
 from agent.decision.context import Context
+from agent.decision.election import candidate
 from agent.decision.lease import LeaseRecord
-from agent.decision.order import Divergence, OpenOrder, Order
+from agent.decision.operator import order_advice, order_checks, order_plan, order_rules
+from agent.decision.operator.order import Divergence, OpenOrder, Order
+from agent.decision.replication import divergence
 from agent.decision.view import View
 from agent.group.commands import failsafe as failsafe_commands
 from agent.group.commands import lease as lease_writer

@@ -8,7 +8,7 @@ from agent.decision import command_builders, conditions
 from agent.decision.command import Command
 from agent.decision.context import Context
 from agent.group.commands import lease as lease_writer
-from agent.group.tools import ExecutorContext
+from agent.group.context import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere
 from agent.simulation.mutants.service import replace_rule_commands

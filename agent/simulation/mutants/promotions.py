@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import candidate, command_builders, conditions, safeguards
+from agent.decision import command_builders, conditions, safeguards
+from agent.decision.election import candidate
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import ServiceState, ServiceView
 from agent.simulation.mutants.mutant import mutant

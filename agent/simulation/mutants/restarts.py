@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from agent.decision import command_builders, conditions, records, succession
+from agent.decision import command_builders, conditions, records
 from agent.decision.context import Context
+from agent.decision.election import succession
 from agent.decision.lease import LeaseRecord
+from agent.group.context import ExecutorContext
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.fences.watchdog_client import Armed
-from agent.group.tools import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_member
 from agent.simulation.mutants.service import replace_rule_commands

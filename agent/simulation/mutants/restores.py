@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import acknowledged, candidate, safeguards
+from agent.decision import safeguards
+from agent.decision.election import candidate
 from agent.decision.engine_contract import Engine, Loss
 from agent.decision.lease import LeaseRecord
+from agent.decision.replication import acknowledged
 from agent.decision.view import View
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere

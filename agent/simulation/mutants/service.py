@@ -4,21 +4,23 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import candidate, command_builders, durability, records, rules, succession
+from agent.decision import command_builders, records, rules
 from agent.decision import decide as engine
 from agent.decision.command import Command, PromoteService
 from agent.decision.context import Context
-from agent.decision.durability import SyncPlan
+from agent.decision.election import candidate, succession
 from agent.decision.group import Durability, GroupSpec
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord
+from agent.decision.replication import durability
+from agent.decision.replication.durability import SyncPlan
 from agent.decision.view import BootstrapConfirmation, ServiceState, ServiceView
 from agent.group import failsafe_voter as failsafe
 from agent.group.commands import lease as lease_writer
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import GroupState
+from agent.group.disk.state_directory import GroupState
 from agent.group.runtime_state import GroupRuntimeState
-from agent.simulation.mutants.late import keep_bootstrap_confirmations
+from agent.simulation.mutants.delayed_requests import keep_bootstrap_confirmations
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
 from agent.simulation.mutants.restores import without_acknowledged_position

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from agent.decision import durability, shutdown
+from agent.decision import shutdown
+from agent.decision.replication import durability
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere
 

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import candidate, command_builders, conditions, durability, order_advice, order_plan, safeguards, sites, succession
+from agent.decision import command_builders, conditions, safeguards, sites
 from agent.decision.context import Context
+from agent.decision.election import candidate, succession
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord
-from agent.decision.order import OrderRequest
+from agent.decision.operator import order_advice, order_plan
+from agent.decision.operator.order import OrderRequest
+from agent.decision.replication import durability
 from agent.decision.view import MemberView, View
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.loop import GroupLoop

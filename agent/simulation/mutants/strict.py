@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import candidate, durability, succession
 from agent.decision.context import Context
+from agent.decision.election import candidate, succession
+from agent.decision.replication import durability
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere
 

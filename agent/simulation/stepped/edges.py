@@ -20,10 +20,10 @@ from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.decision.lease import Position, Promotion
 from agent.decision.transaction import Transaction
 from agent.decision.view import Branch, ServiceState, ServiceView
+from agent.group.context import CommandJournal
 from agent.group.disk.journal import JournalOutcome
-from agent.group.disk.state_folder import GroupState, Writer
+from agent.group.disk.state_directory import GroupState, Writer
 from agent.group.fences.watchdog_client import Armed
-from agent.group.tools import CommandJournal
 from agent.simulation.postgres import SYSTEM_IDENTIFIER
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant

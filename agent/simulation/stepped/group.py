@@ -15,8 +15,8 @@ from agent.coordination.coordinator import Committed, Refused
 from agent.decision.failsafe import PromiseRequest
 from agent.decision.lease import LeaseState
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
-from agent.simulation.stepped.beginning import Configuration, initial_state
 from agent.simulation.stepped.host import Event, HostFacts, HostSettings
+from agent.simulation.stepped.initial_state import Configuration, initial_state
 from agent.simulation.stepped.states import HostStateTable, StoreStateTable
 
 TIMEOUT_TICKS = {"write": 2, "read": 2, "reply": 2, "look": 2, "await": 1}

@@ -28,17 +28,17 @@ from agent.decision.memory import Memory
 from agent.decision.transaction import Entry
 from agent.decision.view import Branch, Observation, ServiceState
 from agent.engines.rules import decide
+from agent.group.context import ExecutorContext
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import GroupState
+from agent.group.disk.state_directory import GroupState
 from agent.group.failsafe_voter import FailsafeVoter, restore_saved_state
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
-from agent.group.tools import ExecutorContext
-from agent.simulation.life import NullProcessWatch
+from agent.simulation.agent_process import NullProcessWatch
 from agent.simulation.loop import VirtualLoop
 from agent.simulation.postgres import SYSTEM_IDENTIFIER
 from agent.simulation.stepped.edges import LSN, Database, SteppedIO, SteppedService, SteppedWatchdog
-from agent.simulation.stepped.naming import LONG_AGO_NS, KeyBuilder
+from agent.simulation.stepped.state_keys import LONG_AGO_NS, KeyBuilder
 from agent.toolkit.errors import CoordinationError, PeerError, QuorateError, WatchdogError
 from agent.toolkit.instant import NANOSECONDS, Instant, has_passed
 from agent.watchdog import deadline as rules

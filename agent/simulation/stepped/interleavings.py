@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from agent.simulation import run
-from agent.simulation.stepped.beginning import CONFIGURATIONS, Configuration
 from agent.simulation.stepped.group import InvariantViolation, State, Step, SteppedGroup
+from agent.simulation.stepped.initial_state import CONFIGURATIONS, Configuration
 
 
 @dataclass(frozen=True, slots=True)

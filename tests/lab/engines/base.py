@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Protocol
 from pydantic import JsonValue
 
 if TYPE_CHECKING:
-    from tests.lab.client import Plan
     from tests.lab.host import LabHost
+    from tests.lab.measurement.postgres_client import Plan
 
 ConfigTree = dict[str, JsonValue]
 

@@ -10,11 +10,11 @@ from pathlib import Path
 
 from actions.postgres.instance import stream_name
 from tests.install import needs
-from tests.lab.client import Plan
 from tests.lab.engines.base import ConfigTree, EngineConfig, LeaderSource
+from tests.lab.engines.postgres_template import copy_template
 from tests.lab.host import PORT, LabHost, disk_path
+from tests.lab.measurement.postgres_client import Plan
 from tests.lab.steps import Disk
-from tests.lab.template import copy_template
 from tests.servers.postgres import OS_USER, PostgresServer, find_bin_dir, processes_in
 
 LOCAL_SAMPLE_S = 0.05
@@ -42,7 +42,7 @@ host  replication replicator 2001:db8::/64          scram-sha-256
 class PostgresLab:
     """The engine `postgres`."""
 
-    client_module = "tests.lab.client"
+    client_module = "tests.lab.measurement.postgres_client"
     leader_source = LeaderSource.LEASE
 
     def missing_requirement(self) -> tuple[str, str] | None:

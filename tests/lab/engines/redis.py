@@ -8,10 +8,10 @@ from pathlib import Path
 
 from agent.watchdog.process import service_pids
 from tests.install import needs
-from tests.lab.client import Plan
 from tests.lab.engines.base import EngineConfig, LeaderSource
 from tests.lab.host import LabHost, disk_path
-from tests.lab.redis_client import LEDGER
+from tests.lab.measurement.postgres_client import Plan
+from tests.lab.measurement.redis_client import LEDGER
 from tests.lab.steps import Disk
 
 PORT = 6379
@@ -22,7 +22,7 @@ SETTINGS = {"port": PORT, "bind": "*", "protected-mode": "no", "save": '""', "re
 class RedisLab:
     """The engine `redis`."""
 
-    client_module = "tests.lab.redis_client"
+    client_module = "tests.lab.measurement.redis_client"
     leader_source: LeaderSource = LeaderSource.LEASE
 
     def missing_requirement(self) -> tuple[str, str] | None:

@@ -13,7 +13,7 @@ from tests.install import needs
 from tests.lab.engines.base import EngineConfig, LeaderSource
 from tests.lab.engines.redis import PORT, RedisLab, config_file, data_dir
 from tests.lab.host import LabHost
-from tests.lab.observer import SENTINEL_MASTER, SENTINEL_PORT
+from tests.lab.measurement.observer import SENTINEL_MASTER, SENTINEL_PORT
 
 QUORUM = 2
 DOWN_AFTER_MS = 1000

@@ -14,9 +14,9 @@ import yaml
 
 from agent.watchdog.process import service_pids
 from tests.install import needs
-from tests.lab.client import Plan
 from tests.lab.engines.base import ConfigTree, EngineConfig, LeaderSource
 from tests.lab.host import BACKEND, LabHost
+from tests.lab.measurement.postgres_client import Plan
 from tests.lab.network import LabFailed
 from tests.lab.scenario import GROUP
 
@@ -58,7 +58,7 @@ READINESS_CHECK: ConfigTree = {
 class ServiceLab:
     """The engine `service`."""
 
-    client_module = "tests.lab.http_client"
+    client_module = "tests.lab.measurement.http_client"
     leader_source = LeaderSource.LEASE
 
     def __init__(self) -> None:

@@ -4,7 +4,7 @@ about: >-
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 before:
-  - {host: h1, shell: 'python -m tests.lab.faulty_checks "$LAB/h1/installed"'}
+  - {host: h1, shell: 'python -m tests.lab.faults.faulty_checks "$LAB/h1/installed"'}
 steps:
   - {at: 1s, fault: config_change, host: h1, set: {checks.port: {type: tcp, address: "192.0.2.11:8480", every: 200ms, timeout: 500ms, fall: 1}}}
   - {at: 4s, phase: sleep, fault: config_change, host: h1, set: {checks.sleeps: {type: faulty, fault: sleep}}}

@@ -11,7 +11,7 @@ from unittest import mock
 from actions.vip import link as vip_link
 from actions.vip import netlink as vip_netlink
 from tests.plugins.left_out import left_out
-from tests.servers.own_network import own_network
+from tests.servers.network_namespace import own_network
 
 VIP_SCRIPT = """#!/bin/sh
 case "$1" in

@@ -1,4 +1,7 @@
-"""Responses recorded from Docker Engine 20.10, and invalid ones. tests/integration/test_service_container.py uses a real engine."""
+"""Responses recorded from Docker Engine 20.10, and invalid ones.
+
+tests/integration/failover/test_service_container.py uses a real engine.
+"""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from actions.loading import Package, known_kinds, load_kind
-from agent.configuration.follower_kinds import PROVIDER_KEY
+from agent.configuration.routing_kinds import PROVIDER_KEY
 from agent.configuration.schema import field_docstrings
 from tests.unit.agent.configuration.test_model import keys_to_show
 

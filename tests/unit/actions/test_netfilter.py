@@ -10,7 +10,7 @@ import pytest
 
 from actions import netfilter
 from actions.netfilter import Hook, Netfilter, NetfilterError
-from tests.servers.own_network import own_network, ruleset
+from tests.servers.network_namespace import own_network, ruleset
 
 TABLE = "quorate_t"
 

@@ -7,7 +7,7 @@ import pytest
 from actions.base import ActionError
 from actions.ownership import set_owner, set_path_owner
 from tests.plugins.left_out import left_out
-from tests.servers.giving import chown_tree
+from tests.servers.ownership import chown_tree
 
 OTHER_UID = 65534
 

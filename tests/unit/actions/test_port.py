@@ -1,4 +1,7 @@
-"""The port filter in the real kernel, in a private network namespace. tests/integration/test_kernel_lease.py tests real traffic."""
+"""The port filter in the real kernel, in a private network namespace.
+
+tests/integration/failover/test_kernel_fence.py tests real traffic.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from actions.base import ActionError, ActionTooLate
 from actions.netfilter import Netfilter, flush_chain
 from actions.port import MIN_LEASE_MS, Port, PortExpired, PortFilter, PortFilterState
 from tests.polling import eventually
-from tests.servers.own_network import own_network, ruleset
+from tests.servers.network_namespace import own_network, ruleset
 
 PEERS = (ip_address("192.0.2.2"), ip_address("2001:db8::2"))
 VIPS = (ip_address("192.0.2.100"),)

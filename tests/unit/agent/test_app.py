@@ -22,7 +22,7 @@ from agent.group.commands.lease import shutdown_warning
 from agent.toolkit.errors import ConfigurationError
 from tests.polling import eventually_async
 from tests.unit.agent.configuration.conftest import BASE
-from tests.unit.agent.stage import NodeHarness, fast_directory, first_record, node_harness
+from tests.unit.agent.node_harness import NodeHarness, fast_directory, first_record, node_harness
 
 pytestmark = pytest.mark.slow
 

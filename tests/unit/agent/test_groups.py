@@ -16,7 +16,7 @@ from agent.coordination.values import decode, encode
 from agent.decision.command import IntentOutcome
 from agent.decision.lease import Position, intent_key, order_key
 from agent.decision.memory import Memory
-from agent.decision.order import OrderKind, OrderRequest
+from agent.decision.operator.order import OrderKind, OrderRequest
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import EndpointView, IntentKind, ServiceState, View
@@ -26,8 +26,8 @@ from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
 from tests.polling import eventually_async
 from tests.snapshots.outputs import diverged, lost_primary, with_member
+from tests.unit.agent.node_harness import ShiftedClock
 from tests.unit.agent.reporting.samples import NOW, ManualClock, leading_view, lease, record
-from tests.unit.agent.stage import ShiftedClock
 
 
 class FakeSentinelGroup:

@@ -19,7 +19,7 @@ from agent.decision.lease import intent_key, member_key
 from agent.decision.rules import TABLE
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind, ServiceState
-from agent.group.disk.state_folder import StateDirectory
+from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
@@ -35,10 +35,10 @@ from checks.base import Level
 from checks.tcp import TcpCheck, TcpOptions
 from tests.polling import eventually_async
 from tests.unit.agent.engines.sentinel.test_loop import R1_ADDRESS, SentinelHarness
-from tests.unit.agent.looped import LoopHarness, loop_harness
+from tests.unit.agent.loop_harness import LoopHarness, loop_harness
 from tests.unit.agent.monitoring.test_gates import CONFIG_TEXT as GATED
 from tests.unit.agent.monitoring.test_scheduler import run_now
-from tests.unit.agent.stage import NODE, SPEC, WRITER, first_record
+from tests.unit.agent.node_harness import NODE, SPEC, WRITER, first_record
 
 
 class StatusHarness:

@@ -9,7 +9,7 @@ from agent.configuration.model import Configuration
 from agent.toolkit.errors import ConfigurationError, CoordinationError
 from agent.wiring import open_coordinator
 from tests.unit.agent.configuration.conftest import BASE
-from tests.unit.agent.stage import ShiftedClock, fast_directory
+from tests.unit.agent.node_harness import ShiftedClock, fast_directory
 
 
 def configuration(text: str = BASE) -> Configuration:

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.toolkit.words import clean
+from agent.toolkit.text import clean
 from checks.base import Level, Result, RunLog, Status
 from checks.loading import load_kind
 from checks.network import (
@@ -23,7 +23,7 @@ from checks.network import (
     run_probe,
     split_address,
 )
-from tests.servers.lost_names import NameService
+from tests.servers.fake_resolver import NameService
 from tests.servers.misbehaving import answering, hung
 
 

@@ -1,4 +1,4 @@
-"""Tests against a fake of Cloudflare's API. The behaviour common to all providers is in tests/contract/test_signpost.py."""
+"""Tests against a fake of Cloudflare's API. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from actions.base import ActionError
 from actions.dns import cloudflare as dns_cloudflare
 from actions.dns.cloudflare import CloudflareOptions
 from actions.endpoint import Leader, LeaderEndpoint, RateLimited
-from tests.contract.name_keepers import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses
+from tests.contract.dns_harness import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses
 from tests.guards import GUARD
 from tests.servers.cloudflare import ZONE_ID, Cloudflare, cloudflare
 from tests.servers.name_servers import ZONE

@@ -1,4 +1,4 @@
-"""DNS names served by a real Consul. The behaviour common to all providers is in tests/contract/test_signpost.py."""
+"""DNS names served by a real Consul. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from actions.dns import consul as dns_consul
 from actions.dns.consul import ConsulOptions
 from actions.endpoint import Leader, LeaderEndpoint
 from agent.demo.throwaway_postgres import free_port
-from tests.contract.name_keepers import COMMON_OPTIONS, DnsHarness, DnsHarnesses, async_harness
+from tests.contract.dns_harness import COMMON_OPTIONS, DnsHarness, DnsHarnesses, async_harness
 from tests.guards import GUARD
 from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, cluster_plans, free_loopback_addresses, loopback_cluster
 from tests.plugins.left_out import require_part

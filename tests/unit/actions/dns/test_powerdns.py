@@ -1,4 +1,4 @@
-"""Tests against the API of a real PowerDNS. The behaviour common to all providers is in tests/contract/test_signpost.py."""
+"""Tests against the API of a real PowerDNS. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from actions.dns.powerdns import PowerDnsOptions
 from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.zone import RecordKey, RecordType
 from actions.endpoint import Leader, LeaderEndpoint
-from tests.contract.name_keepers import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses, async_harness, resolve_at, send
+from tests.contract.dns_harness import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses, async_harness, resolve_at, send
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async

@@ -1,4 +1,4 @@
-"""Dynamic updates on a real BIND with a secondary. The behaviour common to all providers is in tests/contract/test_signpost.py."""
+"""Dynamic updates on a real BIND with a secondary. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 from actions.dns import rfc2136 as dns_rfc2136
 from actions.dns.rfc2136_options import Rfc2136Options
 from actions.endpoint import Leader, LeaderEndpoint
-from tests.contract.name_keepers import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses, async_harness, resolve_at
+from tests.contract.dns_harness import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses, async_harness, resolve_at
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async

@@ -1,4 +1,4 @@
-"""Route 53, emulated over HTTP by moto. The behaviour common to all providers is in tests/contract/test_signpost.py."""
+"""Route 53, emulated over HTTP by moto. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from actions.base import ActionError
 from actions.dns import route53 as dns_route53
 from actions.dns.route53_options import Route53Options
 from actions.endpoint import Leader, LeaderEndpoint
-from tests.contract.name_keepers import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses, async_harness
+from tests.contract.dns_harness import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses, async_harness
 from tests.guards import GUARD
 from tests.servers.name_servers import ZONE
 from tests.servers.route53 import Route53Server

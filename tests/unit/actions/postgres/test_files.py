@@ -7,7 +7,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres import files
-from agent.toolkit.words import format_lsn
+from agent.toolkit.text import format_lsn
 from tests.polling import eventually
 
 ALL_ROLE_SETTINGS = {"primary_conninfo": "host=b password='it''s'", "primary_slot_name": "s", "synchronous_standby_names": 'FIRST 1 ("b")'}

@@ -5,7 +5,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from actions.base import ActionError
 from actions.postgres.instance import Login, PostgresInstance, Upstream, parse_lsn, passfile_content, slot_name, stream_name, sync_setting
-from agent.toolkit.words import format_lsn
+from agent.toolkit.text import format_lsn
 from tests.unit.actions.examples import instance
 
 UPSTREAM = Upstream("n2", "192.0.2.12", 5433)

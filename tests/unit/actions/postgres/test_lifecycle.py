@@ -5,8 +5,8 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres.instance import Upstream
-from actions.postgres.keep import save_own_files
 from actions.postgres.lifecycle import Fence, Start, _shell_safe, standby_settings
+from actions.postgres.saved_files import save_own_files
 from actions.postgres.session import PostgresSession
 from tests.guards import GUARD
 from tests.unit.actions.examples import instance

@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from actions.postgres import keep, rejoin
+from actions.postgres import rejoin, saved_files
 from actions.postgres.commands import OUTPUT_LIMIT_BYTES
 from actions.postgres.files import is_initialised
 from actions.postgres.instance import Upstream
@@ -90,7 +90,7 @@ def test_interrupted_swap_is_resumed(data_dir: Path, monkeypatch: pytest.MonkeyP
 async def test_failed_rewind_is_known_to_have_written_even_after_long_output(tmp_path: Path, wrote: bool) -> None:
     pg_instance = instance(data_dir=tmp_path / "data", bin_dir=tmp_path)
     pg_instance.data_dir.mkdir()
-    keep.save_own_files(pg_instance.data_dir)
+    saved_files.save_own_files(pg_instance.data_dir)
     lines = (
         f"echo need to copy 9 MB; yes '   1/9216 kB (0%) copied' | head -c {2 * OUTPUT_LIMIT_BYTES}" if wrote else "echo servers diverged"
     )
@@ -98,7 +98,7 @@ async def test_failed_rewind_is_known_to_have_written_even_after_long_output(tmp
     (tmp_path / "pg_rewind").chmod(0o755)
     with pytest.raises(ActionError, match="pg_rewind failed"):
         await rejoin.Rewind(pg_instance, PostgresSession(pg_instance), Upstream("n2", "192.0.2.12", 5432))._rewind()
-    assert keep.is_rewind_unfinished(pg_instance.data_dir) is wrote
+    assert saved_files.is_rewind_unfinished(pg_instance.data_dir) is wrote
 
 
 @pytest.mark.parametrize("mode", [rejoin.Rewind, rejoin.Copy])

@@ -5,7 +5,7 @@ from actions.postgres.instance import Upstream
 from actions.postgres.replication import FinalPosition, Follow, UpstreamFacts, divergence_reason
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import RecoveryStatus
-from agent.toolkit.words import format_lsn
+from agent.toolkit.text import format_lsn
 from tests.unit.actions.examples import instance
 
 N2 = Upstream("n2", "192.0.2.12", 5432)

@@ -8,7 +8,7 @@ from tests.unit.actions.examples import instance
 
 
 async def test_maintaining_slots_fails_when_the_leader_is_unreachable() -> None:
-    """Which slots are kept on real servers is tested in tests/integration/test_postgres_as_found.py."""
+    """Which slots are kept on real servers is tested in tests/integration/postgres/test_existing_servers.py."""
     local = instance(kept_slots=("dr_site",))
     with pytest.raises(ActionError, match="cannot connect to n2 at"):
         await maintain_kept_slots(local, PostgresSession(local), Upstream("n2", "127.0.0.1", 1))

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 import pytest
 
 from actions.endpoint import Leader
+from actions.proxies.common import UpdateMark
 from actions.proxies.consul_service import ConsulServiceEndpoint, ConsulServiceOptions, ServiceInstance, _parse_instance
-from actions.proxies.parts import UpdateMark
-from tests.contract.proxy_scenes import DNS_PORT, ConsulHarness
+from tests.contract.proxy_harness import DNS_PORT, ConsulHarness
 from tests.servers.consul_dns import instances
 from tests.servers.named_backend import name_behind
 

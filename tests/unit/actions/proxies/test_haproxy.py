@@ -9,7 +9,7 @@ import pytest
 from actions.base import ActionError
 from actions.endpoint import Leader
 from actions.proxies.haproxy import HAProxyEndpoint, HAProxyOptions, Server, parse_servers
-from tests.contract.proxy_scenes import NODES, ProxyHarness
+from tests.contract.proxy_harness import NODES, ProxyHarness
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.servers.haproxy import BACKEND, HAProxyServer

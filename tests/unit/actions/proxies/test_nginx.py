@@ -13,7 +13,7 @@ from actions.base import ActionError
 from actions.endpoint import Leader, Superseded
 from actions.proxies.nginx import NginxEndpoint, NginxOptions, _connect_address
 from agent.demo.throwaway_postgres import free_port
-from tests.contract.proxy_scenes import NODES, ProxyHarness
+from tests.contract.proxy_harness import NODES, ProxyHarness
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async

@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from actions.endpoint import Leader
 from actions.proxies.pgbouncer import DatabaseTargets, PgBouncerEndpoint, _resolve_or_empty
 from actions.proxies.pgbouncer_options import PgBouncerOptions
-from tests.contract.proxy_scenes import NODES, ProxyHarness
+from tests.contract.proxy_harness import NODES, ProxyHarness
 from tests.plugins.left_out import require_part
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer, port_behind
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster

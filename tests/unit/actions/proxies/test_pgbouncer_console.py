@@ -14,7 +14,7 @@ from tests.unit.actions.proxies.test_pgbouncer import LEADER, options
 
 
 class NewerConsole(Console):
-    """The console of a PgBouncer that supports SHOW STATE. Debian 12's does not (see tests/integration/test_signpost_pgbouncer.py)."""
+    """The console of a PgBouncer that supports SHOW STATE. Debian 12's does not (see tests/integration/routing/test_pgbouncer.py)."""
 
     version = (1, 24, 1)
 

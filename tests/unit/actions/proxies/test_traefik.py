@@ -12,7 +12,7 @@ import yaml
 
 from actions.endpoint import Leader
 from actions.proxies.traefik import TraefikConsulEndpoint, TraefikConsulOptions, TraefikFileEndpoint, TraefikFileOptions
-from tests.contract.proxy_scenes import NODES, ConsulHarness, ProxyHarness
+from tests.contract.proxy_harness import NODES, ConsulHarness, ProxyHarness
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.servers.named_backend import name_behind

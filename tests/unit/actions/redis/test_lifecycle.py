@@ -1,4 +1,4 @@
-"""Tests that need no server. Those with one are in tests/integration/test_action_redis.py."""
+"""Tests that need no server. Those with one are in tests/integration/redis/test_actions.py."""
 
 from __future__ import annotations
 

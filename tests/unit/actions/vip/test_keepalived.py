@@ -19,7 +19,7 @@ ADDRESS = "192.0.2.100/24"
 
 @pytest.fixture(autouse=True)
 def network(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A private network without keepalived. tests/contract/test_follower.py tests a real one."""
+    """A private network without keepalived. tests/contract/test_vip.py tests a real one."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 10.0)
     with veth_pair():
         yield

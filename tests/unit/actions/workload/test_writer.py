@@ -19,7 +19,7 @@ from actions.workload.postgres import servers_of
 from actions.workload.redis import RedisServer
 from actions.workload.writer import Server, Writer
 from agent.demo.throwaway_postgres import free_port
-from agent.toolkit import names
+from agent.toolkit import resolver
 from agent.toolkit.clock import SystemClock
 from tests.polling import eventually_async
 from tests.servers.postgres import PostgresServer
@@ -96,7 +96,7 @@ async def test_a_failed_attempt_ends_and_is_repeated(engine: str, fault: str, mo
         released.wait(60)
         raise OSError
 
-    monkeypatch.setattr(names, "RESOLVER", names.Resolver(hang))
+    monkeypatch.setattr(resolver, "RESOLVER", resolver.Resolver(hang))
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1] if fault == "silent" else free_port()
         server = SERVERS[engine]("localhost" if fault == "lookup hangs" else "127.0.0.1", port)

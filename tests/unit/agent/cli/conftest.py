@@ -14,7 +14,7 @@ import pytest
 
 from agent.cli.main import run
 from agent.web.access import Access
-from tests.unit.agent.web.face import FakeAgent, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, serving
 
 
 @dataclass(frozen=True, slots=True)

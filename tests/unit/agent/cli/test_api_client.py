@@ -19,7 +19,7 @@ from agent.configuration.model import Api, ApiTls
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
 from agent.web.access import Access
 from tests.unit.agent.cli.conftest import running_agent, write_config
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.web.fake_agent import FakeAgent
 from tests.unit.agent.web.test_access import OPERATOR, tokens
 
 PAUSE_REQUEST = {"kind": "pause", "group": "pg-main"}

@@ -11,7 +11,7 @@ from agent.cli import gate_command
 from agent.cli.gate_command import gate_lines
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.reporting.samples import WALL_S, document, gate_closed
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.web.fake_agent import FakeAgent
 
 GATES = "gates: {ha: {needs: [answers, silent]}}\n"
 

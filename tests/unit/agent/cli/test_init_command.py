@@ -1,4 +1,4 @@
-"""`quorate init` without a database. With one: tests/integration/test_init.py."""
+"""`quorate init` without a database. With one: tests/integration/setup/test_init.py."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.setup import here
+from agent.setup import detect_postgres
 from tests.unit.agent.cli.conftest import Run
 
 PATRONI = """\
@@ -72,8 +72,8 @@ def test_unreadable_source_writes_nothing(quorate: Run, tmp_path: Path) -> None:
 
 
 def test_local_postgres_is_ignored_when_importing_sentinel_conf(quorate: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    local_postgres = here.RunningPostgres(tmp_path, None, 5432, str(tmp_path), os.geteuid())
-    monkeypatch.setattr(here, "running_postgres", lambda: (local_postgres,))
+    local_postgres = detect_postgres.RunningPostgres(tmp_path, None, 5432, str(tmp_path), os.geteuid())
+    monkeypatch.setattr(detect_postgres, "running_postgres", lambda: (local_postgres,))
     source = tmp_path / "sentinel.conf"
     source.write_text("sentinel monitor cache 192.0.2.31 6379 2\n")
     result = quorate("init", "--from", source, "--output", tmp_path / "quorate.yaml", "--yes", "--apply")

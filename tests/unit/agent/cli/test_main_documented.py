@@ -20,7 +20,7 @@ from agent.group.disk.decision_recorder import build_record
 from agent.toolkit.codec import dumps
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.reporting.samples import NOW, document, gate_closed, leading_view
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.web.fake_agent import FakeAgent
 
 ROOT = Path(__file__).parents[4]
 PAGES = ("README.md", "alerts/README.md", "tests/simulation/README.md", *sorted(f"docs/{page.name}" for page in ROOT.glob("docs/*.md")))

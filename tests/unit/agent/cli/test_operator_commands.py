@@ -14,8 +14,8 @@ from agent.decision.view import EndpointView, IntentKind
 from agent.reporting import client_access
 from agent.reporting.status import SentinelStatus, WritesStatus
 from tests.unit.agent.cli.conftest import Run
-from tests.unit.agent.stage import ShiftedClock
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.node_harness import ShiftedClock
+from tests.unit.agent.web.fake_agent import FakeAgent
 
 
 class Terminal(io.StringIO):

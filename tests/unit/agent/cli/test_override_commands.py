@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 
 from agent.cli import override_progress
-from agent.decision.order import Divergence, OrderKind, OrderRequest, Refusal
+from agent.decision.operator.order import Divergence, OrderKind, OrderRequest, Refusal
 from agent.decision.view import EndpointView, RebuildProgress
 from agent.reporting import client_access
 from agent.reporting.status import GroupStatus, WritesStatus
@@ -20,7 +20,7 @@ from agent.toolkit.errors import CoordinationError
 from agent.web import orders
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.cli.test_operator_commands import Terminal
-from tests.unit.agent.web.face import LOSSY_PLAN, FakeAgent
+from tests.unit.agent.web.fake_agent import LOSSY_PLAN, FakeAgent
 
 FAILOVER = ("failover", "pg-main", "--to", "pg1")
 REINIT = ("reinit", "pg-main", "pg2")

@@ -8,7 +8,7 @@ import pytest
 from agent.cli.remediation_commands import format_run
 from agent.reporting.status import RemediationStatus
 from tests.unit.agent.cli.conftest import Run, running_agent
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.web.fake_agent import FakeAgent
 
 SECTIONS = """
 alerts: {alertmanagers: ["http://192.0.2.41:9093"]}

@@ -11,7 +11,7 @@ import pytest
 from agent.reporting.status import RemediationsStatus
 from agent.toolkit.errors import CoordinationRefused
 from tests.unit.agent.cli.conftest import Run
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.web.fake_agent import FakeAgent
 
 TEXT = "work\x1b]0;title\x07\x9b2J\r\x7f\u202e"
 

@@ -15,7 +15,7 @@ from agent.cli import simulation_commands, simulation_view
 from agent.decision.lease import RATE_ERROR
 from agent.simulation import run, search
 from agent.simulation.engines import EngineName
-from agent.simulation.mutants import hunting
+from agent.simulation.mutants import runner
 from agent.simulation.plan import Plan
 from agent.simulation.report import FailedRun, MutantResult
 from agent.simulation.shrink import shrink
@@ -169,12 +169,12 @@ SURVIVED = MutantResult("no-seal", "single-writer", caught=False, runs=2000, see
 
 @pytest.mark.usefixtures("short_runs")
 def test_mutants_are_listed_and_a_survivor_exits_1(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hunting, "unmutated_failures", lambda *_: [])
-    monkeypatch.setattr(hunting, "check_all_mutants", fake_mutant_search(CAUGHT))
+    monkeypatch.setattr(runner, "unmutated_failures", lambda *_: [])
+    monkeypatch.setattr(runner, "check_all_mutants", fake_mutant_search(CAUGHT))
     result = quorate("simulate", "--runs", "1", "--mutants")
     assert result.code == 0
     assert "no-watchdog  single-writer  after 12 runs  It never fences." in result.out
-    monkeypatch.setattr(hunting, "check_all_mutants", fake_mutant_search(CAUGHT, SURVIVED))
+    monkeypatch.setattr(runner, "check_all_mutants", fake_mutant_search(CAUGHT, SURVIVED))
     assert "SURVIVED 2000 runs" in quorate("simulate", "--runs", "1", "--mutants").out
     result = quorate("simulate", "--runs", "1", "--mutants", "-o", "json")
     assert result.code == 1
@@ -187,8 +187,8 @@ def test_mutants_are_listed_and_a_survivor_exits_1(quorate: Run, monkeypatch: py
 
 @pytest.mark.usefixtures("short_runs")
 def test_violation_without_any_mutation_exits_1(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hunting, "check_all_mutants", fake_mutant_search(CAUGHT))
-    monkeypatch.setattr(hunting, "unmutated_failures", lambda *_: [FailedRun(11, "single-vip", 3.0, "slow-fence, with all rules: two")])
+    monkeypatch.setattr(runner, "check_all_mutants", fake_mutant_search(CAUGHT))
+    monkeypatch.setattr(runner, "unmutated_failures", lambda *_: [FailedRun(11, "single-vip", 3.0, "slow-fence, with all rules: two")])
     result = quorate("simulate", "--runs", "1", "--mutants")
     assert result.code == 1
     assert "seed 11: single-vip: slow-fence, with all rules: two" in result.out

@@ -1,4 +1,7 @@
-"""Tests which orders and requests `--site` submits for given plans. tests/integration/test_sites.py runs it against real agents."""
+"""Tests which orders and requests `--site` submits for given plans.
+
+tests/integration/sites/test_switchover_and_recovery.py runs it against real agents.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,8 @@ import yaml
 
 from agent.cli import site_move
 from agent.decision.command import IntentOutcome
-from agent.decision.order import Order, OrderKind, OrderRequest, Refusal
-from agent.decision.order_plan import OrderPlan
+from agent.decision.operator.order import Order, OrderKind, OrderRequest, Refusal
+from agent.decision.operator.order_plan import OrderPlan
 from agent.decision.view import IntentKind, ServiceState
 from agent.reporting import client_access
 from agent.reporting.status import GroupStatus, SiteStatus, WritesStatus
@@ -23,7 +26,7 @@ from agent.toolkit.errors import CoordinationRefused
 from tests.polling import WAIT_LIMIT_S
 from tests.unit.agent.cli.conftest import Run, running_agent
 from tests.unit.agent.cli.test_operator_commands import Terminal
-from tests.unit.agent.web.face import LOSSY_PLAN, PLAN, FakeAgent
+from tests.unit.agent.web.fake_agent import LOSSY_PLAN, PLAN, FakeAgent
 
 RECOVER = ("recover", "--site", "west", "--assume-down", "east")
 SWITCHOVER = ("switchover", "--site", "west", "--yes")

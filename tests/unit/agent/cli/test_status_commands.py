@@ -13,7 +13,7 @@ from agent.reporting.status import WritesStatus, from_json
 from agent.reporting.verdict import with_verdict
 from tests.unit.agent.cli.conftest import Run, running_agent, write_config
 from tests.unit.agent.reporting.samples import document
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.web.fake_agent import FakeAgent
 
 
 def test_status_prints_a_table_or_json(quorate: Run, config: Path) -> None:

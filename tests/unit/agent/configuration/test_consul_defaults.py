@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
+from agent.configuration.effective import effective_configuration
 from agent.configuration.loader import parse
-from agent.configuration.shown import effective_configuration
 from agent.toolkit.errors import ConfigurationError
 
 FILE = """\

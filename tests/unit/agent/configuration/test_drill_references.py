@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
+from agent.configuration.effective import effective_configuration
 from agent.configuration.loader import parse
-from agent.configuration.shown import effective_configuration
 
 SECTIONS = {
     "postgres": "postgres: {socket_dir: /run/x, data_dir: /srv/x}",

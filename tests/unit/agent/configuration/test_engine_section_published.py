@@ -1,6 +1,6 @@
 from agent.configuration.engine_section import instance_of, seen_from
 from agent.configuration.loader import parse
-from agent.routing.endpoints_of_groups import local_leader
+from agent.routing.endpoint_builder import local_leader
 
 
 def test_other_nodes_use_the_published_port(base: str) -> None:

@@ -1,9 +1,9 @@
 import pytest
 
-from agent.configuration.cautions import configuration_warnings
 from agent.configuration.group_spec import group_spec_of, local_node_name
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
+from agent.configuration.warnings import configuration_warnings
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash
 from agent.decision.lease import Terms
 from agent.toolkit.errors import ConfigurationError, UsageError

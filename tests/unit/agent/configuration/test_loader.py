@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from agent.configuration.effective import effective_configuration
 from agent.configuration.engine_section import instance_of
 from agent.configuration.loader import MAX_FILE_BYTES, load, parse
 from agent.configuration.model import Configuration, FollowsLeaderEntry
-from agent.configuration.shown import effective_configuration
 from agent.toolkit.errors import ConfigurationError
 from checks.loading import known_kinds
 

@@ -13,6 +13,7 @@ from actions.vip.options import ExecVipOptions, KeepalivedVipOptions, NetlinkVip
 from agent.configuration import model
 from agent.configuration.document import Document, read_document
 from agent.configuration.engine_section import postgres_of
+from agent.configuration.error_messages import known_keys
 from agent.configuration.instances import INSTANCES, Login, Postgres
 from agent.configuration.loader import load
 from agent.configuration.model import (
@@ -28,7 +29,6 @@ from agent.configuration.model import (
 from agent.configuration.schema import field_docstrings
 from agent.configuration.section import Section
 from agent.configuration.traffic import Split
-from agent.configuration.wording import known_keys
 from agent.toolkit.tls_options import TlsOptions
 from checks.http import HttpOptions
 from checks.loading import known_kinds, load_kind

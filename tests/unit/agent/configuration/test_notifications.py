@@ -4,7 +4,7 @@ import pytest
 
 from agent.configuration.notification_references import is_webhook_url
 from agent.configuration.notifications import DEFAULT_EVENTS, EVENTS
-from agent.notifications.troubles import is_wanted
+from agent.notifications.conditions import is_wanted
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,8 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
-from agent.routing.endpoints_of_groups import build_endpoints, local_leader
-from agent.routing.vips_of_groups import build_vips
+from agent.routing.endpoint_builder import build_endpoints, local_leader
+from agent.routing.vip_builder import build_vips
 from agent.toolkit.errors import ConfigurationError
 
 TWO_SITES = "{sites: {east: {url: 'http://192.0.2.1:8500'}, west: {url: 'http://198.51.100.1:8500'}}}"

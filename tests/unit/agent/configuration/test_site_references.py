@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from agent.configuration.effective import effective_configuration
 from agent.configuration.engine_section import seen_from
 from agent.configuration.gate_references import gate_specs
 from agent.configuration.group_spec import group_spec_of, nodes_sharing_coordinator
 from agent.configuration.loader import parse
-from agent.configuration.shown import effective_configuration
 from agent.policies.gates import components_of
 from tests.site_files import THREE_SITES, TWO_SITES, edited
 

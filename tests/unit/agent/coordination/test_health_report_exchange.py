@@ -15,7 +15,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.toolkit.errors import CoordinationError
 from checks.base import Status
 from tests.polling import eventually_async, holds_async
-from tests.unit.agent.stage import FaultyCoordinator, ShiftedClock
+from tests.unit.agent.node_harness import FaultyCoordinator, ShiftedClock
 
 
 class ReportingNode:

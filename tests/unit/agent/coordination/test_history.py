@@ -19,7 +19,7 @@ from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode, encode
 from agent.decision.lease import history_key
 from agent.decision.transaction import Operation, Verb
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 ENTRY = HistoryEntry(2, "b", "a", HistoryReason.CRASHED, 1_700_000_000.0, 1_700_000_000.4, 0.4, 2, 0, "a crashed, b took over")
 

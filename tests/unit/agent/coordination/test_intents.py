@@ -17,7 +17,7 @@ from agent.decision.transaction import Entry, Operation, Verb
 from agent.decision.view import Intent, IntentKind
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.instant import Instant
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 STORED = StoredIntent(IntentKind.SWITCHOVER, "b", 3, "ada", "maintenance of a", 1_700_000_000.5)
 SEEN_AT = Instant(1, 2)

@@ -23,7 +23,7 @@ from agent.decision.lease import (
 from agent.decision.transaction import Entry
 from agent.decision.view import BootstrapConfirmation, Branch, IntentKind, PrimarySighting, ReceiptView, ServiceState
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from tests.unit.agent.stage import SPEC, first_record
+from tests.unit.agent.node_harness import SPEC, first_record
 
 GROUP = SPEC.name
 NOW = Instant(5000 * 10**9, 4000 * 10**9)

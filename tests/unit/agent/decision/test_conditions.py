@@ -8,7 +8,7 @@ import pytest
 from agent.decision import conditions as c
 from agent.decision.context import Context
 from tests.scenarios.building import context
-from tests.scenarios.words import merge
+from tests.scenarios.values import merge
 
 
 def failed(command: str, ended: str = "0.1s ago") -> Mapping[str, Any]:

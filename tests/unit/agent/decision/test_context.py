@@ -10,7 +10,7 @@ from agent.decision.engine_contract import RejoinStep
 from agent.decision.view import IntentKind
 from agent.toolkit.instant import NANOSECONDS, Instant
 from tests.scenarios.building import context
-from tests.scenarios.pieces import START, instant
+from tests.scenarios.view_parts import START, instant
 
 HOLDER: Mapping[str, Any] = {"node": "pg1"}
 

@@ -15,8 +15,8 @@ from agent.decision.rules import TABLE
 from agent.decision.situation import Situation
 from agent.engines.rules import ENGINES, decide
 from agent.toolkit.instant import Instant
-from tests.scenarios.anything import scenes
 from tests.scenarios.building import Scene, scene
+from tests.scenarios.strategies import scenes
 
 PROPERTY_SETTINGS = settings(max_examples=300, derandomize=True, database=None, suppress_health_check=list(HealthCheck))
 CLOCK_SLACK_NS = 3

@@ -11,7 +11,7 @@ from agent.decision.context import Context
 from agent.decision.lease import RESERVED_LSN, Debt, LeaseState, Position, Promotion, Terms
 from agent.toolkit.instant import Instant
 from tests.scenarios.building import context
-from tests.scenarios.words import merge
+from tests.scenarios.values import merge
 
 SYNC: Mapping[str, Any] = {"node": "pg1", "group": {"durability": "sync"}}
 STANDBY_CAUGHT_UP = {"sync_names": ["pg2"], "sync_effective_lsn": 4000, "replicas": [{"name": "pg2", "sync": True}]}

@@ -16,7 +16,7 @@ from agent.decision.safeguards import (
     takeover_blockers,
 )
 from tests.scenarios.building import context
-from tests.scenarios.words import merge
+from tests.scenarios.values import merge
 
 ELECTED: Mapping[str, Any] = {"node": "pg1", "service": {"state": "standby"}}
 READY: Mapping[str, Any] = {"lease": {"state": "vacated"}, "service": {"stopped_for_epoch": 7, "upstream": "none"}}

@@ -14,7 +14,7 @@ from agent.demo.client import NotReady, fetch_status, wait_for_group, wait_until
 from agent.demo.throwaway_postgres import free_port
 from agent.reporting.status import GroupStatus, MemberStatus, Role, StatusDocument
 from tests.unit.agent.reporting.samples import document
-from tests.unit.agent.web.face import FakeAgent, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, serving
 
 
 def group(*, leader: str = "pg1", **changes: object) -> GroupStatus:

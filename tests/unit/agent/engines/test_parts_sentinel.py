@@ -12,12 +12,12 @@ from agent.configuration.loader import parse
 from agent.decision.command import HookRole
 from agent.engines.parts import build_sentinel_loop
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateDirectory
+from agent.group.disk.state_directory import StateDirectory
 from agent.reporting.events import EventLog
 from agent.routing.hooks import HookSpec
 from tests.unit.agent.engines.sentinel.test_loop import CONFIG_TEXT
-from tests.unit.agent.group.standing import FakeVip
-from tests.unit.agent.stage import WRITER, ShiftedClock
+from tests.unit.agent.group.fake_routing import FakeVip
+from tests.unit.agent.node_harness import WRITER, ShiftedClock
 
 HOOKS = (HookSpec(HookRole.ELECTED, ("/bin/true",), 1.0),)
 

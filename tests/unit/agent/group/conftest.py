@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.unit.agent.stage import NodeHarness, node_harness
+from tests.unit.agent.node_harness import NodeHarness, node_harness
 
 
 @pytest.fixture

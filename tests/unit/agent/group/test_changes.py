@@ -20,7 +20,7 @@ from agent.decision.transaction import Entry
 from agent.decision.view import Replica, ServiceState, ServiceView
 from agent.group.changes import decision_inputs, has_changes, urgent_heartbeat_fields
 from tests.unit.agent.coordination.test_reading import GROUP, INTENT, MEMBER, NOW, heartbeat, lease, read
-from tests.unit.agent.stage import first_record
+from tests.unit.agent.node_harness import first_record
 
 
 def _has_changes(change: dict[str, Entry], after_s: float = 1.0, base: dict[str, Entry] | None = None) -> bool:

@@ -17,12 +17,12 @@ from agent.decision.lease import LeaseRecord, LeaseState, encode_record, lease_k
 from agent.decision.transaction import Operation, Verb
 from agent.group.commands import lease as lease_writer
 from agent.group.commands import votes as vote_writer
-from agent.group.disk import state_folder as node_state
-from agent.group.disk.state_folder import GroupState, SentVote, TakeoverIntent
+from agent.group.disk import state_directory as node_state
+from agent.group.disk.state_directory import GroupState, SentVote, TakeoverIntent
 from agent.group.failsafe_voter import FailsafeVoter, clear_lost_mark_if_safe, restore_saved_state, save_settled_vote
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.files import StorageError
-from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record, node_harness
+from tests.unit.agent.node_harness import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record, node_harness
 
 KEY = lease_key(SPEC.name)
 WAIT_S = SPEC.terms.takeover_wait_s

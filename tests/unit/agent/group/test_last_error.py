@@ -12,7 +12,7 @@ from agent.decision.view import ServiceState, ServiceView
 from agent.group.last_error import FAILURE_RETENTION_S, MAX_LENGTH, after_command
 from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.instant import Instant
-from tests.unit.agent.stage import SPEC
+from tests.unit.agent.node_harness import SPEC
 
 START = StartService(1)
 FOLLOW = FollowLeader(1, "pg2")

@@ -18,8 +18,8 @@ from agent.group.fences.watchdog_client import Armed
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async, holds_async
-from tests.unit.agent.looped import KEY, LoopHarness, loop_harness
-from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, first_record
+from tests.unit.agent.loop_harness import KEY, LoopHarness, loop_harness
+from tests.unit.agent.node_harness import NODE, SPEC, TIMEOUT_S, first_record
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from agent.decision.lease import Position
 from agent.decision.view import Replica, ServiceState
 from agent.toolkit.errors import CoordinationError
 from tests.polling import WAIT_LIMIT_S, eventually_async
-from tests.unit.agent.looped import LoopHarness, loop_harness
-from tests.unit.agent.stage import SPEC, first_record
+from tests.unit.agent.loop_harness import LoopHarness, loop_harness
+from tests.unit.agent.node_harness import SPEC, first_record
 
 LAGGING_REPLICA = Replica("pg2", streaming=True, flushed_lsn=90, is_sync=True, sender_pid=1, reply_stamp="once", has_unflushed_wal=True)
 """A standby that has not yet flushed everything that its primary has."""

@@ -23,13 +23,13 @@ from agent.decision.lease import (
     member_key,
     order_key,
 )
-from agent.decision.order import Order, OrderKind, OrderRequest, slot_of
+from agent.decision.operator.order import Order, OrderKind, OrderRequest, slot_of
 from agent.decision.transaction import Entry
 from agent.decision.view import Branch, FenceView, InFlight, Observation, Replica, ServiceState, ServiceView
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.site_reading import SiteReading
 from agent.toolkit.instant import Instant
-from tests.unit.agent.stage import SPEC, first_record
+from tests.unit.agent.node_harness import SPEC, first_record
 
 NOW = Instant(100 * 10**9, 90 * 10**9)
 KEY = lease_key(SPEC.name)

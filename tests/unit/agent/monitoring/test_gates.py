@@ -19,7 +19,7 @@ from checks.base import Result, Status
 from checks.cloudspace.facts import CloudspaceFacts, Cluster, Node, Pool
 from tests.unit.agent.monitoring.test_cloudspaces import RUNNERS
 from tests.unit.agent.monitoring.test_scheduler import ScriptedCheck, scheduled
-from tests.unit.agent.stage import FaultyCoordinator, ShiftedClock
+from tests.unit.agent.node_harness import FaultyCoordinator, ShiftedClock
 
 CONFIG_TEXT = """\
 coordination: {local: {path: /c}}

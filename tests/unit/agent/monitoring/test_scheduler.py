@@ -10,7 +10,7 @@ import pytest
 from agent.monitoring.scheduler import MAX_RECENT_RUNS, CheckState, ScheduledCheck, Scheduler
 from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 from tests.polling import eventually_async
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 HEALTHY_RESULT = Result(Status.HEALTHY, "well")
 UNHEALTHY_RESULT = Result(Status.UNHEALTHY, "bad")

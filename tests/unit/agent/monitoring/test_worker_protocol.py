@@ -20,7 +20,7 @@ from checks.network import Progress, TargetCheck
 from tests.unit.agent.configuration.conftest import BASE
 from tests.unit.agent.monitoring.test_cloudspaces import RUNNERS
 from tests.unit.agent.monitoring.test_cloudspaces_status import AUTOSCALED_POOL, facts
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from agent.decision.event_kind import ConditionKind
+from agent.notifications.conditions import AlertCondition
 from agent.notifications.dedup import (
     EVENT_BATCH_DELAY_S,
     MAX_NOTIFIED,
@@ -23,7 +24,6 @@ from agent.notifications.dedup import (
     update_observations,
 )
 from agent.notifications.notices import Notice, Stage
-from agent.notifications.troubles import AlertCondition
 from agent.reporting.status import Level
 from agent.toolkit.instant import Instant
 from tests.unit.agent.reporting.samples import WALL_S, at

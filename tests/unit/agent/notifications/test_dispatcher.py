@@ -13,15 +13,15 @@ from agent.configuration.notifications import Channel
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.notifications import dispatcher
+from agent.notifications.conditions import AlertCondition
 from agent.notifications.dedup import EVENT_BATCH_DELAY_S, KEY_PREFIX, VersionedLog, parse_logs
 from agent.notifications.dispatcher import TAKEOVER_AFTER_S, ChannelDispatcher
 from agent.notifications.notices import Message
 from agent.notifications.outbox import Outbox
-from agent.notifications.troubles import AlertCondition
 from agent.reporting.events import Event, EventLog
 from agent.reporting.status import Level
 from agent.toolkit.errors import CoordinationError
-from tests.unit.agent.stage import FaultyCoordinator, ShiftedClock
+from tests.unit.agent.node_harness import FaultyCoordinator, ShiftedClock
 
 DOWN = AlertCondition(
     ConditionKind.NO_WRITES, "main", is_failing=True, resolved_text="main takes writes again", level=Level.BAD, sentence="main takes none"

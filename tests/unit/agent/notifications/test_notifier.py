@@ -17,9 +17,9 @@ from agent.notifications.notifier import Notifier, web_ui_url
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import StatusDocument
-from tests.servers.notice_receiver import Receiver, receiving
+from tests.servers.webhook_receiver import Receiver, receiving
+from tests.unit.agent.node_harness import ShiftedClock
 from tests.unit.agent.reporting.samples import check_status, document
-from tests.unit.agent.stage import ShiftedClock
 
 CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: /c}}}}

@@ -16,9 +16,9 @@ from agent.notifications.transports import DeliveryResult, WebhookTransport
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
 from tests.polling import eventually_async
-from tests.servers.notice_receiver import Receiver, receiving
+from tests.servers.webhook_receiver import Receiver, receiving
+from tests.unit.agent.node_harness import ShiftedClock
 from tests.unit.agent.reporting.samples import document
-from tests.unit.agent.stage import ShiftedClock
 
 HIGH_LIMIT = RateLimit(100, 3600.0)
 

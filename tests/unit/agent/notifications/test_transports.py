@@ -18,7 +18,7 @@ from agent.notifications.transports import AppriseTransport, DeliveryResult, Web
 from agent.reporting.status import Level
 from tests.polling import eventually_async
 from tests.servers.misbehaving import answering, hung, refused
-from tests.servers.notice_receiver import Receiver, receiving
+from tests.servers.webhook_receiver import Receiver, receiving
 
 WALL_S = 1_800_000_000.0
 NOTICE = Notice("group.no_writes", "main", Stage.BEGAN, Level.BAD, "main takes <no> writes", WALL_S, "pg1 is down")

@@ -17,7 +17,7 @@ from agent.remediation.intake import AlertIntake
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationError
 from tests.unit.agent.configuration.test_remediations import FILE
-from tests.unit.agent.stage import FaultyCoordinator, ShiftedClock
+from tests.unit.agent.node_harness import FaultyCoordinator, ShiftedClock
 
 NODES = 120
 

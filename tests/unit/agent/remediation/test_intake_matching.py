@@ -10,7 +10,7 @@ from agent.policies.matchers import parse_matcher
 from agent.policies.remediation import RemediationSpec
 from agent.remediation.intake import match_alerts_cooperatively
 from agent.toolkit.instant import Instant
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 SLOW = RemediationSpec("shop-hangs", (parse_matcher("pod=~(a+)+b"),), 1, node="edge1")
 PLAIN = RemediationSpec("disk-full", (parse_matcher("alertname=DiskFull"),), 1, node="edge1")

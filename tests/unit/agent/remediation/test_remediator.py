@@ -1,4 +1,4 @@
-"""Tests cases that real agents hit too rarely for an integration test. tests/integration/test_alerts.py covers the rest."""
+"""Tests cases that real agents hit too rarely for an integration test. tests/integration/monitoring/test_alerts.py covers the rest."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from agent.remediation.remediator import Remediator
 from agent.reporting.events import EventLog
 from checks.base import Result, Status
 from tests.polling import eventually_async, holds_async
-from tests.servers.http_answers import answering_http
+from tests.servers.static_http import answering_http
 from tests.unit.agent.monitoring.test_scheduler import ScriptedCheck, scheduled
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 FILE = """\
 coordination: {{local: {{path: /c}}}}

@@ -8,7 +8,7 @@ import pytest
 from actions.base import ActionError
 from agent.configuration.remediations import Call, FixedCommand, Restart, Step
 from agent.remediation.steps import execute_step
-from tests.servers.http_answers import answering_http
+from tests.servers.static_http import answering_http
 
 
 async def fake_switchover(group: str, node: str) -> str:

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision.durability import SyncWait
 from agent.decision.memory import Memory
+from agent.decision.replication.durability import SyncWait
 from agent.engines.rules import decide
 from agent.reporting.explanation import build_explanation
 from tests.unit.agent.reporting.samples import NOW, leading_view

@@ -30,12 +30,12 @@ from agent.decision.command import (
     VacateLease,
     WriteReceipt,
 )
-from agent.decision.durability import SyncWait
 from agent.decision.event_kind import EventKind
 from agent.decision.group import Sites
 from agent.decision.lease import CAUSE_KILLED, Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
 from agent.decision.memory import Memory
-from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
+from agent.decision.operator.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
+from agent.decision.replication.durability import SyncWait
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipView, VoteView
@@ -46,8 +46,8 @@ from agent.reporting.history_check import contradictions
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError
 from tests.polling import eventually_async
+from tests.unit.agent.node_harness import NodeHarness, node_harness
 from tests.unit.agent.reporting.samples import WALL_S, ManualClock, at, document, leading_view, lease, record
-from tests.unit.agent.stage import NodeHarness, node_harness
 
 OLD_LEASE = record()
 """The lease record of epoch 3, which pg1 holds."""

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.durability import SyncWait
 from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseState, Position
+from agent.decision.replication.durability import SyncWait
 from agent.decision.view import EndpointView, LeaseView, MemberView, ServiceState, View, VipState, VipView, VoteView
 from agent.reporting.group_status import build_group_status, lag_bytes, position_text, sync_wait_status
-from agent.reporting.serving import usable_roles
 from agent.reporting.status import GroupStatus, MemberStatus, Role, SyncWaitStatus
+from agent.reporting.usable_roles import usable_roles
 from tests.unit.agent.reporting.samples import NOW, leading_view, lease, member, record
 
 

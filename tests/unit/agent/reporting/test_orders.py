@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.order import Divergence, OpenOrder, Order, OrderKind, OrderRequest
+from agent.decision.operator.order import Divergence, OpenOrder, Order, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, ServiceState, View
 from agent.reporting.orders import progress_text
-from agent.reporting.serving import usable_roles
 from agent.reporting.status import Level
+from agent.reporting.usable_roles import usable_roles
 from tests.snapshots.outputs import (
     as_standby,
     emptied_coordinator,

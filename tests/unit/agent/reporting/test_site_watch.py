@@ -6,7 +6,7 @@ import pytest
 
 from agent.decision.lease import Position
 from agent.decision.view import Observation, View
-from agent.notifications.troubles import alert_conditions
+from agent.notifications.conditions import alert_conditions
 from agent.reporting.group_status import build_group_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import Metrics

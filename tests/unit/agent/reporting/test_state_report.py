@@ -27,8 +27,8 @@ def test_state_report_never_quotes_a_rule_or_has_an_empty_placeholder() -> None:
 @pytest.mark.parametrize(
     ("scenario", "step", "fragment", "expects_routine"),
     [
-        ("crashed_remains_are_fenced", 0, "crashed; fencing", False),
-        ("crashed_holder_gives_up", 1, "releasing the lease", False),
+        ("crashed_remaining_processes_are_fenced", 0, "crashed; fencing", False),
+        ("crashed_leader_releases_the_lease", 1, "releasing the lease", False),
         ("paused_nothing_is_touched", 1, "not responding", False),
         ("follow_a_new_leader", 0, "no rewind needed", True),
         ("rejoin_ahead_of_the_switch_point", 0, "rewinding", True),

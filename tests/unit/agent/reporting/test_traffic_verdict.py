@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.notifications.troubles import alert_conditions
+from agent.notifications.conditions import alert_conditions
 from agent.reporting.status import Level
 from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatus
 from agent.reporting.traffic_verdict import traffic_verdict

@@ -21,8 +21,8 @@ from agent.routing.endpoints import (
 from agent.simulation.loop import VirtualLoop
 from agent.toolkit.instant import NANOSECONDS, Instant
 from tests.guards import GUARD, ignore_step
-from tests.unit.agent.group.standing import LEADER
-from tests.unit.agent.group.standing import FakeEndpoint as FakeDnsEndpoint
+from tests.unit.agent.group.fake_routing import LEADER
+from tests.unit.agent.group.fake_routing import FakeEndpoint as FakeDnsEndpoint
 
 
 class Harness:

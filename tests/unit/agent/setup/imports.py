@@ -10,7 +10,7 @@ from agent.configuration.document import read_document
 from agent.configuration.loader import parse
 from agent.setup import assembly
 from agent.setup.draft import Draft
-from agent.setup.page import render_configuration
+from agent.setup.render import render_configuration
 from agent.toolkit.errors import ConfigurationError
 
 SAMPLES = {

@@ -1,4 +1,4 @@
-"""Tests which checks `quorate init` generates. tests/integration/test_init_catalogue.py runs them against real servers."""
+"""Tests which checks `quorate init` generates. tests/integration/setup/test_generated_checks.py runs them against real servers."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.model import CheckEntry
-from agent.setup import catalogue, defaults, here, neighbours
+from agent.setup import catalogue, defaults, detect_postgres, neighbours
 from agent.setup.draft import Draft
-from agent.setup.page import render_configuration
+from agent.setup.render import render_configuration
 
 
 def checks_of(directory: Path, engine: str, members: list[str], **section: object) -> dict[str, CheckEntry]:
@@ -69,6 +69,6 @@ def test_a_pooler_is_found_by_its_process(text: str, expected: object, tmp_path:
     (process / "comm").write_text("pgbouncer\n")
     (process / "cmdline").write_text(f"/usr/sbin/pgbouncer\0-d\0{tmp_path}/pool.ini\0")
     (tmp_path / "pool.ini").write_text(f"[pgbouncer]\n{text}")
-    monkeypatch.setattr(here, "PROC", tmp_path)
+    monkeypatch.setattr(detect_postgres, "PROC", tmp_path)
     monkeypatch.setattr(neighbours, "all_pids", lambda: [7, 8])
     assert [*neighbours.running_poolers()] == expected

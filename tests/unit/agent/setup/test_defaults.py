@@ -7,8 +7,8 @@ from pathlib import Path
 from agent.configuration.loader import parse
 from agent.setup import defaults
 from agent.setup.draft import Draft
-from agent.setup.page import render_configuration
-from agent.setup.reading import ImportResult
+from agent.setup.import_result import ImportResult
+from agent.setup.render import render_configuration
 
 
 def draft_of(engine: str, **section: object) -> Draft:

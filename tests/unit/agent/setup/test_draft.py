@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.setup.draft import Draft
-from agent.setup.reading import ImportResult, Keys
+from agent.setup.import_result import ImportResult, Keys
 from agent.toolkit.errors import ConfigurationError
 
 

@@ -1,4 +1,4 @@
-"""Tests when a group counts as new. tests/lab/test_containers.py creates a real one."""
+"""Tests when a group counts as new. tests/lab/installation/test_containers.py creates a real one."""
 
 import pytest
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.configuration.loader import parse
-from agent.setup.page import render_configuration
+from agent.setup.render import render_configuration
 from tests.unit.agent.setup.imports import SAMPLES, imported, refusal
 
 FILE = """\

@@ -1,4 +1,4 @@
-"""Tests importing sentinel.conf. tests/integration/test_init.py uses a file that a real Sentinel rewrote."""
+"""Tests importing sentinel.conf. tests/integration/setup/test_init.py uses a file that a real Sentinel rewrote."""
 
 from __future__ import annotations
 

@@ -132,7 +132,7 @@ def test_damaged_files_give_a_result_or_one_printable_line(texts: list[str]) -> 
 LARGE = """
 import contextlib, pathlib, sys
 from agent.setup import sources
-from agent.setup.reading import ThisHost
+from agent.setup.import_result import ThisHost
 from agent.toolkit.errors import ConfigurationError
 
 for path in sorted(pathlib.Path(sys.argv[1]).iterdir()):

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.setup.reading import ImportResult
+from agent.setup.import_result import ImportResult
 from agent.setup.variables import read_file
 from tests.unit.agent.setup.imports import imported, refusal
 

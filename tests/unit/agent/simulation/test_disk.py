@@ -7,9 +7,9 @@ import pytest
 
 from agent.decision.high_water_mark import HighWaterMark
 from agent.group.disk.journal import JournalOutcome
-from agent.group.disk.state_folder import GroupState, Writer
+from agent.group.disk.state_directory import GroupState, Writer
+from agent.simulation.agent_process import AgentProcess
 from agent.simulation.disk import SimulatedJournal, SimulatedStateStorage
-from agent.simulation.life import AgentProcess
 from agent.simulation.plan import GROUP
 from agent.toolkit.files import StorageError
 from tests.unit.agent.simulation.worlds import world_of

@@ -9,8 +9,8 @@ import pytest
 from actions.base import ActionError
 from agent.decision.command import RejoinMode
 from agent.decision.view import ServiceState
+from agent.simulation.agent_process import AgentProcess
 from agent.simulation.host import Host
-from agent.simulation.life import AgentProcess
 from agent.simulation.service import SimulatedService
 from agent.simulation.world import World
 from tests.guards import GUARD

@@ -17,7 +17,7 @@ from tests.servers.misbehaving import answering
 
 
 @pytest.mark.parametrize(
-    "request",
+    "send_request",
     [
         lambda: ConsulClient(ConsulConfig.model_validate({"url": "http://consul.example.test:8500"})).read("status/leader"),
         lambda: DockerEngine("tcp://docker.example.test:2375", 5.0).inspect("db"),
@@ -25,7 +25,7 @@ from tests.servers.misbehaving import answering
     ids=["consul", "docker"],
 )
 async def test_hanging_dns_lookups_do_not_exhaust_the_event_loops_thread_pool(
-    monkeypatch: pytest.MonkeyPatch, request: Callable[[], Awaitable[object]]
+    monkeypatch: pytest.MonkeyPatch, send_request: Callable[[], Awaitable[object]]
 ) -> None:
     release = threading.Event()
     lookups_started = threading.Semaphore(0)
@@ -36,7 +36,7 @@ async def test_hanging_dns_lookups_do_not_exhaust_the_event_loops_thread_pool(
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
 
     monkeypatch.setattr(socket, "getaddrinfo", hang)
-    hung = [asyncio.ensure_future(request()) for _ in range(40)]
+    hung = [asyncio.ensure_future(send_request()) for _ in range(40)]
     try:
         await eventually_async(lambda: lookups_started.acquire(blocking=False), 5, "the first name is looked up")
         async with asyncio.timeout(60):

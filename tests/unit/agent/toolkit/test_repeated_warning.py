@@ -6,8 +6,8 @@ from structlog.testing import capture_logs
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.repeated_warning import REPEAT_INTERVAL_S, RepeatedWarning
 from tests.polling import eventually_async
-from tests.unit.agent.looped import loop_harness
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.loop_harness import loop_harness
+from tests.unit.agent.node_harness import ShiftedClock
 
 
 def test_warning_is_logged_at_first_and_then_once_a_minute() -> None:

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from agent.toolkit.sd_notify import notify
-from tests.unit.agent.stage import fast_directory
+from tests.unit.agent.node_harness import fast_directory
 
 
 @contextmanager

@@ -9,7 +9,7 @@ import pytest
 from agent.web import access
 from agent.web.access import Access
 from agent.web.tokens import Bearer, Role, Tokens
-from tests.unit.agent.web.face import FakeAgent, HttpResponse, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, HttpResponse, http_request, serving
 
 READER = "reader-token-0123456789"
 OPERATOR = "operator-token-0123456789"

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from agent.toolkit.errors import CoordinationError
-from tests.unit.agent.web.face import FakeAgent, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 MESSAGE = {"version": "4", "alerts": [{"status": "firing", "labels": {"alertname": "ShopDown"}}]}
 

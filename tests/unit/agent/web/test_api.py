@@ -13,7 +13,7 @@ from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.web import api
 from tests.polling import eventually_async
 from tests.unit.agent.reporting.samples import document
-from tests.unit.agent.web.face import FakeAgent, HttpResponse, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, HttpResponse, http_request, serving
 
 
 async def test_read_endpoints_return_the_agents_state() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from agent.web import connections
 from tests.polling import eventually_async
-from tests.unit.agent.web.face import FakeAgent, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, serving
 
 
 async def test_client_with_few_connections_is_served_while_another_exhausts_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:

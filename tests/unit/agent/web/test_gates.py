@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.unit.agent.reporting.samples import document, gate_closed
-from tests.unit.agent.web.face import FakeAgent, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 
 @pytest.mark.parametrize(("state", "status"), [("open", 200), ("closed", 503), ("unknown", 503)])

@@ -10,7 +10,7 @@ import pytest
 from agent.web import live
 from tests.polling import eventually_async
 from tests.unit.agent.reporting.samples import document
-from tests.unit.agent.web.face import FakeAgent, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 
 async def next_message(stream: aiohttp.ClientResponse) -> bytes:

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError
-from tests.unit.agent.web.face import FakeAgent, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 ORDERS = "/api/v1/groups/pg-main/orders"
 BODY = {"kind": "recover", "node": "pg2", "token": "t"}

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from agent.web.page import ASSETS
-from tests.unit.agent.web.face import FakeAgent, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 
 async def test_status_page_and_its_assets_are_served() -> None:

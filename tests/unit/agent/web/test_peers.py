@@ -25,8 +25,8 @@ from agent.toolkit.codec import dumps, loads
 from agent.web.access import Access
 from agent.web.peers import PeerHandlers
 from agent.web.server import RunningServer, make_app, serve
-from tests.unit.agent.stage import ShiftedClock
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.node_harness import ShiftedClock
+from tests.unit.agent.web.fake_agent import FakeAgent
 
 KEYS = PeerKeys((b"k" * 32,))
 PATH = "/api/v1/peers/pg/promise"

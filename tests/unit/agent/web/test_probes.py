@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from agent.reporting.serving import UsableRoles
+from agent.reporting.usable_roles import UsableRoles
 from checks.loading import load_kind
 from tests.unit.agent.reporting.samples import check_status, document
-from tests.unit.agent.web.face import AS_LEADER, AS_STANDBY, FakeAgent, http_request, serving
+from tests.unit.agent.web.fake_agent import AS_LEADER, AS_STANDBY, FakeAgent, http_request, serving
 
 
 async def test_livez_and_readyz_reflect_the_agents_state() -> None:

@@ -11,8 +11,8 @@ from agent.coordination.peers.signing import PeerVerifier
 from agent.reporting.metrics import Metrics
 from agent.web.peers import PeerHandlers
 from agent.web.server import make_app
-from tests.unit.agent.stage import ShiftedClock
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.node_harness import ShiftedClock
+from tests.unit.agent.web.fake_agent import FakeAgent
 from tests.unit.agent.web.test_access import OPERATOR, PROXIED, READER, SENDER, WITH_TOKENS, bearer
 from tests.unit.agent.web.test_peers import KEYS
 

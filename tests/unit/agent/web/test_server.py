@@ -19,7 +19,7 @@ from agent.toolkit.errors import ConfigurationError, QuorateError
 from agent.web import connections, server
 from agent.web.access import Access
 from agent.web.server import make_app, serve, tls_context
-from tests.unit.agent.web.face import FakeAgent, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from agent.reporting.status import StatusDocument
 from agent.web import api
 from agent.web.single_flight import CHUNK_BYTES
 from tests.polling import eventually_async
-from tests.unit.agent.web.face import FakeAgent, http_request, serving
+from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 
 class CountingAgent(FakeAgent):

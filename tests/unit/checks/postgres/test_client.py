@@ -9,7 +9,7 @@ from pydantic import SecretStr
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import Writable, connect, explain_text, is_writable, parse_target
-from tests.servers.lost_names import NameService
+from tests.servers.fake_resolver import NameService
 from tests.servers.misbehaving import answering
 
 PREFIX = 'connection failed: connection to server at "127.0.0.1", port 5432 failed: '

@@ -1,4 +1,4 @@
-"""Tests that need no server. The others are in tests/integration/test_check_postgres_kept.py."""
+"""Tests that need no server. The others are in tests/integration/checks/test_postgres_connection_reuse.py."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How the client interprets a server's replies. tests/integration/test_check_sentinel.py queries real Sentinels."""
+"""How the client interprets a server's replies. tests/integration/checks/test_sentinel.py queries real Sentinels."""
 
 from __future__ import annotations
 

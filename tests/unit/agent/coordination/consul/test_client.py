@@ -19,7 +19,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from tests.polling import WAIT_LIMIT_S, eventually_async
-from tests.unit.agent.coordination.rude_server import DISCONNECT, GARBAGE, HANG, Reply, ScriptedServer, scripted_server
+from tests.unit.agent.coordination.scripted_server import DISCONNECT, GARBAGE, HANG, Reply, ScriptedServer, scripted_server
 
 READ = list_keys("quorate", "pg/")
 WRITE = transaction("quorate", (Operation(Verb.SET, "pg/key", value=b"1"),), 1)

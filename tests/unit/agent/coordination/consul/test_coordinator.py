@@ -22,7 +22,7 @@ from agent.toolkit.tls import Tls as ClientTls
 from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, Tls, free_loopback_addresses, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
-from tests.unit.agent.coordination.rude_server import HANG, Reply, scripted_server
+from tests.unit.agent.coordination.scripted_server import HANG, Reply, scripted_server
 
 pytestmark = pytest.mark.slow
 

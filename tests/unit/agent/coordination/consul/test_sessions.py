@@ -22,7 +22,7 @@ from agent.toolkit.processes import ProcessIdentity, current_process
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async, holds_async
-from tests.unit.agent.coordination.rude_server import HANG, Reply, scripted_server
+from tests.unit.agent.coordination.scripted_server import HANG, Reply, scripted_server
 
 pytestmark = pytest.mark.slow
 

@@ -24,8 +24,8 @@ from agent.toolkit.errors import ConfigurationError, PeerError
 from agent.web.access import Access
 from agent.web.peers import PeerHandlers
 from agent.web.server import make_app, serve
-from tests.unit.agent.stage import ShiftedClock
-from tests.unit.agent.web.face import FakeAgent
+from tests.unit.agent.node_harness import ShiftedClock
+from tests.unit.agent.web.fake_agent import FakeAgent
 
 KEYS = PeerKeys((b"k" * 32, b"o" * 32))
 REQUEST = PromiseRequest("pg", 7, "round", "pg1", 2.0)

@@ -6,7 +6,7 @@ import pytest
 
 from agent.coordination.peers.keys import KEY_GRACE_S, PeerKeyFile, load_peer_keys
 from agent.toolkit.errors import ConfigurationError
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 KEY_A = "a" * 64
 KEY_B = "b" * 32

@@ -8,7 +8,7 @@ from agent.coordination.peers import signing as peer_auth
 from agent.coordination.peers.keys import PeerKeys
 from agent.coordination.peers.signing import MAX_NONCES, STAMP_TTL_S, PeerVerifier, SignedReply, SignedRequest, Verdict, find_signing_key
 from agent.watchdog.protocol import MAX_GROUPS
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 NEW_KEY = b"n" * 32
 OLD_KEY = b"o" * 32

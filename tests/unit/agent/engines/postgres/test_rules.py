@@ -8,7 +8,7 @@ import pytest
 from agent.decision.engine_contract import RejoinStep
 from agent.engines.postgres.rules import PostgresEngine
 from tests.scenarios.building import context
-from tests.scenarios.words import merge
+from tests.scenarios.values import merge
 
 ENGINE = PostgresEngine()
 

@@ -1,4 +1,4 @@
-"""Tests the adapter without a server. tests/integration/test_redis_group.py tests it with three."""
+"""Tests the adapter without a server. tests/integration/redis/test_failover.py tests it with three."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests eligibility without a server. tests/integration/test_redis_loss.py uses real ones."""
+"""Tests eligibility without a server. tests/integration/redis/test_data_loss.py uses real ones."""
 
 from __future__ import annotations
 

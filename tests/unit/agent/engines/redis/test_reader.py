@@ -20,7 +20,7 @@ from checks.redis.client import Refused
 from checks.redis.facts import RedisFacts
 from tests.polling import eventually_async
 from tests.unit.actions.examples import redis
-from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.node_harness import ShiftedClock
 
 REPLICA_INFO = """\
 redis_version:7.0.15

@@ -8,7 +8,7 @@ import pytest
 from agent.decision.engine_contract import RejoinStep
 from agent.engines.redis.rules import UNKNOWN_POSITION, RedisEngine
 from tests.scenarios.building import context
-from tests.scenarios.words import merge
+from tests.scenarios.values import merge
 
 ENGINE = RedisEngine()
 PROMOTIONS = [[3, "pg3", 2, 1, 1000], [7, "pg1", 3, 2, 3000]]

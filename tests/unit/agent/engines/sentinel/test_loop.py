@@ -1,4 +1,4 @@
-"""Tests the loop with scripted Sentinel replies. tests/integration/test_sentinel.py uses real Sentinels."""
+"""Tests the loop with scripted Sentinel replies. tests/integration/redis/test_sentinel.py uses real Sentinels."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from agent.decision.view import IntentKind, VipView
 from agent.engines.sentinel.loop import FAILOVER_POLL_S, SentinelLoop, members_of
 from agent.engines.sentinel.rules import PollOutcome
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateDirectory
+from agent.group.disk.state_directory import StateDirectory
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
-from tests.unit.agent.stage import WRITER, ShiftedClock
+from tests.unit.agent.node_harness import WRITER, ShiftedClock
 
 CONFIG_TEXT = """
 coordination: {local: {path: /nowhere}}

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agent.engines.sentinel.names import MemberNames
-from agent.toolkit.names import FallbackResolver
+from agent.toolkit.resolver import FallbackResolver
 
 HOSTS = {"redis1": ["192.0.2.1"], "redis1.example.test": ["192.0.2.1", "2001:db8::1"], "redis2": ["192.0.2.2"]}
 

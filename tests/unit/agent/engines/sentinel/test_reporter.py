@@ -15,8 +15,8 @@ from agent.reporting.events import EventLog
 from agent.reporting.history_check import contradictions
 from agent.reporting.metrics import Metrics
 from tests.polling import eventually_async
+from tests.unit.agent.node_harness import ShiftedClock
 from tests.unit.agent.reporting.samples import document
-from tests.unit.agent.stage import ShiftedClock
 
 
 class ReporterHarness:

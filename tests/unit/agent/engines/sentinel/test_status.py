@@ -6,7 +6,7 @@ from agent.decision.view import ServiceState, VipView
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, evaluate
 from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
 from agent.reporting.status import GroupStatus, Role, StatusDocument, from_json, to_json
-from agent.reporting.writes import next_availability
+from agent.reporting.write_availability import next_availability
 from agent.toolkit.instant import NANOSECONDS, Instant
 from tests.unit.agent.reporting.samples import document
 

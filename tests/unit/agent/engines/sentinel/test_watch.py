@@ -1,4 +1,4 @@
-"""Tests how the watch interprets replies and failures. tests/integration/test_sentinel.py uses real Sentinels."""
+"""Tests how the watch interprets replies and failures. tests/integration/redis/test_sentinel.py uses real Sentinels."""
 
 from __future__ import annotations
 

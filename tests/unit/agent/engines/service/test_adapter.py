@@ -15,11 +15,11 @@ from agent.configuration.instances import Service as ServiceSection
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.contract import SupportsHealthChecks
 from agent.engines.service.adapter import ServiceAdapter
-from agent.engines.service.place import target_of
+from agent.engines.service.processes import target_of
 from agent.engines.service.rules import FIXED_POSITION
 from agent.toolkit.clock import SystemClock
 from agent.watchdog.deadline import TargetKind
-from agent.watchdog.places import pids_of
+from agent.watchdog.targets import pids_of
 from checks.base import Status
 from tests.polling import eventually
 

@@ -1,4 +1,7 @@
-"""Tests how a container's cgroup is found, and a remote Docker engine. tests/integration/test_service_container.py uses real Docker."""
+"""Tests how a container's cgroup is found, and a remote Docker engine.
+
+tests/integration/failover/test_service_container.py uses real Docker.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ import pytest
 from actions.base import ActionError
 from actions.docker_engine import Container, ContainerState, DockerEngine
 from agent.engines.service.container import ServiceContainer, cgroup_of_process, default_cgroup
-from agent.engines.service.place import MOUNTS, cgroup_root
+from agent.engines.service.processes import MOUNTS, cgroup_root
 
 CREATED = ContainerState.CREATED
 RUNNING = ContainerState.RUNNING

@@ -17,7 +17,7 @@ from agent.configuration.loader import parse
 from agent.demo.throwaway_postgres import free_port
 from agent.engines.service.probe import ServiceProbe
 from checks.network import LAST_KNOWN
-from tests.servers.lost_names import NameService
+from tests.servers.fake_resolver import NameService
 
 CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: /var/lib/quorate/c.sqlite}}}}

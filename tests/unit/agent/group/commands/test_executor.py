@@ -28,8 +28,8 @@ from agent.decision.lease import CountedVote, HeldLease
 from agent.group.commands.executor import EXECUTORS, Executor
 from agent.routing.vips import Vips
 from tests.polling import eventually_async, holds_async
-from tests.unit.agent.group.standing import FakeVip
-from tests.unit.agent.stage import NodeHarness, first_record
+from tests.unit.agent.group.fake_routing import FakeVip
+from tests.unit.agent.node_harness import NodeHarness, first_record
 
 
 class Runner:

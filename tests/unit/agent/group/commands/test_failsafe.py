@@ -11,7 +11,7 @@ from agent.decision.lease import Attempt, HeldLease, LeaseState, with_attempt
 from agent.group.commands.failsafe import request_promises
 from agent.toolkit.errors import CoordinationRefused, PeerError
 from tests.polling import eventually_async
-from tests.unit.agent.stage import NODE, SPEC, NodeHarness, first_record
+from tests.unit.agent.node_harness import NODE, SPEC, NodeHarness, first_record
 
 COMMAND = RequestPromises(1)
 

@@ -28,10 +28,10 @@ from agent.decision.lease import (
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.decision.view import ServiceState
 from agent.group.commands import lease as lease_writer
-from agent.group.disk.state_folder import TakeoverIntent
+from agent.group.disk.state_directory import TakeoverIntent
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.files import StorageError
-from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record, node_harness
+from tests.unit.agent.node_harness import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record, node_harness
 
 KEY = lease_key(SPEC.name)
 

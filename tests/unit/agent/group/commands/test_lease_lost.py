@@ -14,7 +14,7 @@ from agent.decision.transaction import Operation, Transaction, Verb
 from agent.group.commands import lease as lease_writer
 from agent.toolkit.errors import CoordinationRefused
 from tests.unit.agent.group.commands.test_lease import KEY, bootstrap, lease_entry, next_record, renewal
-from tests.unit.agent.stage import SPEC, TIMEOUT_S, NodeHarness, first_record
+from tests.unit.agent.node_harness import SPEC, TIMEOUT_S, NodeHarness, first_record
 
 
 async def delete_key(harness: NodeHarness) -> None:

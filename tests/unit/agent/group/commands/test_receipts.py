@@ -16,7 +16,7 @@ from agent.decision.lease import Debt, HeldLease, LeaseState, Receipt, receipt_k
 from agent.decision.view import InFlight, ServiceState, ServiceView
 from agent.group.commands.receipts import write_receipt
 from agent.toolkit.errors import CoordinationRefused
-from tests.unit.agent.stage import NODE, SPEC, NodeHarness, first_record
+from tests.unit.agent.node_harness import NODE, SPEC, NodeHarness, first_record
 
 DEBT = Debt(6, NODE, 5.6, "life-1", "n39")
 COMMAND = WriteReceipt(7, (DEBT,), 0)

@@ -12,7 +12,7 @@ from agent.decision.lease import encode_record, lease_key
 from agent.decision.transaction import Operation, Verb
 from agent.group.commands.remote_fence import fence_remotely
 from agent.toolkit.errors import CoordinationRefused
-from tests.unit.agent.stage import SPEC, NodeHarness, first_record
+from tests.unit.agent.node_harness import SPEC, NodeHarness, first_record
 
 COMMAND = FenceRemotely(7, "pg2", 6)
 

@@ -23,11 +23,11 @@ from agent.decision.command import (
 from agent.decision.lease import HeldLease, Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
 from agent.group.commands import service as service_runner
+from agent.group.context import ExecutorContext
 from agent.group.disk import journal as journal_module
-from agent.group.disk.state_folder import OwnPromotion
-from agent.group.tools import ExecutorContext
+from agent.group.disk.state_directory import OwnPromotion
 from agent.toolkit.files import StorageError
-from tests.unit.agent.stage import SPEC, NodeHarness, first_record
+from tests.unit.agent.node_harness import SPEC, NodeHarness, first_record
 
 CommandHandler = Callable[[ExecutorContext, Command], Awaitable[str]]
 PROMOTE = PromoteService(1, ("pg2",), (Promotion(0, "pg2", 4, 3, 90),))

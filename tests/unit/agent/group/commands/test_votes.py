@@ -12,9 +12,9 @@ from agent.decision.lease import LeaseRecord, Position, bootstrap_key, encode_re
 from agent.decision.transaction import Operation, Transaction, Verb
 from agent.decision.view import Branch, IntentKind, ServiceState, ServiceView
 from agent.group.commands import votes as vote_writer
-from agent.group.disk.state_folder import SentVote
+from agent.group.disk.state_directory import SentVote
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record
+from tests.unit.agent.node_harness import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record
 
 VOTE_KEY = vote_key(SPEC.name, NODE)
 DOWN = CastVote(1, down=True, expected_index=0, evidence="no answer")

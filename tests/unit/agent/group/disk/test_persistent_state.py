@@ -9,11 +9,11 @@ import pytest
 from agent.decision.failsafe import StoredPromise
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import HeldLease
-from agent.group.disk import state_folder as node_state
+from agent.group.disk import state_directory as node_state
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent
+from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent
 from agent.toolkit.files import StorageError, WriteOutcomeUnknown, replace_file
-from tests.unit.agent.stage import SPEC, WRITER, NodeHarness, first_record
+from tests.unit.agent.node_harness import SPEC, WRITER, NodeHarness, first_record
 
 TAKEOVER_RECORD = first_record(epoch=4, nonce="r1")
 DOWN = SentVote(3, down=True, over_index=17)

@@ -25,8 +25,8 @@ from agent.group.fences import kernel_lease
 from agent.group.fences.kernel_lease import KernelLease, build_kernel_lease, build_port, remove_stale_rules
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async
-from tests.servers.own_network import own_network, ruleset
-from tests.unit.agent.stage import SPEC, NodeHarness, ShiftedClock, first_record, node_harness
+from tests.servers.network_namespace import own_network, ruleset
+from tests.unit.agent.node_harness import SPEC, NodeHarness, ShiftedClock, first_record, node_harness
 
 PORT = 5432
 

@@ -24,7 +24,7 @@ from agent.toolkit.machine import boot_id
 from agent.watchdog import protocol
 from agent.watchdog.protocol import Acknowledged, Done, Greeting, HandOver, Refused, Reply, decode_request, encode
 from tests.polling import WAIT_LIMIT_S, eventually_async
-from tests.servers.asked_watchdog import TIMEOUT_S, fence_now, reports_of
+from tests.servers.watchdog_requests import TIMEOUT_S, fence_now, reports_of
 
 CLOCK = SystemClock()
 UID = os.getuid()

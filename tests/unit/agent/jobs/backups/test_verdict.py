@@ -8,7 +8,7 @@ import pytest
 from agent.decision.event_kind import ConditionKind
 from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s
 from agent.jobs.schedules import Schedule
-from agent.notifications.troubles import alert_conditions
+from agent.notifications.conditions import alert_conditions
 from agent.reporting.backup_status import BackupEntry, BackupStatus, RepositoryStatus, TimeRange
 from agent.reporting.check_verdicts import check_verdicts
 from agent.reporting.status import Level

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.simulation.stepped.beginning import BY_NAME
+from agent.simulation.stepped.initial_state import BY_NAME
 from agent.simulation.stepped.interleavings import explore
 
 

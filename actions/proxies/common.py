@@ -1,0 +1,262 @@
+"""Helpers shared by the client routing types: addresses, update markers, files, fan-out to several servers, and error messages.
+
+This module knows no specific type. If the target system can store a little text beside its route, an `UpdateMark` is kept there. A newer
+epoch then wins, and another group learns that the route is in use.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+from actions.base import ActionError, ActionTimeout, ActionTooLate, Guard
+from actions.endpoint import EndpointState, Leader, Superseded
+from actions.ownership import set_owner
+from agent.toolkit import resolver
+from agent.toolkit.text import reason_of
+from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import shielded
+
+T = TypeVar("T")
+
+
+# ------------------------------------------------------------------ addresses
+
+
+def split_socket(socket: str) -> tuple[str, int]:
+    """Return the host and port of a `Socket` that is not a path."""
+    host, _, port = socket.rpartition(":")
+    return host.removeprefix("[").removesuffix("]"), int(port)
+
+
+def join_address(address: str, port: int) -> str:
+    """Return `host:port`, with an IPv6 address in brackets."""
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def port_of(leader: Leader, configured_port: int | None) -> int:
+    """Return the endpoint's configured port, or else the service's. Raises ActionError if there is neither."""
+    port = configured_port or leader.port
+    if port is None:
+        raise ActionError(f"the service of {leader.group} has no port; set `port` in this follows_leader entry")
+    return port
+
+
+# ------------------------------------------------------------------ the mark of the last update
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateMark:
+    """The group, epoch and node of the last update of a route."""
+
+    group: str
+    epoch: int
+    node: str
+
+    @classmethod
+    def of(cls, leader: Leader) -> UpdateMark:
+        """Return the mark that this leader writes."""
+        return cls(leader.group, leader.epoch, leader.node)
+
+    @classmethod
+    def parse(cls, text: str) -> UpdateMark | None:
+        """Parse a mark. Return None if the text is not a valid one."""
+        try:
+            raw = json.loads(text)
+            return cls(str(raw["group"]), int(raw["epoch"]), str(raw["node"]))
+        except (ValueError, KeyError, TypeError):
+            return None
+
+    @property
+    def text(self) -> str:
+        """The mark as one line of JSON."""
+        return json.dumps(asdict(self))
+
+
+def check_epoch(leader: Leader, mark: UpdateMark | None, label: str) -> None:
+    """Raise Superseded if the mark has a newer epoch, and ActionError if it belongs to another group. `label` names the route."""
+    if mark is None:
+        return
+    if mark.group != leader.group:
+        raise ActionError(
+            f"{label} belongs to group {mark.group}. Configure a separate one for {leader.group}, or delete it if {mark.group} "
+            "no longer exists"
+        )
+    if mark.epoch > leader.epoch:
+        raise Superseded(f"{label} was updated to {mark.node} in epoch {mark.epoch}, which is newer than epoch {leader.epoch}")
+
+
+# ------------------------------------------------------------------ files that another program reads
+
+
+class AtomicFile:
+    """A file that another program reads. It is replaced atomically.
+
+    One agent writes it at a time. Disks can hang, so each access has a thread and a deadline, and no second access starts while one hangs.
+    """
+
+    def __init__(self, path: Path, timeout_s: float) -> None:
+        self.path = path
+        self._timeout_s = timeout_s
+        self._running: asyncio.Future[Any] | None = None
+
+    async def read(self) -> str:
+        """Return the content, or an empty string if the file does not exist. Raises ActionError if it cannot be read."""
+        return await self._within_deadline(lambda: _read_text(self.path))
+
+    async def write(self, text: str) -> None:
+        """Replace the content. Raises ActionError if the file cannot be written."""
+        await self._within_deadline(lambda: _write_atomically(self.path, text))
+
+    async def _within_deadline(self, access: Callable[[], T]) -> T:
+        if self._running is not None and not self._running.done():  # its caller was cancelled or timed out
+            await asyncio.wait({self._running}, timeout=self._timeout_s)
+            if not self._running.done():
+                raise ActionTimeout(f"an earlier access to {self.path} has not finished: its disk is not responding")
+            self._running.exception()  # retrieve it, so that asyncio does not log it
+        self._running = running = in_thread(access, "file")
+        async with request_deadline(str(self.path), self._timeout_s):
+            return await shielded(running)
+
+
+class MarkedFile:
+    """A file that quorate writes in another program's syntax. Its first line is a comment that contains the marker."""
+
+    def __init__(self, path: Path, comment: str, timeout_s: float) -> None:
+        self.path = path
+        self._mark_prefix = f"{comment} quorate: "
+        self._file = AtomicFile(path, timeout_s)
+
+    async def read(self) -> tuple[str, UpdateMark | None]:
+        """Return the content and its mark. Raises ActionError if the file cannot be read."""
+        text = await self._file.read()
+        first_line = text.partition("\n")[0]
+        return text, UpdateMark.parse(first_line.removeprefix(self._mark_prefix)) if first_line.startswith(self._mark_prefix) else None
+
+    def text(self, leader: Leader, body: str) -> str:
+        """Return the complete content of the file after an update by this leader."""
+        return f"{self._mark_prefix}{UpdateMark.of(leader).text}\n{body}"
+
+    async def update(self, leader: Leader, body: str, guard: Guard) -> None:
+        """Write the body with this leader's mark. Raises Superseded, and ActionError if the file is not quorate's or cannot be written."""
+        content, mark = await self.read()
+        check_epoch(leader, mark, str(self.path))
+        if content.strip() and mark is None:
+            raise ActionError(f"{self.path} was not written by quorate. Configure a dedicated file, which does not have to exist yet")
+        if content != self.text(leader, body):
+            guard.permit()
+            await self._file.write(self.text(leader, body))
+
+
+async def resolve_host(host: str, timeout_s: float) -> frozenset[str]:
+    """Resolve a host name or IP address to its IP addresses. Raises ActionError if the lookup fails or times out."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            return frozenset(await resolver.addresses_of(host))
+    except TimeoutError:
+        raise ActionTimeout(f"the lookup of {host} timed out after {timeout_s:g} s") from None
+    except OSError as error:
+        raise ActionError(str(error.strerror)) from None
+
+
+def _read_text(path: Path) -> str:
+    """Return the content of a file, or an empty string if it does not exist."""
+    try:
+        return path.read_text(encoding="utf-8")
+    except FileNotFoundError:
+        return ""
+    except (OSError, UnicodeDecodeError) as error:
+        raise ActionError(f"cannot read {path}: {getattr(error, 'strerror', None) or 'not a text file'}") from None
+
+
+def _write_atomically(path: Path, text: str) -> None:
+    """Replace a file atomically, keeping its mode and owner. A reader sees the old or the new text, even after a crash."""
+    target = path.resolve()
+    temporary = target.with_name(f".{target.name}.half")
+    try:
+        with temporary.open("w", encoding="utf-8") as file:
+            file.write(text)
+            if target.exists():
+                status = target.stat()
+                set_owner(file.fileno(), status.st_uid, status.st_gid, status.st_mode & 0o7777)
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(target)
+    except OSError as error:
+        raise ActionError(f"cannot write {path}: {error.strerror}") from None
+
+
+# ------------------------------------------------------------------ requests with deadlines
+
+
+@asynccontextmanager
+async def request_deadline(label: str, timeout_s: float) -> AsyncIterator[None]:
+    """Enforce the deadline of one read or update, and convert connection errors to ActionError. `label` names the server."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            yield
+    except TimeoutError:  # a subclass of OSError, so it must be caught first
+        raise ActionTimeout(f"{label} did not respond within {timeout_s:g} s") from None
+    except OSError as error:
+        raise ActionError(f"{label} is unreachable: {reason_of(error)}") from None
+
+
+async def poll_with_timeout(poll: Callable[[], Awaitable[T]], is_done: Callable[[T], bool], timeout_s: float, interval_s: float) -> T:
+    """Poll until the result satisfies `is_done` or `timeout_s` has passed, and return the last result.
+
+    The timeout applies only between polls, because cancelling a poll may close its connection.
+    """
+    timed_out = asyncio.Event()
+    timer = asyncio.get_running_loop().call_later(timeout_s, timed_out.set)
+    try:
+        while not is_done(result := await poll()) and not timed_out.is_set():
+            with suppress(TimeoutError):
+                await asyncio.wait_for(timed_out.wait(), interval_s)
+    finally:
+        timer.cancel()
+    return result
+
+
+async def read_all(reads: Iterable[Awaitable[EndpointState]]) -> EndpointState:
+    """Combine the states of several servers. The route is current only if it is on all of them.
+
+    An unreachable server counts as not current. Raises ActionError if all are unreachable.
+    """
+    outcomes = await asyncio.gather(*reads, return_exceptions=True)
+    errors = _failures(outcomes)
+    states = [state for state in outcomes if isinstance(state, EndpointState)]
+    if not states:
+        raise ActionError(_join(map(str, errors)))
+    problems = [state.sentence for state in states if not state.is_current]
+    sentence = _join((*problems, *map(str, errors))) or states[0].sentence
+    epochs = [state.epoch for state in states if state.epoch is not None]
+    return EndpointState(not problems and not errors, max(epochs, default=None), sentence)
+
+
+async def update_all(updates: Iterable[Awaitable[None]]) -> None:
+    """Update several servers concurrently, so that a failure of one delays no other. Then raise ActionError for all that failed."""
+    errors = _failures(await asyncio.gather(*updates, return_exceptions=True))
+    for error in errors:
+        if isinstance(error, ActionTooLate | Superseded):
+            raise error
+    if errors:
+        raise ActionError(_join(map(str, errors)))
+
+
+def _failures(outcomes: Iterable[object]) -> list[ActionError | Superseded]:
+    """Return the expected errors among the outcomes, and raise the first unexpected one."""
+    errors = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
+    for error in errors:
+        if not isinstance(error, ActionError | Superseded):
+            raise error
+    return [error for error in errors if isinstance(error, ActionError | Superseded)]
+
+
+def _join(sentences: Iterable[str]) -> str:
+    return "; ".join(sentences)

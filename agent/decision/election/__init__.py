@@ -1,0 +1,1 @@
+"""Who may lead: candidates, votes, and the conditions for taking the lease. Pure."""

@@ -1,0 +1,372 @@
+"""Ranks the failover candidates. Pure: every member computes the same order from the published positions, and the lease decides.
+
+The order is by site (the last leader's first), timeline, LSN, priority and name. A member that is not eligible is listed with the reason,
+for `status` and `explain`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from agent.decision.election.quorum import is_fresh
+from agent.decision.engine_contract import Engine
+from agent.decision.group import Candidacy, GroupSpec
+from agent.decision.lease import LeaseRecord, LeaseState, Position
+from agent.decision.replication import acknowledged
+from agent.decision.replication.divergence import EMPTY_POSITION
+from agent.decision.view import MemberView, Replica, ServiceState, ServiceView
+from agent.decision.wording import state_text
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.text import size_text
+
+NOT_RUNNING_STATES = (ServiceState.DOWN, ServiceState.STARTING, ServiceState.CRASHED)
+NOT_WRITABLE_STATES = (ServiceState.DOWN, ServiceState.STANDBY)
+POSITION_WAIT_S = 0.3
+"""How long an election in `async` waits for the final positions of all reachable members."""
+RANK_STEP_S = 0.5
+"""The delay between the attempts of consecutive candidates to take the lease."""
+REPLAY_BACKLOG_BYTES = 16 << 20
+"""A standby with more than this left to replay is not ready for a switchover, because its promotion would wait for the replay."""
+
+
+class ObjectionKind(StrEnum):
+    """The category of a reason why a member is not eligible."""
+
+    LEADS = "leads"
+    NEVER = "never"
+    NOT_HEARD = "not_heard"
+    SERVICE = "service"
+    PROBLEM = "problem"
+    TERMS = "terms"
+    SYNC_SET = "sync_set"
+    HISTORY = "history"
+    NOT_FINAL = "not_final"
+    LAG = "lag"
+
+
+@dataclass(frozen=True, slots=True)
+class Objection:
+    """The reason why a member is not eligible."""
+
+    kind: ObjectionKind
+    sentence: str
+
+
+@dataclass(frozen=True, slots=True)
+class Ranking:
+    """The failover candidates in order, and the reason against each other member."""
+
+    order: tuple[str, ...]
+    objections: Mapping[str, Objection]
+
+    @property
+    def eligible_soon(self) -> tuple[str, ...]:
+        """Return the candidates, followed by the members that only have to report their final position."""
+        return (*self.order, *(name for name, objection in sorted(self.objections.items()) if objection.kind is ObjectionKind.NOT_FINAL))
+
+    @property
+    def reasons(self) -> Mapping[str, str]:
+        """Return the reason why each other member is not eligible, as a message by member name."""
+        return {name: objection.sentence for name, objection in self.objections.items()}
+
+
+def rank(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant) -> Ranking:
+    """Rank the members whose final position for this epoch is known, and give an objection for every other member.
+
+    A leader that released the lease comes last, because its service has just crashed and it released the lease so that another member could
+    lead. After a release, members that held the lease and failed to promote also let the others try first. An unhealthy member is chosen
+    only if no other is eligible or about to be, because an unhealthy primary is better than none.
+    """
+    healthy_only = _rank_members(group, record, members, engine, now)
+    kinds = {objection.kind for objection in healthy_only.objections.values()}
+    if healthy_only.order or ObjectionKind.PROBLEM not in kinds or ObjectionKind.NOT_FINAL in kinds:
+        return healthy_only
+    return _rank_members(group, record, {name: replace(member, problem="") for name, member in members.items()}, engine, now)
+
+
+def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant) -> Ranking:
+    basic_objections = {name: _objection(name, group, record, members, engine, now) for name in group.members}
+    objections = {
+        name: basic_objections[name] or (_not_final_objection(members[name], record) if engine.has_data else None) for name in group.members
+    }
+    final_positions = (_position(members[name]) for name in group.members if not objections[name])
+    best_position = max([last_leader_position(group, record, members, engine, now), *final_positions])
+    for name in group.members:
+        if not objections[name]:
+            objections[name] = _data_loss_objection(members[name], record) or _lag_objection(
+                _position(members[name]).lsn, best_position.lsn, group, record
+            )
+    eligible = [members[name] for name in group.members if not objections[name]]
+    objections |= {member.name: pending_reload_objection(member, eligible, best_position.lsn, record) for member in eligible}
+    released_by = record.holder if record.state is LeaseState.VACATED else None
+    failed_promotions = {
+        n: _failed_promotions(members[n], record) if released_by and engine.has_data else 0 for n in group.members if not objections[n]
+    }
+    order = sorted(failed_promotions, key=lambda n: (failed_promotions[n], n == released_by, _sort_key(members[n], group, record)))
+    return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
+
+
+def pending_reload_objection(member: MemberView, eligible: list[MemberView], best_lsn: int, record: LeaseRecord) -> Objection | None:
+    """Return an objection if this member, or one with more WAL, is excluded only by a lower max_lag in its own configuration.
+
+    This applies only in `async`. Without it, when max_lag is raised during an outage, the first host to reload would win.
+    """
+    for other in eligible if record.sync_set is None else ():
+        exceeds_its_max_lag = other.max_lag_bytes is not None and best_lsn - _position(other).lsn > other.max_lag_bytes
+        if exceeds_its_max_lag and (other is member or _position(other) > _position(member)):
+            return Objection(
+                ObjectionKind.LAG, f"{other.name} would be promoted, but still has a lower max_lag. Reload the configuration there"
+            )
+    return None
+
+
+def _failed_promotions(member: MemberView, record: LeaseRecord) -> int:
+    """Return in how many epochs since the last successful promotion this member held the lease and failed to promote.
+
+    A promotion has failed if the member never reached the timeline that was reserved for it.
+    """
+    last_promoted_index = max((index for index, p in enumerate(record.promotions) if not p.is_reserved), default=-1)
+    return sum(p.node == member.name and p.timeline > _position(member).timeline for p in record.promotions[last_promoted_index + 1 :])
+
+
+def forecast_ranking(
+    group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], replicas: tuple[Replica, ...], engine: Engine, now: Instant
+) -> Ranking:
+    """Rank the members that could take over if the leader failed now. The leader itself is never a candidate.
+
+    Unlike `rank`, this does not require the standbys to have stopped replicating. `replicas` are the standbys as the leader sees them, and
+    are empty on other nodes. They are needed because the standbys' heartbeats may be a second behind the leader's position.
+    """
+    flushed_lsns = {replica.name: replica.flushed_lsn for replica in replicas}
+    leader_lsn = last_leader_position(group, record, members, engine, now).lsn
+    leader_objection = Objection(ObjectionKind.LEADS, _holder_state_text(members.get(record.holder), group.engine))
+    objections = {
+        name: leader_objection if name == record.holder else _objection(name, group, record, members, engine, now) for name in group.members
+    }
+    for name in group.members:
+        if not objections[name] and not members[name].receiving:  # the heartbeat of a streaming standby may be older than the record
+            objections[name] = _data_loss_objection(members[name], record)
+        if not objections[name]:
+            objections[name] = _lag_objection(max(_position(members[name]).lsn, flushed_lsns.get(name, 0)), leader_lsn, group, record)
+    order = sorted((n for n in group.members if not objections[n]), key=lambda n: _sort_key(members[n], group, record))
+    return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
+
+
+def _holder_state_text(holder: MemberView | None, engine: str) -> str:
+    """Describe the lease holder as the current leader, or give the state of its service if that is not the primary."""
+    if holder is None or holder.state is ServiceState.PRIMARY:
+        return "current leader"
+    return f"holds the lease, but {state_text(engine, holder.state)}"
+
+
+def needs_only_sync_set(name: str, ranking: Ranking, replicas: tuple[Replica, ...]) -> bool:
+    """Return whether this standby is streaming and would be eligible if it were in the sync set."""
+    objection = ranking.objections.get(name)
+    is_streaming = any(replica.name == name and replica.streaming for replica in replicas)
+    return is_streaming and objection is not None and objection.kind is ObjectionKind.SYNC_SET
+
+
+def has_replay_backlog(member: MemberView | None) -> bool:
+    """Return whether clients would have to wait for this member's replay after a switchover. This never blocks a failover."""
+    return member is not None and (member.replay_lag_bytes or 0) > REPLAY_BACKLOG_BYTES
+
+
+def with_only_candidate(group: GroupSpec, name: str | None) -> GroupSpec:
+    """Return the group with `nofailover` set on every member except `name`, or unchanged if `name` is None."""
+    if name is None:
+        return group
+    members = {other: candidacy if other == name else replace(candidacy, nofailover=True) for other, candidacy in group.members.items()}
+    return replace(group, members=members)
+
+
+def record_for_release(record: LeaseRecord, node: str, service: ServiceView) -> LeaseRecord:
+    """Return the record with the sync set that applies if `node`, which runs `service`, releases the lease.
+
+    In `sync`, only members of that set may take the lease. A leader that was never promoted in this epoch has acknowledged nothing, so the
+    members that had every write when it took the lease still do, and they become the set. Its data proves that it was never promoted,
+    because a promotion begins by switching to the reserved timeline. Data that has gone back in time proves nothing. In every other case,
+    including another node's lease, the record is returned unchanged.
+    """
+    if record.holder != node or record.sync_set is None or not record.had_all:
+        return record
+    if service.position is None or service.state not in NOT_WRITABLE_STATES or _is_behind_acknowledged(service, record):
+        return record
+    epoch_promotions = [p for p in record.promotions if (p.epoch, p.node) == (record.epoch, record.holder)]
+    if not epoch_promotions or not all(p.is_reserved and p.timeline > service.position.timeline for p in epoch_promotions):
+        return record
+    return replace(record, sync_set=tuple(name for name in record.had_all if name != record.holder))
+
+
+def _is_behind_acknowledged(service: ServiceView, record: LeaseRecord) -> bool:
+    """Return whether a running standby is behind the acknowledged position. The position of a stopped server is only a lower bound."""
+    if service.state is not ServiceState.STANDBY or service.position is None or record.acknowledged is None:
+        return False
+    return service.position.lsn < record.acknowledged.lsn
+
+
+def has_enough_positions(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], since: Instant, now: Instant) -> bool:
+    """Return whether enough final positions are known to elect a leader.
+
+    In `sync`, any member of the sync set has every write, so there is nothing to wait for. In `async`, every reachable standby must have
+    reported its final position, or POSITION_WAIT_S must have elapsed.
+    """
+    if record.sync_set is not None or observer_elapsed_s(since, now) >= POSITION_WAIT_S:
+        return True
+    reachable_members = (m for n, m in members.items() if n in group.members and n != record.holder and is_fresh(m, group.renew_s, now))
+    return all(m.stopped_for_epoch == record.epoch for m in reachable_members if m.state is ServiceState.STANDBY)
+
+
+def _objection(
+    name: str, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
+) -> Objection | None:
+    """Return why this member is not eligible regardless of the other members' positions, or None if there is no such reason."""
+    member = members.get(name)
+    if exclusion := exclusion_by_settings(name, group, record, member):
+        return Objection(ObjectionKind.NEVER, exclusion)
+    if member is None or not is_fresh(member, group.renew_s, now):
+        return Objection(ObjectionKind.NOT_HEARD, "agent is unreachable")
+    if member.has_duplicate_name:
+        return Objection(ObjectionKind.NOT_HEARD, member.problem)
+    if member.state is not ServiceState.STANDBY:
+        return Objection(ObjectionKind.SERVICE, state_text(group.engine, member.state))
+    if member.diverged is not None:
+        return Objection(ObjectionKind.HISTORY, f"diverged: {member.diverged.sentence}")
+    if mismatch := shared_settings_mismatch(record, member):
+        return Objection(ObjectionKind.TERMS, mismatch)
+    if not _satisfies_durability(name, record):
+        return Objection(ObjectionKind.SYNC_SET, "not a synchronous standby")
+    if divergence_text := engine.divergence(member, record):
+        return Objection(ObjectionKind.HISTORY, divergence_text)
+    return Objection(ObjectionKind.PROBLEM, member.problem) if member.problem else None
+
+
+def exclusion_by_settings(name: str, group: GroupSpec, record: LeaseRecord | None, member: MemberView | None) -> str:
+    """Return the setting that keeps this member from being elected in any state, or an empty string if there is none.
+
+    A replay delay does not count against the last leader, which has only its own WAL to replay and may have the only complete copy.
+    """
+    candidacy = group.members[name]
+    if candidacy.is_in_standby_site:
+        return f"in the standby site {group.site_of(name)}"
+    if not candidacy.may_lead:
+        return "configured with nofailover or priority 0"
+    if member is not None and member.is_delayed and (record is None or record.holder != name):
+        return "configured as a delayed standby with recovery_min_apply_delay"
+    if candidacy.nosync and record is not None and not _satisfies_durability(name, record):
+        return "configured with nosync, so never a synchronous standby"
+    return ""
+
+
+def forced_failover_objection(
+    name: str, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
+) -> str:
+    """Return the objection to this member that even a forced failover does not waive, or an empty string if there is none.
+
+    Data of unknown age is waived, but a diverged history is not.
+    """
+    member = replace(members[name], problem="", is_delayed=False)
+    has_unknown_age = member.position is not None and member.position.timeline == 0
+    record = replace(record, sync_set=None, promotions=() if has_unknown_age else record.promotions)
+    candidacy = Candidacy(is_in_standby_site=group.members[name].is_in_standby_site)
+    objection = _objection(name, replace(group, members={**group.members, name: candidacy}), record, {name: member}, engine, now)
+    return "" if objection is None else objection.sentence
+
+
+def shared_settings_mismatch(record: LeaseRecord, member: MemberView) -> str:
+    """Return what to do if neither the current nor the previous group settings of a member match the record, or an empty string."""
+    if not record.shared or record.shared in member.shared_settings:
+        return ""
+    if not member.shared_settings:
+        return "the agent is too old to report its group settings. Upgrade it"
+    return (
+        f"engine, durability or voters differ ({member.shared_settings[0]}; leader has {record.shared}). Copy the leader's file and reload"
+    )
+
+
+def _satisfies_durability(name: str, record: LeaseRecord) -> bool:
+    """Return whether the durability mode lets this member be promoted.
+
+    In `sync`, only the members of the recorded sync set and the last leader have every acknowledged write.
+    """
+    return record.sync_set is None or name in record.sync_set or name == record.holder
+
+
+def _not_final_objection(member: MemberView, record: LeaseRecord) -> Objection | None:
+    if member.stopped_for_epoch == record.epoch:
+        return None
+    return Objection(ObjectionKind.NOT_FINAL, f"has not reported its final position for epoch {record.epoch} yet")
+
+
+def _data_loss_objection(member: MemberView, record: LeaseRecord) -> Objection | None:
+    """Return an objection if, in `sync`, the member is behind the acknowledged position.
+
+    The last leader is exempt: it may take the lease, but is not promoted.
+    """
+    missing = acknowledged.missing_bytes(member, record)
+    if record.sync_set is None or not missing or member.name == record.holder:
+        return None
+    return Objection(ObjectionKind.LAG, acknowledged.missing_wal_text(missing))
+
+
+def _lag_objection(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseRecord) -> Objection | None:
+    """Return an objection if, in `async`, promoting a member at `lsn` could lose more than max_lag.
+
+    A member on an ancestor timeline is compared by its LSN in the same way.
+    """
+    lag_bytes = best_lsn - lsn
+    if record.sync_set is not None or lag_bytes <= group.max_lag_bytes:
+        return None
+    return Objection(ObjectionKind.LAG, f"replication lag of {size_text(lag_bytes)} exceeds max_lag of {size_text(group.max_lag_bytes)}")
+
+
+def last_leader_position(
+    group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
+) -> Position:
+    """Return the furthest position that the last leader is known to have written. Data loss is measured against it.
+
+    If its service is down or unresponsive, its own host may know less than the record does, or than the voters learned in failsafe mode.
+    The position of a former primary is trusted once it runs as a standby and has reported its final position, because it has then replayed
+    all its WAL; before that, a rebooted server may still be replaying. A restored disk does not lower the acknowledged position. If a crash
+    loses unsaved data (Redis), only data that may still exist counts.
+    """
+    failsafe_positions = (member.leader_wrote_to or EMPTY_POSITION for member in members.values() if is_fresh(member, group.renew_s, now))
+    recorded = max([record.wrote_to or EMPTY_POSITION, *failsafe_positions])
+    completed_promotions = [promotion for promotion in record.promotions if not promotion.is_reserved]
+    if not engine.survives_a_crash:
+        leaders = {record.holder, *(promotion.node for promotion in completed_promotions[-1:])}
+        return max(surviving_position(members.get(name), recorded, group.renew_s, now) for name in leaders)
+    holder = members.get(record.holder)
+    reported = EMPTY_POSITION if holder is None else _position(holder)
+    was_promoted = any(promotion.epoch == record.epoch and promotion.node == record.holder for promotion in completed_promotions)
+    is_final = holder is not None and holder.state is ServiceState.STANDBY and holder.stopped_for_epoch == record.epoch
+    if holder is not None and is_final and was_promoted:
+        return replace(reported, lsn=reported.lsn + acknowledged.missing_bytes(holder, record))
+    return max(reported, recorded)
+
+
+def surviving_position(leader: MemberView | None, recorded: Position, renew_s: float, now: Instant) -> Position:
+    """Return the position up to which a current or former Redis leader may still have its data.
+
+    A stopped server's position is unknown until it has loaded its files, so it counts as having everything. The data of an unreachable host
+    counts only if it has an append-only file.
+    """
+    if leader is None:
+        return EMPTY_POSITION
+    if not is_fresh(leader, renew_s, now):
+        return recorded if leader.is_append_only else EMPTY_POSITION
+    position = leader.position
+    if position is None or (position.timeline == 0 and position != EMPTY_POSITION):
+        return recorded
+    return max(position, recorded) if leader.state is ServiceState.PRIMARY else position
+
+
+def _position(member: MemberView) -> Position:
+    return member.position or EMPTY_POSITION
+
+
+def _sort_key(member: MemberView, group: GroupSpec, record: LeaseRecord) -> tuple[bool, int, int, int, str]:
+    position = _position(member)
+    name = member.name
+    return (group.are_in_different_sites(name, record.holder), -position.timeline, -position.lsn, -group.members[name].priority, name)

@@ -1,0 +1,193 @@
+"""Predicts a failover: the candidates if the primary failed now, and each named reason that would block or delay it. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+
+from agent.decision.conditions import is_waiting_for_other_site
+from agent.decision.context import Context
+from agent.decision.election.candidate import ObjectionKind, Ranking
+from agent.decision.election.quorum import is_fresh
+from agent.decision.election.succession import (
+    bootstrap_ambiguity,
+    can_adopt_running_primary,
+    site_delay_s,
+    unconfirmed_members,
+    unreachable_members,
+)
+from agent.decision.lease import LeaseRecord
+from agent.decision.safeguards import missing_fences_for_promotion
+from agent.decision.situation import Situation
+from agent.decision.view import ServiceState
+
+
+class Blocker(StrEnum):
+    """The stable name of a reason that blocks or delays a failover. Used as a metric label."""
+
+    NO_LEASE = "no_lease"
+    BLIND = "blind"
+    WENT_BACK = "went_back"
+    PAUSED = "paused"
+    NO_HEIR = "no_heir"
+    LAG = "lag"
+    SYNC_SET = "sync_set"
+    TERMS_DIFFER = "terms_differ"
+    TOO_FEW_VOTERS = "too_few_voters"
+    VETO = "veto"
+    PROMISE = "promise"
+    NO_SESSION = "no_session"
+    FENCES_MISSING = "fences_missing"
+    DEBTS = "debts"
+    COOLDOWN = "cooldown"
+    LOSS = "loss"
+    AWAITING_SITE = "awaiting_site"
+    SITE_DELAY = "site_delay"
+
+
+@dataclass(frozen=True, slots=True)
+class Reason:
+    """A reason that affects a failover.
+
+    With `prevents_failover`, no failover is possible. Otherwise the reason only delays one, excludes this node, or forbids a forced
+    takeover.
+    """
+
+    blocker: Blocker
+    sentence: str
+    prevents_failover: bool = True
+    members: tuple[str, ...] = ()
+    """The members whose objection `sentence` quotes."""
+
+
+@dataclass(frozen=True, slots=True)
+class FailoverForecast:
+    """What would happen if the primary failed now.
+
+    `candidates` are in order of preference. `blocking` has the messages of the `reasons` that prevent a failover. `rejected` has the
+    members that are not eligible, each with its reason.
+    """
+
+    is_possible: bool
+    candidates: tuple[str, ...]
+    blocking: tuple[str, ...]
+    rejected: tuple[tuple[str, str], ...]
+    reasons: tuple[Reason, ...] = ()
+
+
+NO_CANDIDATE = "no failover candidate"
+PAUSED = "the group is paused"
+MAX_LISTED_CAUSES = 3
+"""How many ineligible members one message lists. `rejected` has all of them."""
+BLOCKER_BY_OBJECTION = {ObjectionKind.LAG: Blocker.LAG, ObjectionKind.SYNC_SET: Blocker.SYNC_SET, ObjectionKind.TERMS: Blocker.TERMS_DIFFER}
+
+
+def failover_forecast(ctx: Context) -> FailoverForecast:
+    """Return the failover forecast as this node sees it."""
+    if ctx.record is None:
+        reason = Reason(Blocker.NO_LEASE, _no_lease_text(ctx))
+        return FailoverForecast(is_possible=False, candidates=(), blocking=(reason.sentence,), rejected=(), reasons=(reason,))
+    ranking = _ranking(ctx, ctx.record)
+    candidates = ranking.order or ranking.eligible_soon
+    reasons = (*_group_reasons(ctx, ranking, candidates), *_member_reasons(ranking, candidates), *_local_reasons(ctx, candidates))
+    blocking = tuple(reason.sentence for reason in reasons if reason.prevents_failover)
+    return FailoverForecast(not blocking, candidates, blocking, tuple(sorted(ranking.reasons.items())), reasons)
+
+
+def _ranking(ctx: Context, record: LeaseRecord) -> Ranking:
+    """Return the ranking that the rules use: the election ranking for a released or expired lease, and otherwise the forecast."""
+    return ctx.ranking if record.is_cleanly_released or ctx.is_expired else ctx.forecast_ranking
+
+
+def _no_lease_text(ctx: Context) -> str:
+    """Return a message that explains why there is no lease, and what the group is waiting for."""
+    if ctx.is_coordinator_unreachable and ctx.knows_of_no_lease:
+        return Situation.BLIND.sentence
+    if not ctx.needs_bootstrap:
+        return (Situation.UNREADABLE if ctx.view.lease.exists else Situation.KEY_LOST).sentence
+    unreachable = unreachable_members(ctx)
+    if unreachable:
+        return f"bootstrap is waiting for the agents of all members (unreachable: {', '.join(unreachable)})"
+    if ctx.view.standby_site is not None and not ctx.is_site_active:
+        return f"bootstrap is waiting for the coordinator of site {ctx.view.standby_site.name}"
+    if can_adopt_running_primary(ctx) and (unconfirmed := unconfirmed_members(ctx)):
+        return f"bootstrap is waiting for all other members to run as standbys (not ready: {', '.join(unconfirmed)})"
+    return bootstrap_ambiguity(ctx) or "the group is being bootstrapped"
+
+
+def _no_candidate_text(ranking: Ranking) -> Reason:
+    """Return the reason for a group without a candidate, which quotes the objections to the first few members."""
+    members = sorted(name for name, objection in ranking.objections.items() if objection.kind is not ObjectionKind.LEADS)
+    quoted = tuple(members[:MAX_LISTED_CAUSES])
+    causes = ", ".join(f"{name} ({ranking.objections[name].sentence})" for name in quoted)
+    more = f" and {len(members) - MAX_LISTED_CAUSES} more" if len(members) > MAX_LISTED_CAUSES else ""
+    return Reason(Blocker.NO_HEIR, f"{NO_CANDIDATE}: {causes or 'the group has no other member'}{more}", members=quoted)
+
+
+def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) -> Iterator[Reason]:
+    record = ctx.record
+    assert record is not None
+    reachable_voters = [v for v in record.voters if v != record.holder and is_fresh(ctx.view.members.get(v), ctx.group.renew_s, ctx.now)]
+    no_quorum_text = (
+        f"no failover quorum (votes needed from nodes other than the leader: {record.votes_needed}, available: {len(reachable_voters)})"
+    )
+    veto_text = "; ".join(f"{veto.node} still accepts writes without a lease, as seen by {', '.join(veto.seen_by)}" for veto in ctx.vetoes)
+    site_text = "" if ctx.group.active_site is None else f" of site {ctx.group.active_site}"
+    untrusted_text = "the coordinator's data went back in time, as after a restore"
+    if ctx.view.standby_site is not None and ctx.recovery is not None:  # sites.view_for_decision distrusts the record meanwhile
+        untrusted_text = "a recovery or a move between the sites is in progress"
+    rows = (
+        (ctx.is_coordinator_unreachable, Reason(Blocker.BLIND, f"{ctx.view.node} cannot reach the coordinator{site_text}")),
+        (ctx.is_coordinator_restored, Reason(Blocker.WENT_BACK, untrusted_text)),
+        (record.paused, Reason(Blocker.PAUSED, PAUSED)),
+        (is_waiting_for_other_site(ctx), Reason(Blocker.AWAITING_SITE, Situation.AWAITING_SITE.sentence)),
+        (not candidates, _no_candidate_text(ranking)),
+        (len(reachable_voters) < record.votes_needed, Reason(Blocker.TOO_FEW_VOTERS, no_quorum_text)),
+        (bool(ctx.vetoes) and not ctx.is_coordinator_restored, Reason(Blocker.VETO, f"risk of split brain: {veto_text}")),
+    )
+    yield from (reason for applies, reason in rows if applies)
+    if record.debts:
+        waited_for = ", ".join(f"{debt.node} (epoch {debt.epoch})" for debt in record.debts)
+        yield Reason(
+            Blocker.DEBTS,
+            f"promotion waits until {waited_for} confirms that it is fenced, or its lease must have expired",
+            prevents_failover=False,
+        )
+    if candidates and ctx.group.sites is not None and (delay_s := site_delay_s(ctx, candidates[0])):
+        yield Reason(
+            Blocker.SITE_DELAY, f"{candidates[0]} is in another site, and waits {delay_s:.0f} s for a free lease", prevents_failover=False
+        )
+    if ctx.active_cooldown is not None:
+        yield Reason(Blocker.COOLDOWN, f"forced takeover is suspended: {ctx.active_cooldown.sentence}", prevents_failover=False)
+
+
+def _member_reasons(ranking: Ranking, candidates: tuple[str, ...]) -> Iterator[Reason]:
+    """Yield the objections to members that have their own blocker name. They prevent a failover only if there is no candidate."""
+    for name, objection in sorted(ranking.objections.items()):
+        if objection.kind in BLOCKER_BY_OBJECTION:
+            yield Reason(
+                BLOCKER_BY_OBJECTION[objection.kind], f"{name}: {objection.sentence}", prevents_failover=not candidates, members=(name,)
+            )
+
+
+def _local_reasons(ctx: Context, candidates: tuple[str, ...]) -> Iterator[Reason]:
+    """Yield the reasons that keep this node from taking over. If it is the only candidate, they prevent any failover."""
+    if ctx.is_promised_to_holder:
+        yield Reason(Blocker.PROMISE, f"{ctx.view.node} has acknowledged the leader in failsafe mode, and must wait for that to expire")
+    if ctx.data_loss is not None and ctx.state is ServiceState.STANDBY:
+        yield Reason(Blocker.LOSS, f"{ctx.view.node} holds the lease but cannot be promoted: {ctx.data_loss.sentence}")
+    is_only_candidate = candidates == (ctx.view.node,)
+    if ctx.view.coordination.session is None:
+        yield Reason(
+            Blocker.NO_SESSION,
+            f"{ctx.view.node} cannot take the lease because it has no session with the coordinator",
+            prevents_failover=is_only_candidate,
+        )
+    missing = missing_fences_for_promotion(ctx) if ctx.is_member else ()
+    if missing:
+        yield Reason(
+            Blocker.FENCES_MISSING,
+            f"required fencing is not available on {ctx.view.node}: {', '.join(missing)}",
+            prevents_failover=is_only_candidate,
+        )

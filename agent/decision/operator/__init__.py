@@ -1,0 +1,1 @@
+"""Operators' requests (switchover, pause and resume) and orders (failover, recover and reinit). Pure."""

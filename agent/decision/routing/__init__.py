@@ -1,0 +1,1 @@
+"""When VIPs, DNS records and proxies point to this node. Pure."""

@@ -1,0 +1,303 @@
+"""The node's state directory: the files of each group, and a lock that admits only one agent.
+
+State on which other nodes' safety depends (a vote, a takeover, a promotion) is durable before it is sent. The high-water mark (epoch,
+sequence) has its own file, written without fsync, so a power failure can lose only its latest value.
+
+A missing or corrupt file yields a state marked `lost`, never a crash or a guess. A vote then counts as outstanding until a withdrawal has
+committed, and the caller clears the mark. Each state records the boot, machine and incarnation that wrote it.
+
+Version 0.1 regards a state with an unknown field as corrupt. To allow a downgrade, newer fields are written only once they are in use. The
+two that always are, `joined_epoch` and a lease record's `acknowledged`, have their own files.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import structlog
+
+from agent.decision.failsafe import StoredPromise
+from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark, TimedMark
+from agent.decision.lease import LeaseRecord
+from agent.decision.lease_record import Acknowledged
+from agent.decision.view import LastHookRun
+from agent.toolkit.codec import CodecError, dumps, loads, to_json
+from agent.toolkit.errors import AlreadyRunning
+from agent.toolkit.files import StorageError, WriteOutcomeUnknown, make_private_dir, reason_of, replace_file, write_error
+from agent.toolkit.threads import JobTimeout, Ticket, Worker
+
+log = structlog.get_logger()
+
+MAX_PROMOTIONS = 1000
+SAVE_TIMEOUT_S = 5.0
+HIGH_WATER_TIMEOUT_S = 0.2
+"""The timeout for saving only the high-water mark. Each renewal waits for it before arming the watchdog, and a disk may hang."""
+NEWER_FIELDS = ("joined_epoch", "recovered_epoch", "site", "move_epoch", "acknowledged", "overrides")
+"""The fields of a state and of its lease records that version 0.1 does not know."""
+
+
+@dataclass(frozen=True, slots=True)
+class SentVote:
+    """The last vote that was sent, or may have been. `over_index` is the index that it expected this node's vote key to have."""
+
+    epoch: int
+    down: bool
+    over_index: int
+    settled: bool = False
+    """The vote is known to be stored, and no earlier vote can commit any more."""
+
+
+@dataclass(frozen=True, slots=True)
+class TakeoverIntent:
+    """A takeover that was sent, or may have been, and is not yet known to have failed."""
+
+    epoch: int
+    over_index: int
+
+
+@dataclass(frozen=True, slots=True)
+class OwnPromotion:
+    """A promotion of the local service by this node."""
+
+    epoch: int
+    timeline: int
+
+
+@dataclass(frozen=True, slots=True)
+class Writer:
+    """The writer of a state. A different boot invalidates all its timestamps; a different machine means that it was copied."""
+
+    boot: str
+    machine: str
+    incarnation: str
+
+
+@dataclass(frozen=True, slots=True)
+class GroupState:
+    """A node's persistent state for one group."""
+
+    highest: HighWaterMark = INITIAL_MARK
+    coordinator: str | None = None
+    """Identity of the store in which `highest` was seen."""
+    vote: SentVote | None = None
+    takeover: TakeoverIntent | None = None
+    own_promotions: tuple[OwnPromotion, ...] = ()
+    took_writes: bool = False
+    """The service was accepting writes before the bootstrap."""
+    session: str | None = None
+    lost: bool = False
+    """The saved state was lost. A vote and a takeover count as outstanding until the caller has ruled them out and clears this."""
+    promise: StoredPromise | None = None
+    """The failsafe acknowledgement given to a leader. It is binding again for its full period after each restart of the agent."""
+    kept_records: tuple[LeaseRecord, ...] = ()
+    """On a leader, its confirmed record and the later ones with different voters or timeouts. Failsafe mode must satisfy them all."""
+    told: LastHookRun | None = None
+    """The epoch and role for which this node's hooks last ran."""
+    shared: str = ""
+    """The summary of the group's shared settings in the last configuration that was loaded."""
+    shared_before: str = ""
+    """The summary before the last change. Other nodes may still have those settings."""
+    joined_epoch: int = 0
+    """The first epoch that was seen or, if later, the last override that the local data has passed (decision/replication/divergence.py)."""
+    recovered_epoch: int = 0
+    """The last recovery that was found in `coordinator`."""
+    site: str = ""
+    """The site whose coordinator this node uses, or "" if the group has not moved."""
+    move_epoch: int = 0
+    """See `View.move_epoch`."""
+    writer: Writer | None = None
+    """The process that wrote this state, or None if it has never been saved."""
+
+
+class StateDirectory:
+    """One node's state directory, locked by this process. Create it with `open`."""
+
+    def __init__(self, path: Path, writer: Writer, lock_fd: int) -> None:
+        self.path = path
+        self.writer = writer
+        """The current process, which is recorded in each saved state."""
+        self._lock_fd = lock_fd
+        self._worker = Worker("quorate-state")
+        self._write_error = ""
+        self._reset_messages: dict[str, str] = {}
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """Messages for the operator: the current write error, if any, and each group whose state was reset at startup."""
+        write_errors = (self._write_error,) if self._write_error else ()
+        return (*write_errors, *self._reset_messages.values())
+
+    @classmethod
+    def open(cls, path: Path, writer: Writer) -> StateDirectory:
+        """Lock the directory, creating it with mode 0700 if necessary. Raises `AlreadyRunning` or `StorageError`.
+
+        It blocks, so call it only at startup.
+        """
+        make_private_dir(path)
+        lock_fd = _lock_directory(path / "agent.lock")
+        try:
+            make_private_dir(path / "groups")
+        except StorageError:
+            os.close(lock_fd)
+            raise
+        return cls(path, writer, lock_fd)
+
+    def load(self, group: str) -> GroupState:
+        """Load a group's state. A state copied from another machine counts as lost. It blocks, so call it only at startup."""
+        high_water = self._read_high_water(group)
+        try:
+            state = loads(GroupState, self._file(group).read_bytes())
+            joined_epoch = max(state.joined_epoch, self._read_joined_epoch(group))
+        except FileNotFoundError:
+            return GroupState(highest=high_water, lost=True)
+        except (OSError, CodecError):
+            self._report_reset(group, "is corrupt")
+            return GroupState(highest=high_water, lost=True)
+        state = replace(state, highest=max(state.highest, high_water), joined_epoch=joined_epoch)
+        state = replace(state, kept_records=self._with_acknowledged(group, state.kept_records))
+        if state.writer is None or state.writer.machine != self.writer.machine:
+            self._report_reset(group, "was written on another machine")
+            return replace(state, lost=True, session=None)
+        return state
+
+    def last_seen(self, group: str) -> TimedMark | None:
+        """Return the high-water mark that a previous run of the agent saved, and when. It blocks, so call it only at startup."""
+        with contextlib.suppress(OSError):
+            return TimedMark(self._read_high_water(group), self._high_water_file(group).stat().st_mtime)
+        return None
+
+    def _report_reset(self, group: str, cause: str) -> None:
+        self._reset_messages[group] = f"the saved state of group {group} {cause} and was reset"
+        log.warning("state.lost", group=group, reason=self._reset_messages[group])
+
+    async def save(self, group: str, state: GroupState, durable: bool) -> bool:
+        """Save the state, and return whether it was written.
+
+        If `durable`, save all of it or raise `StorageError`. Otherwise save only its high-water mark, without fsync.
+        """
+        if durable:
+            state = replace(state, writer=self.writer, own_promotions=state.own_promotions[-MAX_PROMOTIONS:])
+            await self._write(self._file(group), _encode(state), durable, before_write=lambda: self._write_separate_fields(group, state))
+            return True
+        try:
+            await self._write(self._high_water_file(group), dumps(state.highest), durable)
+        except StorageError:
+            return False
+        return True
+
+    async def _write(self, file: Path, content: bytes, durable: bool, before_write: Callable[[], None] = lambda: None) -> None:
+        timeout_s = SAVE_TIMEOUT_S if durable else HIGH_WATER_TIMEOUT_S
+
+        def write(ticket: Ticket) -> None:
+            ticket.claim()
+            before_write()
+            replace_file(file, content, durable)
+
+        try:
+            await self._worker.run(write, timeout_s)
+        except JobTimeout as timeout:
+            sentence = f"timed out after {timeout_s:g} s writing {file}"
+            if durable:  # the short timeout of the high-water mark can expire on a disk that is merely busy
+                self._note_write_error(f"timed out after {timeout_s:g} s")
+            raise (StorageError(sentence) if timeout.was_cancelled else WriteOutcomeUnknown(sentence)) from None
+        except StorageError as error:
+            self._note_write_error(reason_of(error))
+            raise
+        self._note_write_error("")
+
+    def _note_write_error(self, reason: str) -> None:
+        """Log when writes start failing and when they succeed again, rather than on every renewal."""
+        message = f"cannot write to the state directory ({reason})" if reason else ""
+        if message and message != self._write_error:
+            log.error("state.refused", path=str(self.path), reason=message)
+        elif self._write_error and not message:
+            log.info("state.written", path=str(self.path))
+        self._write_error = message
+
+    def _read_high_water(self, group: str) -> HighWaterMark:
+        try:
+            return loads(HighWaterMark, self._high_water_file(group).read_bytes())
+        except (OSError, CodecError):
+            return HighWaterMark()
+
+    def _read_joined_epoch(self, group: str) -> int:
+        try:
+            return loads(int, self._joined_file(group).read_bytes())
+        except FileNotFoundError:
+            return 0
+
+    def _with_acknowledged(self, group: str, records: tuple[LeaseRecord, ...]) -> tuple[LeaseRecord, ...]:
+        try:
+            by_nonce = loads(dict[str, Acknowledged], self._acknowledged_file(group).read_bytes())
+        except (OSError, CodecError):
+            return records
+        return tuple(replace(record, acknowledged=by_nonce.get(record.nonce, record.acknowledged)) for record in records)
+
+    def _write_separate_fields(self, group: str, state: GroupState) -> None:
+        """Write the fields that have their own files. Only a changed `joined_epoch` needs an fsync.
+
+        A saved lease record is resumed only within the same boot, so its `acknowledged` does not.
+        """
+        if by_nonce := {record.nonce: record.acknowledged for record in state.kept_records if record.acknowledged is not None}:
+            replace_file(self._acknowledged_file(group), dumps(by_nonce), durable=False)
+        with contextlib.suppress(OSError, CodecError):
+            if self._read_joined_epoch(group) == state.joined_epoch:
+                return
+        replace_file(self._joined_file(group), dumps(state.joined_epoch), durable=True)
+
+    def close(self) -> None:
+        """Unlock the directory."""
+        self._worker.stop()
+        if self._lock_fd >= 0:
+            os.close(self._lock_fd)
+            self._lock_fd = -1
+
+    def _file(self, group: str) -> Path:
+        return self.path / "groups" / f"{group}.json"
+
+    def _high_water_file(self, group: str) -> Path:
+        return self.path / "groups" / f"{group}.height.json"
+
+    def _joined_file(self, group: str) -> Path:
+        return self.path / "groups" / f"{group}.joined.json"
+
+    def _acknowledged_file(self, group: str) -> Path:
+        return self.path / "groups" / f"{group}.acknowledged.json"
+
+
+def _encode(state: GroupState) -> bytes:
+    """Encode the state file, omitting the fields that have their own files and the newer fields that are not in use."""
+    records = tuple(replace(record, acknowledged=None) for record in state.kept_records)
+    fields: Any = to_json(replace(state, joined_epoch=0, kept_records=records))
+    for json_object in (fields, *fields["kept_records"]):
+        for name in NEWER_FIELDS:
+            if not json_object.get(name):
+                json_object.pop(name, None)
+    return json.dumps(fields, separators=(",", ":")).encode()
+
+
+def _lock_directory(path: Path) -> int:
+    try:
+        lock_fd = os.open(path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
+    except OSError as error:
+        raise write_error(path, error) from error
+    try:
+        fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        os.ftruncate(lock_fd, 0)
+        os.pwrite(lock_fd, f"{os.getpid()}\n".encode(), 0)
+    except BlockingIOError:
+        holder = os.pread(lock_fd, 32, 0).decode("ascii", "replace").strip()
+        os.close(lock_fd)
+        owner = f"pid {holder}" if holder else "pid unknown"
+        raise AlreadyRunning(f"another agent ({owner}) is using the state directory {path.parent}") from None
+    except OSError as error:
+        os.close(lock_fd)
+        raise write_error(path, error) from error
+    return lock_fd

@@ -1,0 +1,167 @@
+"""Tracks which member accepts a group's writes and since when, from the services' responses rather than from the lease.
+
+A node probes its own service and the leader's. The report of the leader's agent outweighs that probe, because a witness may be partitioned
+from a primary that serves all other clients.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+
+from agent.decision.election.quorum import FRESH_PERIODS, counted_votes, is_fresh
+from agent.decision.lease import LeaseState
+from agent.decision.replication.durability import SyncWait, write_refusal
+from agent.decision.view import MemberView, ServiceState, View
+from agent.decision.wording import state_text
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+
+@dataclass(frozen=True, slots=True)
+class WriteObservation:
+    """One observation of a member. `accepts_writes` is None if unknown. `node` is the member that accepts writes, or that should."""
+
+    accepts_writes: bool | None = field(kw_only=True)
+    node: str | None
+    at: Instant
+    """The time to which the observation refers."""
+    sentence: str = ""
+    """Why `node` does not accept writes."""
+    stopped_at: Instant | None = None
+    """When it stopped accepting writes, if its own agent saw that. A probe from another node knows only its own time."""
+
+
+@dataclass(frozen=True, slots=True)
+class WriteAvailability:
+    """The write availability according to all observations so far."""
+
+    accepts_writes: bool | None = field(kw_only=True)
+    node: str | None
+    since: Instant
+    """When this state began. In an outage, it is the last moment at which a member was seen to accept writes."""
+    sentence: str = ""
+    last_write_at: Instant | None = None
+    """When a member was last seen to accept writes."""
+    last_outage: tuple[Instant, Instant] | None = None
+    """The start and end of the last outage that has ended."""
+
+
+def next_availability(previous: WriteAvailability | None, observation: WriteObservation) -> WriteAvailability:
+    """Return the write availability after one more observation."""
+    last_write_at = None if previous is None else previous.last_write_at
+    last_outage = None if previous is None else previous.last_outage
+    if observation.accepts_writes:
+        is_same = previous is not None and previous.accepts_writes and previous.node == observation.node
+        if last_write_at is not None and previous is not None and not previous.accepts_writes:
+            last_outage = last_write_at, observation.at
+        return WriteAvailability(
+            observation.node,
+            previous.since if is_same and previous is not None else observation.at,
+            accepts_writes=True,
+            last_write_at=observation.at,
+            last_outage=last_outage,
+        )
+    if (
+        previous is not None
+        and previous.accepts_writes
+        and last_write_at is not None
+        and observation.stopped_at is not None
+        and observer_elapsed_s(last_write_at, observation.stopped_at) > 0
+    ):
+        last_write_at = observation.stopped_at
+    if previous is not None and previous.accepts_writes is observation.accepts_writes:
+        return replace(previous, node=observation.node, sentence=observation.sentence)
+    since = observation.at if last_write_at is None or observation.accepts_writes is None else last_write_at
+    return WriteAvailability(
+        observation.node, since, observation.sentence, last_write_at, last_outage, accepts_writes=observation.accepts_writes
+    )
+
+
+# ------------------------------------------------------------------ a single observation
+
+
+def observe_writes(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
+    """Return the observation of the member that accepts writes at `now` or, if none does, of the one that should.
+
+    A member other than the leader may accept writes too: during a pause, or before it is fenced.
+    """
+    record = view.lease.record
+    holder = None if record is None or record.state is not LeaseState.HELD else record.holder
+    observations = {name: _observe_member(name, holder, view, wait, now) for name in sorted(view.group.members)}
+    accepting = next((observation for observation in observations.values() if observation.accepts_writes), None)
+    if accepting is not None:
+        return accepting
+    if holder in observations:
+        return observations[holder]
+    undetermined = next((observation for observation in observations.values() if observation.accepts_writes is None), None)
+    if undetermined is not None and record is None:  # before bootstrap, an unreachable member may still be serving its clients
+        return undetermined
+    return WriteObservation(None, now, "no member holds the lease", accepts_writes=False)
+
+
+def _observe_member(name: str, holder: str | None, view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
+    if name == view.node:
+        return _observe_local(view, wait, now)
+    if name == holder:
+        return _observe_leader(view, name, now)
+    member = view.members.get(name)
+    if member is None or not is_fresh(member, view.group.renew_s, now):
+        return WriteObservation(name, now, "agent is unreachable", accepts_writes=None)
+    return _from_heartbeat(member, view.group.engine)
+
+
+def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
+    service = view.service
+    if service.state is ServiceState.UNKNOWN:
+        return WriteObservation(view.node, now, service.sentence or "the service has not been checked yet", accepts_writes=None)
+    if service.state is not ServiceState.PRIMARY:
+        return WriteObservation(view.node, now, state_text(view.group.engine, service.state), service.since, accepts_writes=False)
+    _, refusal = write_refusal(service, wait)
+    return WriteObservation(view.node, service.polled_at or now, refusal, accepts_writes=not refusal)
+
+
+def _from_heartbeat(member: MemberView, engine: str) -> WriteObservation:
+    """Return the observation that the member's own agent reports."""
+    if member.state is ServiceState.UNKNOWN:
+        return WriteObservation(
+            member.name, member.heartbeat_at, "the agent cannot determine the state of the service", accepts_writes=None
+        )
+    if member.state is not ServiceState.PRIMARY:
+        return WriteObservation(
+            member.name, member.heartbeat_at, state_text(engine, member.state), member.heartbeat_at, accepts_writes=False
+        )
+    return WriteObservation(member.name, member.heartbeat_at, member.write_refusal, accepts_writes=not member.write_refusal)
+
+
+def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
+    """Combine the report of the leader's agent with this node's own probe of the leader.
+
+    A report that the leader refuses writes always counts. Otherwise the later observation counts, except that a failed probe outweighs the
+    report if a quorum has voted against the leader.
+    """
+    member = view.members.get(name)
+    probe = view.observation
+    renew_s = view.group.renew_s
+    reported = _from_heartbeat(member, view.group.engine) if member is not None and is_fresh(member, renew_s, now) else None
+    if (
+        probe is None
+        or probe.node != name
+        or probe.writable is None
+        or observer_elapsed_s(probe.probed_at, now) > FRESH_PERIODS * renew_s + 1
+    ):
+        return reported or WriteObservation(
+            name, now, f"agent is unreachable, and {view.node} cannot probe the service", accepts_writes=None
+        )
+    if reported is not None and reported.accepts_writes is False:
+        return reported
+    if probe.writable:
+        is_later = reported is not None and observer_elapsed_s(probe.probed_at, reported.at) > 0
+        return reported if reported is not None and is_later else WriteObservation(name, probe.probed_at, accepts_writes=True)
+    has_reported_since = reported is not None and observer_elapsed_s(probe.since, reported.at) > renew_s
+    if reported is not None and has_reported_since and not _is_voted_out(view, now):
+        return reported
+    return WriteObservation(name, probe.probed_at, probe.sentence, accepts_writes=False)
+
+
+def _is_voted_out(view: View, now: Instant) -> bool:
+    record = view.lease.record
+    return record is not None and len(counted_votes(record, view, now)) >= record.votes_needed

@@ -1,0 +1,49 @@
+"""Builds a group's VIPs and their routes from the configuration.
+
+All modes need pyroute2, which is imported only if a VIP is configured.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from actions.vip.options import ExecVipOptions, KeepalivedVipOptions
+from actions.vip.options import Vip as Options
+from agent.configuration.model import Group
+from agent.configuration.routing import applies_in
+from agent.routing.vips import VipDriver
+from agent.toolkit.errors import ConfigurationError
+
+
+def build_vips(name: str, group: Group, node: str, site: str | None = None) -> tuple[VipDriver, ...]:
+    """Return the VIPs that `node` in `site` holds while it leads. Raises ConfigurationError if the package they need is missing."""
+    entries = [entry.vip for entry in group.follows_leader if entry.vip is not None and applies_in(site, entry.vip)]
+    try:
+        return tuple(driver for options in entries for driver in _build_drivers(options, name, node))
+    except ImportError as error:
+        message = (
+            f"groups.{name}.follows_leader: a vip requires the Python package {error.name or 'pyroute2'}. Install it with pip install "
+            "'quorate[net]'"
+        )
+        raise ConfigurationError((message,)) from None
+
+
+def _build_drivers(options: Options, group: str, node: str) -> Iterator[VipDriver]:
+    """Yield a driver for each address and then for each route, because a route needs its source address."""
+    from actions.vip.address import NetlinkVip, Vip  # noqa: PLC0415 - imported only if a VIP is configured
+
+    if isinstance(options, KeepalivedVipOptions):
+        from actions.vip.keepalived import KeepalivedVip  # noqa: PLC0415
+
+        yield from (KeepalivedVip(Vip(address, options.interface), options) for address in options.addresses)
+    elif isinstance(options, ExecVipOptions):
+        from actions.vip.exec import ExecVip  # noqa: PLC0415
+
+        yield from (ExecVip(Vip(address, options.interface), options, group, node) for address in options.addresses)
+    else:
+        from agent.routing.gateway_route import GatewayRoute  # noqa: PLC0415
+
+        netlink_vips = tuple(NetlinkVip(Vip(address, options.interface, options.label)) for address in options.addresses)
+        yield from netlink_vips
+        for route in options.routes:
+            yield GatewayRoute(route, next(vip for vip in netlink_vips if vip.vip.address.version == route.version))

@@ -1,0 +1,59 @@
+"""Tests that Postgres inherits no capabilities from a non-root agent that has some."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from agent.toolkit.capabilities import CAP_NET_ADMIN
+from tests.plugins.left_out import left_out
+
+ROOT = Path(__file__).parents[3]
+NAMESPACE = ("unshare", "--user", "--map-user=1000", "--map-group=1000", "--keep-caps")
+PROGRAM = """
+import asyncio, json, os, sys
+from pathlib import Path
+from agent import app
+from actions.program import Tail, run_to_end
+
+def capabilities_of(pid):
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    return {line[:6]: int(line[7:], 16) for line in lines if line.startswith("Cap")}
+
+async def run(program, *arguments):
+    output = Tail(4096)
+    code = await run_to_end((f"{sys.argv[1]}/{program}", *arguments), os.environ, 60.0, output)
+    assert code == 0, output.text
+
+async def start(_on_started):
+    data = Path(sys.argv[2])
+    await run("initdb", "-D", str(data), "-A", "trust", "-N")
+    await run("pg_ctl", "start", "-s", "-w", "-D", str(data), "-l", str(data) + ".log", "-o", f"-c listen_addresses= -k {data}")
+    try:
+        json.dump([capabilities_of("self"), capabilities_of((data / "postmaster.pid").read_text().split()[0])], sys.stdout)
+    finally:
+        await run("pg_ctl", "stop", "-s", "-m", "immediate", "-D", str(data))
+
+class Started:
+    def __init__(self, *_): pass
+    run = staticmethod(start)
+
+before = capabilities_of("self")["CapAmb"]
+assert before, "no ambient capabilities: the test would prove nothing"
+app.App = Started
+app.run_agent(Path("/nowhere"), None, lambda: None)
+"""
+
+
+def test_the_postmaster_inherits_no_capability(postgres_bin: Path, tmp_path: Path) -> None:
+    if shutil.which("unshare") is None or subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
+        left_out("no user namespaces: whether Postgres inherits capabilities", "allow unprivileged user namespaces, or run as root")
+    program = [*NAMESPACE, sys.executable, "-c", PROGRAM, str(postgres_bin), str(tmp_path / "d")]
+    result = subprocess.run(program, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
+    assert result.returncode == 0, result.stderr
+    agent, postmaster = json.loads(result.stdout)
+    assert agent["CapEff"] & (1 << CAP_NET_ADMIN)
+    assert (postmaster["CapAmb"], postmaster["CapEff"], postmaster["CapPrm"]) == (0, 0, 0)

@@ -1,0 +1,49 @@
+"""A restarted leader renews its lease before it loads the rest of the agent. The lab measures whether that is fast enough."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.servers.group import ClusterOptions, running_group
+
+pytestmark = pytest.mark.slow
+
+AGENT = Path(__file__).parents[1] / "agents" / "import_logging_agent.py"
+DEFERRED_MODULES = (
+    *("agent.remediation", "agent.groups", "agent.jobs", "agent.monitoring", "agent.notifications", "agent.reloading", "agent.services"),
+    *("agent.status_service", "agent.traffic", "agent.web.server", "aiohttp.web"),
+)
+"""Modules that are not needed to renew the lease."""
+
+
+def imports_in(log: str, thread: str = r"\w+") -> set[str]:
+    return set(re.findall(rf"imports: {thread} ([\w.]+)", log))
+
+
+async def test_restarted_leader_renews_first_and_imports_the_rest_in_a_thread(postgres_bin: Path) -> None:
+    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease={"ttl": "20s", "renew": "400ms"})) as group:
+        supervisor = group.cluster.supervisor
+        name = f"agent {group.leader}"
+        log = group.cluster.directory / "restarted.log"
+        program = supervisor.programs[name]
+        await supervisor.stop(name, signal.SIGKILL)
+        supervisor.start(replace(program, command=[sys.executable, str(AGENT), *program.command[3:]], log=log, should_run=True))
+        await eventually_async(lambda: group.status(group.leader), WAIT_LIMIT_S, "the restarted agent responds")
+        before, renewal, after = log.read_text().partition("lease.first_renewal")
+        assert renewal, before
+        assert "agent.group.loop" in imports_in(before)
+        assert not imports_in(before) & set(DEFERRED_MODULES)
+        assert set(DEFERRED_MODULES) - {"agent.services"} <= imports_in(after, "other")  # import_module() itself is not audited
+        assert not imports_in(after, "main"), "an import on the event loop's thread delays the renewals"
+        assert await group.wait_healthy() == group.leader
+        pid = supervisor.programs[name].pid or 0
+        test_priority = os.getpriority(os.PRIO_PROCESS, 0)
+        assert os.getpriority(os.PRIO_PROCESS, pid) == test_priority, "the raised priority ends with the start"

@@ -1,0 +1,323 @@
+"""Tests of checks in real worker processes, with a plugin that blocks, spins, exhausts memory or crashes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import resource
+import signal
+import sys
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from structlog.testing import capture_logs
+
+from agent.configuration import check_kinds
+from agent.configuration.loader import load
+from agent.configuration.model import Configuration
+from agent.demo.throwaway_postgres import free_port
+from agent.monitoring.catalogue import catalogue_of
+from agent.monitoring.scheduler import Scheduler
+from agent.monitoring.worker import pool as pool_module
+from agent.monitoring.worker.pool import WorkerPool
+from agent.monitoring.worker.process import OUTPUT_LINES_PER_MINUTE
+from agent.reloading import FileReader
+from agent.toolkit.capabilities import CAP_NET_ADMIN
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.processes import stat_fields
+from checks import loading
+from checks.base import Result, Status
+from tests.lab.faults import faulty_checks
+from tests.polling import eventually_async
+
+Checks = Mapping[str, Mapping[str, object]]
+HEALTHY_CHECK = {"type": "faulty", "wait_s": 0.05, "timeout": "20s"}
+
+
+@pytest.fixture(autouse=True)
+def plugin(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    faulty_checks.install(tmp_path / "site")
+    monkeypatch.syspath_prepend(tmp_path / "site")
+    loading.known_kinds.cache_clear()
+    yield
+    for cached in (loading.known_kinds, loading.is_plugin, check_kinds.load_kind_cached):
+        cached.cache_clear()
+    assert "faulty_checks" not in sys.modules
+
+
+def write_configuration(directory: Path, checks: Checks, health: tuple[str, ...] = ()) -> Path:
+    service = {"runs": "leader", "program": ["/bin/sleep", "600"], "directory": str(directory / "service"), "health": health}
+    tree = {
+        "state_dir": str(directory / "state"),
+        "coordination": {"local": {"path": str(directory / "store.sqlite")}},
+        "nodes": {"n1": {"api": f"127.0.0.1:{free_port()}"}},
+        "defaults": {"every": "100ms", "timeout": "1s", "rise": 1, "fall": 1},
+        "checks": checks,
+        "groups": {"job": {"engine": "service", "members": {"n1": {}}, "service": service}},
+    }
+    (directory / "quorate.yaml").write_text(json.dumps(tree), encoding="ascii")
+    return directory / "quorate.yaml"
+
+
+@dataclass
+class Node:
+    """A scheduler and a worker pool, connected as in the agent."""
+
+    configuration: Configuration
+    pool: WorkerPool
+    scheduler: Scheduler
+    results: dict[str, list[Result]]
+    log: list[Mapping[str, object]]
+
+    async def next_result(self, name: str, status: Status) -> Result:
+        previous_count = len(self.results[name])
+        matching = await eventually_async(
+            lambda: [result for result in self.results[name][previous_count:] if result.status is status], what=f"{name} is {status}"
+        )
+        return matching[0]
+
+    async def pid_of(self, name: str) -> int:
+        return int((await self.next_result(name, Status.HEALTHY)).sentence)
+
+    def statuses(self, name: str) -> set[Status]:
+        return {result.status for result in self.results[name]}
+
+    def logged(self, event: str, **fields: object) -> list[Mapping[str, object]]:
+        return [line for line in self.log if line["event"] == event and fields.items() <= line.items()]
+
+
+@contextlib.asynccontextmanager
+async def running_node(directory: Path, checks: Checks, health: tuple[str, ...] = ()) -> AsyncIterator[Node]:
+    configuration = load(write_configuration(directory, checks, health), {}, skip_plugins=True)
+    results: dict[str, list[Result]] = defaultdict(list)
+    pool = WorkerPool(SystemClock())
+    scheduler = Scheduler(SystemClock(), on_run=lambda state: results[state.name].append(state.last))
+    with capture_logs() as log:
+        node = Node(configuration, pool, scheduler, results, log)
+        await scheduler.reload(catalogue_of(configuration, "n1", pool=pool))
+        scheduler.start()
+        try:
+            yield node
+        finally:
+            await scheduler.close()
+            await pool.close()
+    await eventually_async(lambda: not any(is_alive(line["pid"]) for line in node.logged("check_worker.started")))
+
+
+def is_alive(pid: int) -> bool:
+    try:
+        return stat_fields(pid)[0] != b"Z"
+    except OSError:
+        return False
+
+
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [
+        ({"fault": "sleep"}, "blocked its worker"),
+        ({"fault": "gil", "in_thread": True}, "blocked its worker"),
+        ({"fault": "spin", "in_thread": True}, "kept using the CPU"),
+        ({"fault": "abort"}, "SIGABRT"),
+        ({"fault": "segfault", "in_thread": True}, "SIGSEGV"),
+        ({"fault": "exit"}, "exit code 1"),
+        ({"fault": "memory"}, "memory limit"),
+        ({"fault": "leak", "timeout": "20s"}, "memory limit"),
+        ({"type": "faulty_import"}, "(SIGABRT) while it was being loaded"),
+    ],
+    ids=lambda value: "-".join(map(str, value.values())) if isinstance(value, dict) else "",
+)
+async def test_only_the_faulty_check_is_blamed(options: dict[str, object], problem: str, tmp_path: Path) -> None:
+    async with running_node(tmp_path, {"bad": {"type": "faulty", **options}, "good": HEALTHY_CHECK}) as node:
+        result = await node.next_result("bad", Status.UNKNOWN)
+        await node.pid_of("good")
+    assert result.sentence.startswith("check bad ")
+    assert problem in result.sentence
+    assert node.statuses("good") == {Status.HEALTHY}
+    assert node.logged("check.isolated", check="bad")
+
+
+async def test_repeatedly_crashing_check_is_isolated_and_returns_after_probation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    trigger = tmp_path / "trigger"
+    trigger.touch()
+    async with running_node(
+        tmp_path, {"bad": {"type": "faulty", "fault": "abort", "while_exists": str(trigger)}, "good": HEALTHY_CHECK}
+    ) as node:
+        await eventually_async(lambda: len(node.logged("check_worker.failed")) >= 3)
+        assert len(node.logged("check_worker.failed", worker="shared")) == 1
+        (stacks,) = (line["exception"] for line in node.logged("check.isolated") if "exception" in line)
+        assert "faulty_checks.py" in stacks
+        trigger.unlink()
+        assert await node.pid_of("bad") != await node.pid_of("good")
+        isolated = await node.pid_of("bad")
+        monkeypatch.setattr(pool_module, "PROBATION_S", 0.0)
+        await eventually_async(lambda: not is_alive(isolated))
+        assert await node.pid_of("bad") == await node.pid_of("good")
+        trigger.touch()
+        await node.next_result("bad", Status.UNKNOWN)
+        trigger.unlink()
+        assert await node.pid_of("bad") != await node.pid_of("good"), "after a second isolation there is no probation"
+
+
+async def test_a_timeout_that_another_check_caused_is_not_reported(tmp_path: Path) -> None:
+    trigger = tmp_path / "trigger"
+    slow = {"type": "faulty", "fault": "nap", "while_exists": str(trigger), "timeout": "20s"}
+    async with running_node(
+        tmp_path, {"slow": slow, "good": {"type": "faulty", "wait_s": 0.2, "timeout": "500ms", "every": "10ms"}}
+    ) as node:
+        await node.pid_of("good")
+        trigger.touch()
+        await eventually_async(lambda: node.logged("check.isolated", check="slow"))
+        await node.pid_of("slow")
+        assert await node.pid_of("slow") != await node.pid_of("good")
+    assert node.statuses("good") == node.statuses("slow") == {Status.HEALTHY}
+
+
+async def test_hung_threads_are_a_timeout_and_do_not_starve_other_checks(tmp_path: Path) -> None:
+    hung = {"type": "faulty", "fault": "sleep", "in_thread": True, "timeout": "10ms"}
+    async with running_node(tmp_path, {**{f"hung{n}": hung for n in range(5)}, "good": {**HEALTHY_CHECK, "in_thread": True}}) as node:
+        await eventually_async(lambda: all(len(node.results[f"hung{n}"]) > 8 for n in range(5)))
+        await node.pid_of("good")
+    assert (node.statuses("hung0"), node.statuses("good")) == ({Status.UNHEALTHY}, {Status.HEALTHY})
+
+
+async def test_isolated_checks_share_limited_workers_and_a_faulty_plugin_is_moved_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pool_module, "MAX_ISOLATED", 1)
+    trigger = tmp_path / "trigger"
+    names = ("a", "b", "c")
+    trigger.touch()
+    checks = {name: {"type": "faulty", "fault": "abort", "while_exists": str(trigger)} for name in names}
+    async with running_node(tmp_path, checks) as node:
+        await eventually_async(lambda: all(node.results[name] for name in names))
+        trigger.unlink()
+        pids = await asyncio.gather(*(node.pid_of(name) for name in names))
+        assert sum(map(is_alive, pids)) <= 1
+    assert len(node.logged("check_worker.failed", worker="shared")) == 2
+
+
+async def test_batch_survives_one_hanging_and_one_crashing_check(tmp_path: Path) -> None:
+    checks = {f"good{number}": {**HEALTHY_CHECK, "every": "5s"} for number in range(10)}
+    bad = {"type": "faulty", "fault": "abort", "every": "5s"}
+    hung = {"type": "faulty", "wait_s": 3600, "timeout": "1h", "every": "2h"}
+    async with running_node(tmp_path, {**checks, "bad": bad, "hung": hung}) as node:
+        await eventually_async(lambda: all(node.results[name] for name in (*checks, "bad")))
+    assert {name: node.statuses(name) for name in checks} == {name: {Status.HEALTHY} for name in checks}
+    assert node.statuses("bad") == {Status.UNKNOWN}
+
+
+async def test_a_plugin_does_not_share_the_worker_of_a_health_check(tmp_path: Path) -> None:
+    async with running_node(tmp_path, {"bad": {"type": "faulty", "fault": "abort"}, "health": HEALTHY_CHECK}, ("health",)) as node:
+        await node.next_result("bad", Status.UNKNOWN)
+        await node.pid_of("health")
+    assert len(node.logged("check_worker.started", worker="shared")) == 1
+
+
+@pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGSTOP])
+async def test_no_check_is_blamed_for_a_signal_from_outside(signal_number: signal.Signals, tmp_path: Path) -> None:
+    async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
+        first = await node.pid_of("good")
+        os.kill(first, signal_number)
+        await eventually_async(lambda: not is_alive(first))
+        await node.pid_of("good")
+    assert node.statuses("good") == {Status.HEALTHY}
+
+
+async def test_a_worker_that_cannot_start_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pool_module, "MAX_RESTART_DELAY_S", 0.05)
+    async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
+        with monkeypatch.context() as broken:
+            broken.setattr(sys, "executable", str(tmp_path / "missing"))
+            assert "No such file or directory" in (await node.next_result("good", Status.UNKNOWN)).sentence
+        await node.pid_of("good")
+    assert not node.logged("check.isolated")
+
+
+async def test_the_commands_of_a_dead_worker_are_killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FAULTY_CHILD_FILE", str(tmp_path / "child"))
+    async with running_node(tmp_path, {"bad": {"type": "faulty", "fault": "abort_with_a_child", "every": "1h"}}) as node:
+        await node.next_result("bad", Status.UNKNOWN)
+        child = int((tmp_path / "child").read_text(encoding="ascii"))
+        await eventually_async(lambda: not is_alive(child))
+
+
+async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) -> None:
+    checks = {"bug": {"type": "faulty", "fault": "raise"}, "loud": {"type": "faulty", "fault": "print"}, "typo": {"type": "faulty", "x": 1}}
+    async with running_node(tmp_path, checks) as node:
+        await eventually_async(lambda: all(len(node.results[name]) >= 3 for name in checks))
+    (raised,) = node.logged("check.raised")
+    assert (raised["check"], raised["exception"].splitlines()[-1]) == ("bug", "KeyError: 'missing'")
+    assert node.results["bug"][0] == Result(
+        Status.UNKNOWN, "the check failed with an internal error (KeyError)", log=("fault: raise",), causes=("internal_error",)
+    )
+    assert len(node.logged("check_worker.printed", worker="shared")) == OUTPUT_LINES_PER_MINUTE
+    assert node.results["typo"][0].sentence.startswith("invalid configuration")
+
+
+async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> None:
+    async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
+        pid = await node.pid_of("good")
+        path = tmp_path / "quorate.yaml"
+        tree = json.loads(path.read_text(encoding="ascii"))
+        with contextlib.closing(FileReader(path, {}, "n1", node.pool)) as reader:
+
+            async def reload(checks: Checks) -> None:
+                path.write_text(json.dumps({**tree, "checks": checks}), encoding="ascii")
+                await node.scheduler.reload((await reader.read(node.configuration)).catalogue)
+
+            with pytest.raises(ConfigurationError, match=r"quorate.yaml:1: checks.new.wait_s"):
+                await reload({"new": {"type": "faulty", "wait_s": "soon"}})
+            with pytest.raises(ConfigurationError, match="SIGABRT"):
+                await reload({"new": {"type": "faulty_import"}})
+            before = node.scheduler.states()["good"].scheduled.check
+            await reload({"good": HEALTHY_CHECK, "new": {"type": "faulty"}})
+            assert await node.pid_of("new") == pid
+            assert node.scheduler.states()["good"].scheduled.check is before
+            assert before.part == "storage"
+            await reload({})
+            await eventually_async(lambda: not is_alive(pid))
+
+
+async def test_the_worker_of_a_real_agent_is_confined_and_dies_with_it(tmp_path: Path) -> None:
+    limit = {"type": "exec", "command": ["/bin/sh", "-c", f"ulimit -d > {tmp_path}/limit; echo $PPID >> {tmp_path}/pids"], "timeout": "20s"}
+    path = write_configuration(tmp_path, {"limit": limit})
+    tree = json.loads(path.read_text(encoding="ascii"))
+    tree["nodes"]["n2"] = {"api": f"127.0.0.1:{free_port()}"}
+    tree["groups"]["job"]["witnesses"] = ["n2"]  # a witness starts no watchdog and no service
+    tree["checks"]["limit"]["every"] = "1h"
+    path.write_text(json.dumps(tree), encoding="ascii")
+    environment = {**os.environ, "NOTIFY_SOCKET": str(tmp_path / "notify")}
+    agent = await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", "agent", "-c", path, "--node", "n2", env=environment)
+    try:
+        pids = tmp_path / "pids"
+        worker = int(await eventually_async(lambda: pids.exists() and pids.read_text(encoding="ascii")))
+        proc = Path(f"/proc/{worker}")
+        assert int(stat_fields(worker)[1]) == agent.pid
+        assert (proc / "oom_score_adj").read_text(encoding="ascii") == "1000\n"
+        assert resource.prlimit(worker, resource.RLIMIT_DATA)[0] == 1 << 30
+        assert (tmp_path / "limit").read_text(encoding="ascii") == "unlimited\n"
+        assert b"NOTIFY_SOCKET" not in (proc / "environ").read_bytes()
+        status = dict(line.split(":", 1) for line in (proc / "status").read_text(encoding="ascii").splitlines())
+        assert not int(status["CapPrm"], 16) & (1 << CAP_NET_ADMIN)
+        os.kill(worker, signal.SIGSTOP)  # so that it cannot notice the closed socket
+        await eventually_async(lambda: stat_fields(worker)[0] == b"T")
+        shared = {name for name in open_files(worker) & open_files(agent.pid) if not name.startswith(("anon_inode", "/dev/null"))}
+        assert {name.partition(":")[0] for name in shared} == {"/memfd", "pipe"}
+    finally:
+        agent.kill()
+        await agent.wait()
+    await eventually_async(lambda: not is_alive(worker))
+
+
+def open_files(pid: int) -> set[str]:
+    paths = set()
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            paths.add(str(link.readlink()))
+    return paths

@@ -1,0 +1,41 @@
+"""Tests that Chromium can sign in to the web UI at a non-loopback address, in a private network namespace."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from agent.reporting.metrics import Metrics
+from agent.web.server import make_app, serve
+from tests.plugins.left_out import require_part
+from tests.servers.browser import Browser, Page
+from tests.servers.network_namespace import own_loopback
+from tests.unit.agent.web.fake_agent import FakeAgent
+from tests.unit.agent.web.test_access import READER, WITH_TOKENS
+
+pytestmark = pytest.mark.slow
+ADDRESS = "192.0.2.11"
+
+
+async def sign_in(browser: Browser) -> None:
+    """Chromium sends the credentials in a URL only where it would otherwise show its login dialog."""
+    server = await serve(make_app(FakeAgent().sources, Metrics(), WITH_TOKENS), ADDRESS, 8480)
+    page = Page(browser)
+    try:
+        await asyncio.to_thread(browser.open, f"http://{ADDRESS}:8480/livez")
+        assert await page.run("return fetch('/', {credentials: 'omit'}).then((response) => response.status)") == 401
+        for credentials in (f"anna:{READER}@", ""):  # the browser remembers them
+            await asyncio.to_thread(browser.open, f"http://{credentials}{ADDRESS}:8480/")
+            await page.wait_for_text("h1", "pg-main")
+            await page.wait_for_texts("#statuses button", ["All 2", "2 healthy"])
+            status = await page.run("return import('/static/source.js').then((source) => source.get('/api/v1/status'))")
+            assert status["node"] == "pg1"
+    finally:
+        await server.close()
+
+
+def test_token_is_accepted_as_the_password() -> None:
+    chromium = require_part("Chromium")
+    with own_loopback(ADDRESS), Browser(chromium) as browser:
+        asyncio.run(sign_in(browser))  # a new event loop, whose threads start inside the network

@@ -1,0 +1,78 @@
+"""The template for the data directory of every Postgres member. It is created once per machine, and copied for each run.
+
+A copy takes a tenth of a second, whereas initdb takes a second. The template has the roles of the throwaway Postgres and the lab's tables.
+It is kept in the cache, under a name with a digest of its inputs, so any change creates a new one.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import pwd
+import shutil
+import subprocess
+from pathlib import Path
+
+from agent.demo import throwaway_postgres
+from tests.install.parts import cache_bin
+from tests.servers.ownership import chown_tree
+from tests.servers.postgres import OS_USER, PostgresServer, major_version
+
+PROBE_FUNCTION = """
+CREATE FUNCTION lab_take() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF pg_is_in_recovery() THEN RETURN false; END IF;
+  UPDATE lab_taken SET n = n + 1;
+  RETURN true;
+END $$"""
+SQL = (
+    "CREATE TABLE lab_ledger (id bigint PRIMARY KEY, at timestamptz NOT NULL DEFAULT clock_timestamp())",
+    "CREATE TABLE lab_taken (n bigint NOT NULL)",
+    "INSERT INTO lab_taken VALUES (0)",
+    PROBE_FUNCTION,
+    "GRANT SELECT, INSERT ON lab_ledger TO plain",
+    "GRANT SELECT, UPDATE ON lab_taken TO plain",
+    "ALTER ROLE quorate_rewind SUPERUSER",
+    "UPDATE pg_database SET datistemplate = false WHERE datname = 'template0'",
+    "DROP DATABASE template0",  # it is unused, and accounts for a third of the files that are copied for each member
+)
+SEGMENT_MIB = 1
+"""Each promotion starts a new WAL segment. A soak test promotes about eighty times, which would fill a small disk at 16 MiB each."""
+
+
+def template(bin_dir: Path) -> Path:
+    """Return the template's directory, and create it first if necessary. This is safe for concurrent labs."""
+    base = cache_bin().parent
+    base.mkdir(parents=True, exist_ok=True)
+    inputs = "\n".join([*SQL, str(SEGMENT_MIB), Path(throwaway_postgres.__file__).read_text(encoding="utf-8")])
+    name = f"lab-template-{major_version(bin_dir)}-{hashlib.sha256(inputs.encode()).hexdigest()[:12]}"
+    with (base / "lab-template.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (base / name).is_dir():
+            for old in base.glob(f"lab-template-{major_version(bin_dir)}-*"):
+                shutil.rmtree(old, ignore_errors=True)
+            _create(bin_dir, base / name)
+    return base / name
+
+
+def _create(bin_dir: Path, target: Path) -> None:
+    with PostgresServer(bin_dir=bin_dir) as server:
+        server.initdb(segment_mib=SEGMENT_MIB)
+        server.start()
+        for statement in SQL:
+            server.psql(statement)
+        server.stop()
+        partial = target.with_name(f".{target.name}.{os.getpid()}")
+        shutil.copytree(server.data_dir, partial)
+        partial.rename(target)
+
+
+def copy_template(bin_dir: Path, data_dir: Path) -> None:
+    """Copy the template to `data_dir` and seal it, so that the server starts read-only however it is started."""
+    command = ["cp", "-a", "--reflink=auto", str(template(bin_dir)), str(data_dir)]
+    subprocess.run(command, check=True, timeout=240)
+    (data_dir / "standby.signal").touch()
+    if OS_USER is not None:
+        account = pwd.getpwnam(OS_USER)
+        chown_tree(data_dir, account.pw_uid, account.pw_gid)

@@ -1,0 +1,178 @@
+"""Tests docs/containers.md: the image builds, and both compose.yaml and the pods of config/kubernetes start and fail over."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+import pytest
+from pytest_docker.plugin import get_docker_services
+
+from tests.lab.installation.containers import pods
+from tests.lab.installation.containers.host import DockerHost, docker_host
+from tests.lab.installation.containers.rollout import make_rollout_images
+from tests.lab.installation.debian.manual import manual_script
+from tests.plugins.left_out import require_part
+from tests.polling import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
+
+
+@dataclass
+class Client:
+    """Writes through the proxy, and remembers what was acknowledged."""
+
+    docker: DockerHost
+    psql: str
+    acknowledged: set[str] = field(default_factory=set)
+
+    def query(self, statement: str) -> str:
+        return retry_until_output(self.docker, f"{self.psql} -qAtc {shlex.quote(statement)}")
+
+    def write(self, not_on: str = "0.0.0.0") -> str:  # noqa: S104 - matches no server
+        """Insert a row as soon as the primary is not at `not_on`, and return the primary's address."""
+        table = "CREATE TABLE IF NOT EXISTS orders (id uuid)"
+        row = f"INSERT INTO orders SELECT gen_random_uuid() WHERE inet_server_addr() <> '{not_on}' RETURNING id, inet_server_addr()"
+        row_id, address = self.query(f"{table}; {row}").split("|")
+        self.acknowledged.add(row_id)
+        assert self.acknowledged <= set(self.query("TABLE orders").split())
+        return address
+
+    def wait_until_healthy(self, sidecar: str) -> None:
+        self.query(
+            "SELECT 'both' FROM pg_stat_replication WHERE state = 'streaming' AND application_name ~ '^quorate/' HAVING count(*) = 2"
+        )
+        retry_until_output(self.docker, f"docker exec {sidecar} quorate status --check")
+
+
+def retry_until_output(docker: DockerHost, script: str) -> str:
+    """Repeat the script until it succeeds and prints something, and return that output."""
+
+    def try_once() -> str:
+        result = docker.try_shell(script)
+        if result.returncode == 0 and result.stdout.strip():
+            return result.stdout.strip()
+        time.sleep(1)
+        return ""
+
+    return eventually(try_once, 240, script)
+
+
+@pytest.fixture(scope="module")
+def docker() -> Iterator[DockerHost]:
+    with docker_host() as host:
+        yield host
+
+
+def compose_stack(docker: DockerHost, file: str, name: str) -> Iterator[None]:
+    with get_docker_services(shlex.join(docker.wrap_command("docker", "compose")), file, name, "up -d", "down -v -t 0"):
+        yield
+        print(docker.try_shell(f"docker compose -p {name} logs --tail 15").stdout)  # noqa: T201 - shown when the test has failed
+
+
+@pytest.fixture
+def compose(docker: DockerHost) -> Iterator[Client]:
+    for _ in compose_stack(docker, "compose.yaml", "quorate"):
+        docker.shell(manual_script("Compose", "containers.md"))
+        password = docker.shell("docker compose exec -T quorate1 cat /etc/quorate/secrets/admin.password")
+        yield Client(docker, f"timeout 20 psql postgresql://postgres:{password}@127.0.0.1:15432")
+
+
+def test_the_stack_fails_over_and_loses_nothing(docker: DockerHost, compose: Client) -> None:
+    first = compose.write()
+    assert first == "192.0.2.11"
+    assert "postgres" in docker.shell("docker top quorate-pg1-1 -o pid,comm").split(), "Postgres runs in its own container"
+    status = json.loads(docker.shell("docker compose exec -T quorate1 quorate status --output json"))
+    assert status["groups"][0]["fences"]["standing"] == ["kernel", "seal", "watchdog"]
+    assert docker.shell("docker exec quorate-pg1-1 ps -o uid= -C quorate,python3").split() == ["999"] * 3, "agent, watchdog, check worker"
+    docker.shell(manual_script("Test a failover", "containers.md"))
+    compose.write(not_on=first)
+    compose.wait_until_healthy("quorate-quorate1-1")
+    retry_until_output(docker, "docker inspect -f '{{.State.Health.Status}}' quorate-quorate2-1 | grep -x healthy")
+
+
+def test_stack_survives_the_loss_of_each_container(docker: DockerHost, compose: Client) -> None:
+    leader = compose.write()
+    start_time = compose.query("SELECT pg_postmaster_start_time()")
+    docker.shell("docker exec quorate-pg1-1 pkill -9 -x quorate")  # kill only the agent
+    retry_until_output(docker, "docker exec quorate-quorate1-1 quorate-container health /groups/pg-main/leader && echo leads")
+    assert compose.query("SELECT pg_postmaster_start_time()") == start_time
+
+    docker.shell("docker compose kill quorate1")
+    retry_until_output(docker, "docker exec quorate-pg1-1 pgrep -x postgres > /dev/null || echo none")
+    leader = compose.write(not_on=leader)
+    retry_until_output(docker, "curl -s 127.0.0.1:9093/api/v2/alerts | grep QuorateAgentDown")
+    count_delivered = "/^alertmanager_notification_requests_.*webhook/ {n += /failed/ ? -$2 : $2} END {if (n > 0) print n}"
+    retry_until_output(docker, f"curl -s 127.0.0.1:9093/metrics | awk '{count_delivered}'")
+
+    # Recreate the member that initialised the database.
+    docker.shell("docker compose rm -fs quorate1 pg1; docker volume rm quorate_pg1; docker compose up -d")
+    compose.wait_until_healthy("quorate-quorate1-1")
+    for service in ("quorate", "pg"):
+        docker.shell(f"docker compose stop {service}{leader[-1]}")
+        before = leader
+        leader = compose.write(not_on=leader)
+        last_entry = f"docker compose exec -T quorate{leader[-1]} quorate history pg-main | tail -n 1"
+        retry_until_output(docker, f"{last_entry} | grep -E 'on pg{before[-1]}|pg{before[-1]} released'")
+        docker.shell("docker compose up -d")
+        compose.wait_until_healthy("quorate-quorate1-1")
+
+    docker.shell("docker compose stop")
+    assert docker.shell("docker inspect -f '{{.State.ExitCode}}' quorate-{pg,quorate}{1,2,3}-1").split() == ["0"] * 6, (
+        "every container stopped cleanly"
+    )
+    docker.shell("docker compose down; docker compose up -d")
+    compose.write()
+
+
+@pytest.fixture
+def cluster(docker: DockerHost) -> Iterator[Client]:
+    directory = docker.config_dir / "pods"
+    (directory / "secrets").mkdir(parents=True)
+    docker.shell(f"docker compose build; docker run --rm --user 0 -v {directory}/secrets:/secrets quorate:local secrets /secrets")
+    (directory / "pods.json").write_text(json.dumps(pods.compose_file(directory)))
+    password = (directory / "secrets" / "admin.password").read_text().strip()
+    for _ in compose_stack(docker, str(directory / "pods.json"), "pods"):
+        yield Client(docker, f"docker exec pods-consul-0-1 timeout 20 psql postgresql://postgres:{password}@pg-main")
+
+
+def test_the_pods_fail_over_and_lose_nothing(docker: DockerHost, cluster: Client) -> None:
+    first = cluster.write()
+    cluster.wait_until_healthy("pods-pg-1-quorate-1")
+    docker.shell("docker kill pods-pg-0-1")
+    cluster.write(not_on=first)
+    # Occupy the old address, so that the pod gets a new one.
+    docker.shell(f"docker run -d --rm --name stranger --network pods_default --ip {first} servers sleep 1h")
+    docker.shell(f"docker compose -f {docker.config_dir}/pods/pods.json up -d")
+    cluster.wait_until_healthy("pods-pg-0-quorate-1")
+    retry_until_output(docker, "docker inspect -f '{{.State.Health.Status}}' pods-pg-0-quorate-1 | grep -x healthy")
+    docker.shell("docker kill stranger")
+
+
+def test_the_rollout_example_deploys_a_good_version_and_rolls_a_bad_one_back(docker: DockerHost) -> None:
+    make_rollout_images(docker)
+    directory = docker.config_dir / "shop"
+    docker.shell(f"cp -r config/examples/rollout {directory}; sed -i 's/hold: 1m/hold: 2s, drain: 2s/' {directory}/quorate.yaml")
+    setup = f"cd {directory}; PATH={require_part('jq').parent}:$PATH"
+    clients = f"curl -s --rate 50/s -w ' %{{http_code}}\\n' 'http://127.0.0.1:8000/[1-999999]' > {directory}/answers"
+
+    def deploy(image: str) -> tuple[int, set[str]]:
+        """Deploy the image. Return the exit code, and the responses that clients received meanwhile."""
+        result = docker.try_shell(f"{setup}; {clients} & trap 'kill $!' EXIT; sh deploy.sh {image}")
+        print(result.stdout, result.stderr)  # noqa: T201 - shown when the test has failed
+        return result.returncode, set((directory / "answers").read_text(encoding="utf-8").splitlines()[:-1])
+
+    try:
+        docker.shell(f"{setup}; docker compose up -d")
+        assert retry_until_output(docker, "curl -sf http://127.0.0.1:8000/") == "1.0"
+        assert deploy("shop:1.1") == (0, {"1.0 200", "1.1 200"})
+        assert deploy("shop:1.2") == (1, {"1.1 200", "1.2 500"})
+        docker.shell(f"{setup}; docker compose down -t 0; docker compose up -d")
+        assert retry_until_output(docker, "curl -sf http://127.0.0.1:8000/") == "1.1"
+        docker.shell(f"{setup}; docker compose kill green")
+        assert retry_until_output(docker, f"{setup}; docker compose exec -T quorate quorate traffic shop | grep -o OUTAGE") == "OUTAGE"
+    finally:
+        docker.try_shell(f"{setup}; docker compose down -v -t 0")

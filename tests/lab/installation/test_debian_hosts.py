@@ -1,0 +1,219 @@
+"""Runs the installation scripts of docs/install.md as written, on Debian 12 and 13 with a real systemd, and then operates those hosts."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from config.debian.pages import completion
+from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
+from tests.lab.installation.debian.manual import manual_script
+from tests.lab.measurement import measures
+from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.network import ROOT
+from tests.plugins.left_out import require_part
+from tests.polling import eventually
+
+MAX_SCRIPT_LINES = 25
+LOCAL = "coordination: {local: {path: /var/lib/quorate/_coordination/coordination.sqlite}}"
+HEALTHY = "quorate status --check"
+POSTMASTER = "head -n 3 /var/lib/postgresql/*/main/postmaster.pid"
+CLUSTER_STATE = "/usr/lib/postgresql/*/bin/pg_controldata /var/lib/postgresql/*/{} | sed -n 's/^Database cluster state: *//p'"
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+
+
+@pytest.fixture(params=[12, 13], ids="Debian {}".format)
+def debian_tree(request: pytest.FixtureRequest) -> Path:
+    request.getfixturevalue("namespaces")
+    return require_part(f"Debian {request.param}")
+
+
+@pytest.mark.parametrize(
+    ("typed", "offered"), [("quorate sw", "switchover"), ("quorate config check --n", "--node"), ("quorate config check quorate.y", "")]
+)
+def test_bash_completion_offers_commands_and_options(typed: str, offered: str) -> None:
+    args = typed.split()
+    script = f'COMP_WORDS=({typed}); COMP_CWORD={len(args) - 1}; _quorate; echo "${{COMPREPLY[*]}}"'
+    result = subprocess.run(["/bin/bash", "-c", f"{completion()}\n{script}"], check=True, capture_output=True, text=True)
+    assert (result.stdout.strip(), result.stderr) == (offered, "")
+
+
+def history(hosts: DebianHosts, host: str) -> list[tuple[str, str]]:
+    entries = json.loads(hosts.run_on(host, "quorate history --output json"))["history"]["pg-main"]
+    return [(entry["reason"], entry["leader"]) for entry in entries]
+
+
+def leader(hosts: DebianHosts, host: str) -> str:
+    return json.loads(hosts.run_on(host, "quorate status --output json"))["groups"][0]["leader"]
+
+
+class WriteLoad:
+    """A client on a further host that writes to the VIP 50 times a second."""
+
+    def __init__(self, directory: Path) -> None:
+        self._ledger = directory / "ledger"
+
+    def acknowledged(self) -> list[measures.AcknowledgedRow]:
+        return measures.read_ledger(self._ledger.read_text()) if self._ledger.exists() else []
+
+    @contextmanager
+    def during(self, description: str) -> Iterator[None]:
+        """Print the longest write downtime. It is a measurement, not an assertion."""
+        began_ns = self._next_write_ns()
+        yield
+        gaps_s = measures.gaps_s(self.acknowledged(), began_ns, self._next_write_ns(), 0.0)
+        print(f"{description}: longest write downtime {max(gaps_s):.2f} s")  # noqa: T201
+
+    def _next_write_ns(self) -> int:
+        after_ns = now_ns()
+        eventually(lambda: any(row.at_ns > after_ns for row in self.acknowledged()[-1:]), 60, "a write is acknowledged")
+        return self.acknowledged()[-1].at_ns
+
+
+@contextmanager
+def write_load(hosts: DebianHosts, directory: Path) -> Iterator[WriteLoad]:
+    hosts.sql(leader(hosts, "pg1"), "CREATE USER shop; CREATE TABLE lab_ledger (id bigint); GRANT ALL ON lab_ledger TO shop")
+    for name in ("pg1", "pg2"):
+        hosts.run_on(name, "sed -i '1i host all shop 192.0.2.0/24 trust' /etc/postgresql/*/main/pg_hba.conf")
+        hosts.sql(name, "SELECT pg_reload_conf()")
+    plan = directory / "plan.json"
+    plan.write_text(json.dumps({"folder": str(directory), "targets": ["host=192.0.2.100 user=shop dbname=postgres sslmode=disable"]}))
+    command = ["env", "-C", str(ROOT), sys.executable, "-m", "tests.lab.measurement.postgres_client", str(plan)]
+    with hosts.network.add("client", 50).popen(command, stdin=subprocess.PIPE):
+        yield WriteLoad(directory)
+
+
+@pytest.mark.walk
+def test_three_hosts_are_installed_upgraded_and_rebooted(debian_tree: Path, package: Path, tmp_path: Path) -> None:
+    script = manual_script("Three hosts")
+    assert len(script.splitlines()) <= MAX_SCRIPT_LINES
+    with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, debian_tree, {"pg2": "PG2.example.test"}) as hosts:
+        hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
+        assert "(primary: pg2" in hosts.shell(script, package.parent)
+        hosts.run_on("pg1", "/opt/quorate/bin/python3 -c 'import dns.asyncquery, boto3, apprise'")  # each extra is complete
+        hosts.run_on("pg1", "quorate config check --node pg1 && logrotate --force /etc/logrotate.d/quorate")
+        assert_upgrade_keeps_postgres_running(hosts, "pg2")
+        with write_load(hosts, tmp_path) as load:
+            with load.during("switchover"):
+                hosts.run_on("pg2", "quorate switchover pg-main --yes")
+                hosts.retry_on("pg2", HEALTHY)
+            reboot_in_turn(hosts, load, "sync")
+            for name in ("pg1", "pg2", "edge1"):
+                hosts.run_on(
+                    name, "sed -i 's/durability: sync/durability: async/' /etc/quorate/quorate.yaml; systemctl reload quorate-agent"
+                )
+            hosts.retry_on("edge1", f"quorate status --details | grep -w async && {HEALTHY}")
+            reboot_in_turn(hosts, load, "async")
+            assert_stopping_the_target_switches_over(hosts, load)
+        present_ids = frozenset(map(int, hosts.sql(leader(hosts, "edge1"), "TABLE lab_ledger").split()))
+        assert measures.lost_rows(load.acknowledged(), present_ids) == []
+        assert "quorate: quorate-agent " in hosts.run_on("pg2", "dpkg -r quorate 2>&1 || true")
+
+
+def assert_upgrade_keeps_postgres_running(hosts: DebianHosts, name: str) -> None:
+    before = hosts.run_on(name, POSTMASTER), history(hosts, name)
+    hosts.run_on(name, "dpkg -i /tmp/quorate.deb")
+    hosts.retry_on(name, HEALTHY)
+    assert (hosts.run_on(name, POSTMASTER), history(hosts, name)) == before
+    assert "reception only permitted" not in hosts.run_on(name, "journalctl -u quorate-agent")
+
+
+def reboot_in_turn(hosts: DebianHosts, load: WriteLoad, durability: str) -> None:
+    """Reboot the standby, the witness and the leader. Only the last reboot changes the leader, by a switchover."""
+    old = leader(hosts, "edge1")
+    new = "pg2" if old == "pg1" else "pg1"
+    before = history(hosts, old)
+    for role, name in (("standby", new), ("witness", "edge1"), ("leader", old)):
+        with load.during(f"{durability}, reboot of the {role}"):
+            hosts.reboot(name)
+            hosts.retry_on(name, HEALTHY)
+    changes = [entry for entry in history(hosts, new)[len(before) :] if entry[0] != "back"]
+    assert changes == [("switchover", new)], hosts.run_on(new, "quorate history; journalctl -u quorate-agent -o cat -n 60")
+
+
+def assert_stopping_the_target_switches_over(hosts: DebianHosts, load: WriteLoad) -> None:
+    old = leader(hosts, "edge1")
+    with load.during("stop of quorate.target on the leader"):
+        hosts.run_on(old, "! systemctl stop quorate-watchdog && systemctl stop quorate.target")
+    assert hosts.run_on(old, "systemctl is-active quorate-agent quorate-watchdog || true").split() == ["inactive", "inactive"]
+    assert hosts.run_on(old, CLUSTER_STATE.format("main")) == "shut down"
+    hosts.run_on(old, "systemctl start quorate.target")
+    hosts.retry_on(old, HEALTHY)
+    assert history(hosts, old)[-1][0] == "switchover"
+
+
+@pytest.mark.walk
+def test_the_package_runs_the_demo(debian_tree: Path, package: Path) -> None:
+    with debian_hosts({"db": 11}, debian_tree) as hosts:
+        hosts.shell(f"scp {package} db:/tmp/quorate.deb")
+        outcome = json.loads(hosts.run_on("db", "dpkg -i /tmp/quorate.deb && quorate demo --output json").splitlines()[-1])
+        assert outcome["acknowledged"] > 0
+        assert outcome["lost"] == 0
+
+
+@pytest.mark.walk
+def test_one_host_runs_three_nodes(debian_tree: Path, package: Path) -> None:
+    with debian_hosts({"db": 11}, debian_tree) as hosts:
+        hosts.shell(f"scp {package} db:/tmp/quorate.deb")
+        hosts.run_on("db", "dpkg -i /tmp/quorate.deb")
+        assert "(primary: pg1" in hosts.run_on("db", manual_script("One host"))
+        hosts.sql("db", "CREATE TABLE orders AS SELECT 42", port=5433)
+        hosts.reboot("db")
+        hosts.retry_on("db", HEALTHY)
+        assert [hosts.sql("db", "TABLE orders", port) for port in (5433, 5434)] == ["42", "42"]
+        assert "not properly shut down" not in hosts.run_on("db", "cat /var/lib/postgresql/*/pg1.quorate.log")
+        assert_invalid_configuration_fails_the_unit(hosts)
+
+
+def assert_invalid_configuration_fails_the_unit(hosts: DebianHosts) -> None:
+    hosts.run_on("db", "! systemctl start quorate-agent@nobody")
+    assert hosts.run_on("db", "systemctl show -P ActiveState -P NRestarts quorate-agent@nobody | sort").split() == ["0", "failed"]
+
+
+@pytest.mark.walk
+@pytest.mark.usefixtures("namespaces")
+def test_a_single_postgres_is_adopted_and_never_left_without_its_watchdog(package: Path) -> None:
+    """The agent is stopped first, and the lease outlasts the watchdog's stop timeout."""
+    with debian_hosts({"pg1": 11}, require_part("Debian 12")) as hosts:
+        hosts.shell(f"scp {package} pg1:/tmp/quorate.deb")
+        hosts.run_on("pg1", "dpkg -i /tmp/quorate.deb; echo manual > /etc/postgresql/15/main/start.conf")
+        hosts.run_on(
+            "pg1",
+            f"printf '{LOCAL}\\ngroups: {{pg-main: {{lease: {{ttl: 12s}}}}}}' > answers; quorate init --yes --apply --answers answers",
+        )
+        hosts.run_on("pg1", "sed -i 's/^TimeoutStopSec=.*/TimeoutStopSec=2s/' /lib/systemd/system/quorate-watchdog.service")
+        postmaster = hosts.run_on("pg1", POSTMASTER)
+        hosts.run_on("pg1", "systemctl daemon-reload; systemctl enable --now quorate-watchdog quorate-agent")
+        hosts.retry_on("pg1", "quorate status --details | grep 'leader pg1'")
+        assert hosts.run_on("pg1", POSTMASTER) == postmaster
+        hosts.run_on("pg1", "systemctl reload quorate-agent")
+        hosts.run_on("pg1", "sed -i s/coordination.sqlite/other.sqlite/ /etc/quorate/quorate.yaml; ! systemctl reload quorate-agent")
+        assert hosts.run_on("pg1", "systemctl show -P ActiveState -P NRestarts quorate-agent | sort").split() == ["0", "active"]
+        hosts.run_on("pg1", "systemctl stop quorate-agent; systemctl stop quorate.target")
+        assert hosts.run_on("pg1", "systemctl show -P Result quorate-watchdog; pgrep -f bin/postgre[s] || true") == "success"
+
+
+@pytest.mark.walk
+def test_a_single_redis_keeps_its_keys_over_a_reboot(debian_tree: Path, package: Path) -> None:
+    examples = "/usr/share/doc/quorate/config/examples/redis-three-hosts"
+    with debian_hosts({"redis1": 11}, debian_tree) as hosts:
+        hosts.shell(f"scp {package} redis1:/tmp/quorate.deb")
+        hosts.run_on("redis1", "apt-get -y -q purge 'postgresql*' && dpkg -i /tmp/quorate.deb && systemctl start redis-server")
+        hosts.run_on("redis1", f"echo '{LOCAL}' > answers; quorate init --yes --answers answers")
+        hosts.run_on("redis1", f"install -D -m 644 -t /etc/systemd/system/quorate-.service.d {examples}/user.conf")
+        hosts.run_on(
+            "redis1", "systemctl daemon-reload; systemctl stop redis-server; systemctl enable --now quorate-watchdog quorate-agent"
+        )
+        hosts.retry_on("redis1", "redis-cli set 0 0 | grep OK")
+        hosts.run_on("redis1", "seq 1000 | sed 's/.*/SET & &/' | redis-cli > /dev/null")
+        hosts.reboot("redis1")
+        hosts.retry_on("redis1", "redis-cli set 0 0 | grep OK")
+        assert hosts.run_on("redis1", "redis-cli dbsize") == "1001"
+        hosts.run_on("redis1", f"install -m 644 {examples}/logrotate /etc/logrotate.d/quorate-redis; systemctl start logrotate")

@@ -1,0 +1,48 @@
+"""A webhook receiver on the client's host, which records when each of the agents' notifications arrives.
+
+python -m tests.lab.measurement.pager ADDRESS FILE        # a unit; runs until it is killed
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from dataclasses import dataclass
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+from tests.lab.measurement.polling_connection import now_ns
+
+PORT = 9099
+OUTAGE_EVENTS = ("group.no_writes", "group.site_lost")
+
+
+@dataclass(frozen=True)
+class Notification:
+    at_ns: int
+    node: str
+    text: str
+    is_outage: bool
+    """Whether it reports the beginning of a write outage, or the loss of the active site, as critical."""
+
+
+def read_notifications(file: Path) -> list[Notification]:
+    text = file.read_text(encoding="utf-8") if file.exists() else ""
+    return [Notification(**json.loads(line)) for line in text[: text.rfind("\n") + 1].splitlines()]
+
+
+class Receiver(BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        is_outage = any(
+            notice["event"] in OUTAGE_EVENTS and (notice["stage"], notice["level"]) == ("began", "bad") for notice in body["notices"]
+        )
+        with Path(sys.argv[2]).open("a", encoding="utf-8") as file:
+            file.write(json.dumps({"at_ns": now_ns(), "node": body["node"], "text": body["text"], "is_outage": is_outage}) + "\n")
+        self.send_response(HTTPStatus.NO_CONTENT)
+        self.end_headers()
+
+
+if __name__ == "__main__":
+    ThreadingHTTPServer((sys.argv[1], PORT), Receiver).serve_forever()

@@ -1,0 +1,80 @@
+"""Records what the agents report about an outage, to compare it with what the client saw.
+
+An operator who is paged relies on the status page and the history, so they must be accurate.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.measurement.processes import Observer
+
+POLL_INTERVAL_S = 0.1
+REQUEST_TIMEOUT_S = 0.5
+
+
+@dataclass(frozen=True)
+class StatusSample:
+    """What an agent reported at `at_ns`: whether the group accepts writes, and since when that has been the case."""
+
+    at_ns: int
+    since_ns: int
+    accepts_writes: bool
+
+
+class StatusRecorder:
+    """Polls every agent for the group's status. `urls` has the API address of each host."""
+
+    def __init__(self, observer: Observer, urls: Mapping[str, str], token_file: Path, group: str) -> None:
+        self._observer = observer
+        self._urls = urls
+        self._token_file = token_file
+        self._group = group
+        self._stopped = threading.Event()
+        self._threads = [threading.Thread(target=self._poll, args=(url,), daemon=True) for url in urls.values()]
+        self.samples: list[StatusSample] = []
+
+    def start(self) -> None:
+        self._token = self._token_file.read_text(encoding="ascii").strip()
+        for thread in self._threads:
+            thread.start()
+
+    def stop(self) -> None:
+        self._stopped.set()
+        for thread in self._threads:
+            thread.join(10 * REQUEST_TIMEOUT_S)
+
+    def _poll(self, url: str) -> None:
+        while not self._stopped.wait(POLL_INTERVAL_S):
+            group = self._get_json(f"{url}/api/v1/groups/{self._group}")
+            writes = (group.get("writes") or {}) if isinstance(group, dict) else {}
+            if writes.get("taken") is not None:
+                at_ns = now_ns()
+                self.samples.append(StatusSample(at_ns, at_ns - int(writes["for_s"] * 1e9), writes["taken"]))
+
+    def _get_json(self, url: str) -> object:
+        status, text = self._observer.request(url, timeout_s=REQUEST_TIMEOUT_S, bearer=self._token)
+        return json.loads(text) if status == 200 else None
+
+    def history_outage_s(self) -> float | None:
+        """Return the outage of the last leader change according to the history, or None if no agent returns a history."""
+        entries = next((history for url in self._urls.values() if (history := self._get_json(f"{url}/api/v1/history/{self._group}"))), None)
+        return float(entries[-1]["duration_s"]) if isinstance(entries, list) else None
+
+
+def reported_outage_s(samples: Iterable[StatusSample], from_ns: int, end_ns: int) -> float:
+    """Return the longest outage after `from_ns`, according to what the agents reported while it lasted."""
+    relevant = sorted((sample for sample in samples if from_ns < sample.at_ns <= end_ns), key=lambda sample: sample.at_ns)
+    recovered_ns = end_ns
+    longest_ns = 0
+    for sample in reversed(relevant):
+        if sample.accepts_writes:
+            recovered_ns = sample.at_ns
+        else:
+            longest_ns = max(longest_ns, recovered_ns - sample.since_ns)
+    return longest_ns / 1e9

@@ -1,0 +1,21 @@
+"""The outage that the agents reported is computed correctly from their status samples."""
+
+from __future__ import annotations
+
+from tests.lab.measurement.status_recorder import StatusSample, reported_outage_s
+
+
+def sample(at_s: float, since_s: float, *, accepts_writes: bool) -> StatusSample:
+    return StatusSample(int(at_s * 1e9), int(since_s * 1e9), accepts_writes)
+
+
+def test_reported_outage_lasts_from_its_reported_start_to_the_first_report_of_recovery() -> None:
+    samples = [
+        sample(1, 0, accepts_writes=True),
+        sample(3, 1.5, accepts_writes=False),
+        sample(3.9, 1.6, accepts_writes=False),
+        sample(4, 4, accepts_writes=True),
+    ]
+    assert reported_outage_s(samples, int(0.5e9), int(9e9)) == 2.5
+    assert reported_outage_s(samples[:3], int(0.5e9), int(9e9)) == 7.5, "the outage is still open"
+    assert reported_outage_s(samples[:1], int(0.5e9), int(9e9)) == 0.0

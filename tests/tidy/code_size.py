@@ -1,0 +1,38 @@
+"""Prints statistics on the length of functions and modules: `python -m tests.tidy.code_size`.
+
+The limits are enforced by rules.py. The medians are only informational.
+"""
+
+from __future__ import annotations
+
+import statistics
+
+from tests.tidy import code, rules
+
+MEDIAN_FUNCTION_LINES = 7
+
+
+def measure(*directories: str) -> str:
+    """Return a line with the number and length of the functions and modules in these directories."""
+    modules = code.modules(*directories)
+    functions = sorted(code.line_count(function) for module in modules for function in code.functions(module))
+    lines = sorted(module.text.count("\n") for module in modules)
+    return (
+        f"{len(functions)} functions: median {statistics.median(functions):.0f}, p90 {functions[len(functions) * 9 // 10]},"
+        f" longest {functions[-1]} lines; {len(modules)} modules: median {statistics.median(lines):.0f}, longest {lines[-1]},"
+        f" together {sum(lines)}"
+    )
+
+
+def main() -> None:
+    """Print the statistics of the product and of the tests."""
+    print(
+        f"code size (median function {MEDIAN_FUNCTION_LINES}, at most {rules.MAX_FUNCTION_LINES}; "
+        f"modules at most {rules.MAX_MODULE_LINES}):"
+    )
+    print(f"  product  {measure(*code.PRODUCT)}")
+    print(f"  tests    {measure('tests')}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,54 @@
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
+from agent.configuration.model import Configuration
+from agent.configuration.references import validate_failsafe
+from agent.configuration.warnings import failsafe_warnings
+
+KEY = {"peer_key_file": "/etc/quorate/peer.key"}
+
+
+def configuration(
+    lease: dict[str, Any] | None = None, *, api: dict[str, Any] | None = None, members: str = "abc", local: bool = False
+) -> Configuration:
+    coordination = {"local": {"path": "/var/lib/quorate/c.sqlite"}} if local else {"consul": {}}
+    group = {"engine": "postgres", "members": {name: {} for name in members}, "lease": lease or {}}
+    nodes = {name: {"api": f"192.0.2.{number}:8480"} for number, name in enumerate(members, start=1)}
+    return Configuration.model_validate({"coordination": coordination, "api": api or {}, "nodes": nodes, "groups": {"pg": group}})
+
+
+@pytest.mark.parametrize(
+    ("config", "expected_reason"),
+    [
+        (configuration(api=KEY), ""),
+        (configuration(), NO_PEER_KEY),
+        (configuration({"failsafe": False}, api=KEY), "lease.failsafe is false"),
+        (configuration(members="a"), ""),
+    ],
+)
+def test_reason_why_failsafe_mode_is_unavailable(config: Configuration, expected_reason: str) -> None:
+    assert failsafe_off_reason(config, "pg") == expected_reason
+
+
+def test_explicit_failsafe_without_a_peer_key_is_an_error() -> None:
+    (problem,) = validate_failsafe(configuration({"failsafe": True}))
+    assert (problem.path, problem.sentence) == (("groups", "pg", "lease", "failsafe"), NO_PEER_KEY)
+    assert list(validate_failsafe(configuration({"failsafe": True}, api=KEY))) == []
+    assert list(validate_failsafe(configuration())) == []
+    assert list(validate_failsafe(configuration({"failsafe": True}, local=True))) == []
+
+
+def test_default_failsafe_without_a_peer_key_is_a_warning_with_consul() -> None:
+    (warning,) = failsafe_warnings(configuration())
+    assert warning.startswith("group pg: failsafe mode is off")
+    for other in (configuration(api=KEY), configuration(local=True), configuration({"failsafe": False})):
+        assert list(failsafe_warnings(other)) == []
+
+
+def test_peer_key_file_is_parsed_as_a_path() -> None:
+    assert configuration(api=KEY).api.peer_key_file == Path("/etc/quorate/peer.key")

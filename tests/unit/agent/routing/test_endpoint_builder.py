@@ -1,0 +1,77 @@
+from __future__ import annotations
+
+import sys
+from functools import partial
+
+import pytest
+import structlog
+
+from actions.base import ActionError
+from actions.endpoint import Leader
+from agent.configuration.loader import parse
+from agent.configuration.model import Configuration
+from agent.reporting.events import EventLog
+from agent.reporting.group_reporter import report_endpoint_event
+from agent.routing.endpoint_builder import UnavailableEndpoint, build_endpoints, local_endpoints, local_leader
+from tests.unit.agent.engines.sentinel.test_loop import CONFIG_TEXT as SENTINEL_CONFIG
+from tests.unit.agent.node_harness import ShiftedClock
+
+CONFIG_TEXT = """\
+coordination: {local: {path: /var/lib/quorate/coordination.sqlite}}
+nodes: {pg1: {address: 192.0.2.11, api: "192.0.2.11:8480"}}
+groups:
+  pg-main:
+    engine: postgres
+    members: {pg1: {port: 5433}}
+    postgres: {data_dir: /srv/pg, socket_dir: /run/postgresql}
+    follows_leader:
+      - vip: {address: 192.0.2.100/24}
+      - dns: {provider: rfc2136, name: db, zone: example.test, server: 192.0.2.53}
+      - dns: {provider: powerdns, name: db, zone: example.test, url: "http://192.0.2.53:8081"}
+      - dns: {provider: route53, name: db, zone: example.test, zone_id: Z1}
+      - dns: {provider: cloudflare, name: db, zone: example.test, zone_id: 0123456789abcdef0123456789abcdef}
+      - dns: {provider: consul, name: db}
+"""
+
+
+@pytest.fixture
+def configuration() -> Configuration:
+    return parse(CONFIG_TEXT, "f", {})
+
+
+async def test_each_dns_entry_gets_an_endpoint_with_a_distinct_name(configuration: Configuration) -> None:
+    names = [endpoint.name for endpoint in build_endpoints("pg-main", configuration.groups["pg-main"])]
+    names_in_zone = [f"dns db.example.test ({provider})" for provider in ("rfc2136", "powerdns", "route53", "cloudflare")]
+    assert names == [*names_in_zone, "dns db.query.consul (consul)"]
+
+
+def test_leader_address_uses_the_members_own_port(configuration: Configuration) -> None:
+    assert local_leader(configuration, "pg-main", "pg1") == Leader("pg-main", 0, "pg1", "192.0.2.11", 5433)
+
+
+@pytest.mark.parametrize(("package", "client", "extra"), [("dns", "rfc2136_servers", "dns"), ("boto3", "route53_client", "route53")])
+async def test_missing_package_makes_only_its_own_endpoint_unavailable(
+    configuration: Configuration, monkeypatch: pytest.MonkeyPatch, package: str, client: str, extra: str
+) -> None:
+    for name in [name for name in sys.modules if name == package or name.startswith(f"{package}.") or name == f"actions.dns.{client}"]:
+        monkeypatch.delitem(sys.modules, name)
+    monkeypatch.setitem(sys.modules, package, None)
+    endpoints = build_endpoints("pg-main", configuration.groups["pg-main"])
+    assert len(endpoints) == 5
+    unavailable = next(endpoint for endpoint in endpoints if isinstance(endpoint, UnavailableEndpoint))
+    with pytest.raises(ActionError, match=rf"follows_leader\[\d\] .* {package}\..* pip install 'quorate\[{extra}\]'$"):
+        await unavailable.read_state(local_leader(configuration, "pg-main", "pg1"))
+
+
+async def test_sentinel_group_gets_endpoints_on_members_but_not_on_witnesses() -> None:
+    routing_config = "follows_leader: [{traefik_file: {service: cache, protocol: tcp, port: 6379, path: /etc/traefik/cache.yaml}}]"
+    sentinel = parse(f"{SENTINEL_CONFIG}    {routing_config}\n", "f", {})
+    clock = ShiftedClock()
+    views = list[object]()
+    audit = EventLog(clock, structlog.get_logger())
+    endpoints = await local_endpoints(sentinel, "r1", clock, partial(report_endpoint_event, audit), "cache", views.append)
+    assert endpoints is not None
+    await endpoints.close()
+    assert len(views) == 2
+    assert local_leader(sentinel, "cache", "r2").port == 6380
+    assert await local_endpoints(sentinel, "eye", clock, partial(report_endpoint_event, audit), "cache", views.append) is None

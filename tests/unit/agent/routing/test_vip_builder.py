@@ -1,0 +1,48 @@
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from agent.configuration.model import Group
+from agent.routing.vip_builder import build_vips
+from agent.toolkit.errors import ConfigurationError
+
+
+def types_and_names(*vips: dict[str, object]) -> list[tuple[str, str]]:
+    """Return the class name and the name of each VIP and route that is built for these entries."""
+    return [(type(item).__name__, item.name) for item in build_vips("pg-main", group(*vips), "pg1")]
+
+
+def group(*vips: dict[str, object]) -> Group:
+    return Group.model_validate({"engine": "postgres", "members": {"pg1": {}}, "follows_leader": [{"vip": vip} for vip in vips]})
+
+
+def test_each_address_gets_its_own_vip_and_routes_come_after_their_source() -> None:
+    addresses = ("192.0.2.100/24", "2001:db8::64/64")
+    routes = ({"to": "default", "via": "fe80::1"}, {"to": "198.51.100.0/24", "via": "192.0.2.1", "table": 100})
+    assert types_and_names({"address": addresses, "routes": routes}) == [
+        ("NetlinkVip", "vip 192.0.2.100"),
+        ("NetlinkVip", "vip 2001:db8::64"),
+        ("GatewayRoute", "route default via fe80::1"),
+        ("GatewayRoute", "route 198.51.100.0/24 via 192.0.2.1 table 100"),
+    ]
+    assert types_and_names({"mode": "keepalived", "address": addresses, "track_file": "/run/quorate/vip"}) == [
+        ("KeepalivedVip", "vip 192.0.2.100"),
+        ("KeepalivedVip", "vip 2001:db8::64"),
+    ]
+    command = ("/usr/local/bin/vip",)
+    assert types_and_names({"mode": "exec", "address": "192.0.2.100/32", "up": command, "down": command, "check": command}) == [
+        ("ExecVip", "vip 192.0.2.100")
+    ]
+    assert types_and_names() == []
+
+
+def test_vip_without_pyroute2_gives_one_configuration_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "pyroute2", None)
+    for module in ("actions.vip.netlink", "actions.vip.address", "agent.routing.gateway_route"):
+        monkeypatch.delitem(sys.modules, module, raising=False)
+    with pytest.raises(ConfigurationError) as caught:
+        types_and_names({"address": "192.0.2.100/24"})
+    expected = "groups.pg-main.follows_leader: a vip requires the Python package pyroute2. Install it with pip install 'quorate[net]'"
+    assert caught.value.problems == (expected,)

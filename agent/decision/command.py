@@ -41,7 +41,8 @@ class Command:
 
     def __init_subclass__(cls, resource: Resource | None = None, stored_as: str = "") -> None:
         if resource is not None:  # `slots=True` creates each class a second time, without these arguments
-            cls.resource, cls.stored_as = resource, stored_as or cls.__name__
+            cls.resource = resource
+            cls.stored_as = stored_as or cls.__name__
 
 
 # ------------------------------------------------------------------ the lease

@@ -17,11 +17,11 @@ import structlog
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.values import heartbeat_operation
 from agent.decision import shutdown
-from agent.decision.command import CommandResult, FenceService, RejoinService, RenewLease, StartService
+from agent.decision.command import CommandResult, FenceService, FollowLeader, RejoinService, RenewLease, RunHooks, StartService
 from agent.decision.decide import Decision
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.failsafe import guaranteed_fields, restored_attempts, restored_lease
-from agent.decision.group import GroupSpec
+from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import HeldLease, LeaseState, group_prefix
 from agent.decision.memory import Memory
 from agent.decision.operator import order_rules
@@ -36,8 +36,8 @@ from agent.group.commands.lease import arm_fences
 from agent.group.commands.orders import adopt_recovered_store
 from agent.group.context import ExecutorContext
 from agent.group.failsafe_voter import clear_lost_mark_if_safe, save_settled_vote
-from agent.group.fence_state import armed_fences, should_release_watchdog
 from agent.group.last_error import after_command
+from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s, remaining_s
@@ -628,3 +628,45 @@ class GroupLoop:
         self._runtime_state.fences = FenceView(frozenset(), suspended=self._runtime_state.fences.suspended)
         await self._adopt_fences()
         self.wake()
+
+
+# ------------------------------------------------------------------ fencing state
+#
+# Reports which fencing layers are active on this host, and whether the watchdog must stay armed. Read-only.
+
+LONG_RUNNING_COMMANDS = (StartService, FollowLeader, RejoinService, RunHooks)
+"""Commands that may outlast a lease, and never make this node the leader."""
+
+
+def armed_fences(context: ExecutorContext) -> FenceView:
+    """Return the current state of the fences. It is the same object as before if nothing has changed."""
+    runtime_state = context.runtime_state
+    watchdog = context.watchdog
+    kernel = context.kernel
+    is_watchdog_alive = watchdog is not None and watchdog.alive
+    layers: set[FenceLayer] = set()
+    if is_watchdog_alive or context.service is None:
+        layers.add(FenceLayer.WATCHDOG)
+    if runtime_state.service.state is not ServiceState.PRIMARY or runtime_state.service.sealed:
+        layers.add(FenceLayer.SEAL)
+    if kernel is not None and kernel.is_working:
+        layers.add(FenceLayer.KERNEL)
+    epoch = None if kernel is None else kernel.epoch
+    problem = context.kernel_unavailable_reason if kernel is None else kernel.problem
+    fences = runtime_state.fences
+    armed = frozenset(layers)
+    if (fences.available, fences.watchdog_alive, fences.kernel_epoch, fences.kernel_problem) == (armed, is_watchdog_alive, epoch, problem):
+        return fences
+    return replace(fences, available=armed, watchdog_alive=is_watchdog_alive, kernel_epoch=epoch, kernel_problem=problem)
+
+
+def should_release_watchdog(runtime_state: GroupRuntimeState) -> bool:
+    """Return whether the watchdog is still armed although this node has no lease. It would then kill the new standby.
+
+    The last renewal may arm it after the service was stopped for another leader. The watchdog itself verifies that the service does not
+    accept writes before it disarms.
+    """
+    if runtime_state.held_lease is not None or runtime_state.reading is None or runtime_state.fences.armed_epoch is None:
+        return False
+    is_not_writable = runtime_state.service.state in (ServiceState.DOWN, ServiceState.STARTING, ServiceState.STANDBY)
+    return is_not_writable and all(isinstance(in_flight.command, LONG_RUNNING_COMMANDS) for in_flight in runtime_state.in_flight.values())

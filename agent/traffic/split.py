@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Mapping
 from dataclasses import replace
+from pathlib import Path
 from typing import Self
 
 import structlog
@@ -21,12 +22,14 @@ from agent.policies import traffic
 from agent.policies.balance import SideState
 from agent.policies.traffic import ALL_PERCENT, SplitSpec, SplitState, TrafficRecord, Weights, weights_text
 from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatus
+from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import CoordinationError, RequestRefused
+from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.threads import JobTimeout, Worker
 from agent.toolkit.waiting import wait_for_event
 from agent.traffic.context import TrafficContext
 from agent.traffic.proxy import LocalProxy
-from agent.traffic.state_file import StateFile
 
 log = structlog.get_logger()
 
@@ -261,3 +264,50 @@ class TrafficSplit:
 def _without_beat(keys: SplitKeys) -> object:
     record = keys.shared.record
     return None if record is None else replace(record, beat=0), keys.shared.open_job
+
+
+# ------------------------------------------------------------------ state file
+#
+# A split's state on this node's disk, from which the agent continues while the coordinator is down or has lost its data.
+
+
+TIMEOUT_S = 2.0
+
+
+class StateFile:
+    """The file that stores a split's state. A failing disk never stops a change of the weights."""
+
+    def __init__(self, directory: Path, split: str) -> None:
+        self._path = directory / "traffic" / f"{split}.json"
+        self._worker = Worker(f"traffic {split}")
+        self._saved = SplitState()
+        self.problem = ""
+
+    async def load(self) -> SplitState:
+        try:
+            self._saved = loads(SplitState, await self._worker.run(lambda _: self._path.read_bytes(), TIMEOUT_S))
+        except FileNotFoundError:
+            pass
+        except (OSError, CodecError, JobTimeout) as error:
+            log.warning("traffic.state_failed", path=str(self._path), reason=str(error))
+        return self._saved
+
+    async def save(self, state: SplitState) -> None:
+        def write(_: object) -> None:
+            make_private_dir(self._path.parent)
+            replace_file(self._path, dumps(state), durable=True)
+
+        if state == self._saved:
+            return
+        try:
+            await self._worker.run(write, TIMEOUT_S)
+            self._saved = state
+            self.problem = ""
+        except (StorageError, JobTimeout) as error:
+            problem = str(error) if isinstance(error, StorageError) else f"cannot write {self._path}: the disk does not respond"
+            if problem != self.problem:
+                log.warning("traffic.state_failed", path=str(self._path), reason=problem)
+            self.problem = problem
+
+    def close(self) -> None:
+        self._worker.stop()

@@ -147,7 +147,16 @@ def no_direct_chown(module: Module) -> Iterator[str]:
             yield f"{module.location(node)}: {name}: use set_owner or set_path_owner of {MAY_CHOWN[0]}"
 
 
-EVERYWHERE: tuple[Rule, ...] = (short_functions, module_docstring, no_swallowed_errors, no_direct_chown)
+def no_packed_assignments(module: Module) -> Iterator[str]:
+    """Each line makes one assignment. Only a swap may have the form `a, b = b, a`."""
+    for node in module.nodes:
+        if isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Tuple) and isinstance(node.value, ast.Tuple):
+            targets = sorted(map(ast.unparse, node.targets[0].elts))
+            if targets != sorted(map(ast.unparse, node.value.elts)):
+                yield f"{module.at(node)}: write one assignment on each line"
+
+
+EVERYWHERE: tuple[Rule, ...] = (no_packed_assignments, short_functions, module_docstring, no_swallowed_errors, no_direct_chown)
 """The rules for every Python file."""
 IN_PRODUCT: tuple[Rule, ...] = (short_modules, no_clocks, no_prints)
 """The rules for the installed packages."""

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import shutil
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
+from actions.postgres import rejoin
 from actions.postgres.archive import START_RESTORE_TIMEOUT_S, configured_restore_command, latest_timeline
 from actions.postgres.files import is_initialised, newest_timeline, renew_passfile
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
-from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated
+from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated, restart_reason
 from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
@@ -24,7 +27,7 @@ from actions.postgres.slots import drop_slots_of_former_members, maintain_kept_s
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
-from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView
+from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView, Storage
 from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.inventory import read_inventory
@@ -32,10 +35,9 @@ from agent.engines.postgres.logins import login_rejection, standby_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
 from agent.engines.postgres.settings import instance_and_upstreams
-from agent.engines.postgres.storage import StorageMeter
-from agent.engines.postgres.stuck_start import STUCK_S, StuckStart
 from agent.toolkit.background_poller import BackgroundPoller
-from agent.toolkit.clock import SystemClock
+from agent.toolkit.clock import Clock, SystemClock
+from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.watchdog.deadline import TargetKind
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress
@@ -334,3 +336,80 @@ def postgres_service(configuration: Configuration, group: str, node: str) -> Pos
     from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - only a group with backups needs it
 
     return PostgresAdapter(instance, upstreams, section.lease.fence_budget, partial(Clone, stanza_of(configuration, group, node)))
+
+
+# ------------------------------------------------------------------ a start that is stuck
+#
+# Detects a Postgres that stays in recovery without accepting connections, and that a restart would bring up.
+
+STUCK_S = 5.0
+
+
+class StuckStart:
+    """Watches one instance. A start gets stuck when Postgres restarts itself, or was started before the agent knew the leader."""
+
+    def __init__(self, instance: PostgresInstance, clock: Clock) -> None:
+        self._instance = instance
+        self._clock = clock
+        self._checked: Instant | None = None
+        self._reason = ""
+
+    async def reason(self, service: ServiceView, group: GroupHistory) -> str:
+        """Return why the server has to be restarted, or "". This reads the WAL at most once every STUCK_S."""
+        now = self._clock.now()
+        if service.state is not ServiceState.STARTING:
+            self._checked = None
+            self._reason = ""
+        elif self._checked is None:
+            self._checked = now
+        elif observer_elapsed_s(self._checked, now) >= STUCK_S:
+            self._reason = await restart_reason(self._instance, group)
+            self._checked = now
+        return self._reason
+
+
+# ------------------------------------------------------------------ space for a base backup
+#
+# Measures the space that a base backup of this member needs and the space that is free, as actions/postgres/rejoin.py does.
+
+MEBIBYTE = 1 << 20
+
+
+class StorageMeter:
+    """The size of the data is measured in the background. The free space costs one statvfs() and is always current."""
+
+    def __init__(self, instance: PostgresInstance, clock: Clock) -> None:
+        self._instance = instance
+        self._poller = BackgroundPoller((self._measure,), clock)
+        self._measured: tuple[int, Path] | None = None
+
+    def storage(self) -> Storage | None:
+        """Return the data size and the free space, or None until the first measurement.
+
+        Both values are rounded to the safe side, so that they seldom change.
+        """
+        self._poller.latest_problem()
+        if self._measured is not None:
+            data_bytes, directory = self._measured
+            with contextlib.suppress(OSError):
+                free_bytes = shutil.disk_usage(directory).free
+                return Storage(data_bytes + -data_bytes % MEBIBYTE, free_bytes - free_bytes % MEBIBYTE, rejoin.SPARE_BYTES)
+        return None
+
+    async def _measure(self) -> str:
+        with contextlib.suppress(OSError):
+            directory = await asyncio.to_thread(rejoin.backup_volume, self._instance.data_dir)
+            self._measured = await self._data_bytes(), directory
+        return ""
+
+    async def _data_bytes(self) -> int:
+        session = PostgresSession(self._instance)
+        try:
+            return int((await session.rows(rejoin.SIZE_QUERY))[0][0])
+        except (ActionError, psycopg.Error):
+            return await asyncio.to_thread(rejoin.tables_bytes, self._instance.data_dir)
+        finally:
+            await session.disconnect()
+
+    async def close(self) -> None:
+        await self._poller.close()

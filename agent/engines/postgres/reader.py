@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -20,21 +21,20 @@ from pydantic import SecretStr
 
 from actions.base import ActionError
 from actions.instance_process import is_any_runnable, oldest_age_s
-from actions.postgres.files import reachable_timeline, read_history
+from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.process import was_started_with
 from actions.postgres.saved_files import is_rewind_unfinished
 from actions.postgres.server_log import exit_cause
+from actions.postgres.settings import configured_target
 from agent.decision.lease import Position
 from agent.decision.view import Branch, RefusalCause, Replica, ServiceState, ServiceView
-from agent.engines.postgres.disk_space import DiskSpace
-from agent.engines.postgres.pending_restore import PendingRestore
-from agent.engines.postgres.refusals import Refusal, WriteRefusalDetector
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.process_watch import process_start_time
+from agent.toolkit.text import size_text
 from agent.watchdog.process import service_pids
 from checks.base import RunLog
 from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
@@ -396,3 +396,143 @@ def parse_sync_names(setting: str) -> tuple[str, ...]:
     """Return the names in synchronous_standby_names: `FIRST n ("a", "b")` as quorate writes it, or a user's plain list."""
     inside = setting.partition("(")[2].rpartition(")")[0] if "(" in setting else setting
     return tuple(part.strip().strip('"') for part in inside.split(",") if part.strip())
+
+
+# ------------------------------------------------------------------ disk space
+#
+# Detect low disk space on the file systems that a service writes to. A full disk stops the service, so another member should lead.
+
+MIN_FREE_BYTES = 32 * 2**20
+"""Two WAL segments of the default size. Postgres panics when it cannot create a new one."""
+BLOCK_BYTES = 8192
+"""The size of a page, by which a table grows."""
+RECOVERY_FACTOR = 2
+"""A shortage ends only when this multiple of the minimum is free, so that the lease does not flap at the threshold."""
+
+
+class DiskSpace:
+    """Monitors the directories of one service. It remembers a shortage, to apply hysteresis."""
+
+    def __init__(self, directories: Iterable[Path]) -> None:
+        self._directories = tuple(directories)
+        self._was_full = False
+
+    def shortage(self) -> str:
+        """Describe the first directory that is low on space, or return "". This takes microseconds, and skips unreadable directories."""
+        limit = MIN_FREE_BYTES * (RECOVERY_FACTOR if self._was_full else 1)
+        low = next(((path, free) for path, free in self._free_space() if free < limit), None)
+        self._was_full = low is not None
+        if low is None:
+            return ""
+        path, free = low
+        return f"the file system of {path} is {'full' if free < BLOCK_BYTES else 'nearly full'} ({size_text(free)} free)"
+
+    def exhausted(self) -> str:
+        """Describe the first directory that is so full that writes already fail, or return ""."""
+        return next((f"the file system of {path} is full" for path, free in self._free_space() if free < BLOCK_BYTES), "")
+
+    def _free_space(self) -> Iterator[tuple[Path, int]]:
+        for directory in self._directories:
+            try:
+                stats = os.statvfs(directory)
+            except OSError:
+                continue
+            yield directory, stats.f_bavail * stats.f_frsize
+
+
+# ------------------------------------------------------------------ pending restore
+#
+# Recognises a point-in-time restore that an operator has prepared or started in a member's data directory. Postgres leaves recovery_target
+# settings behind after a restore, and sometimes recovery.signal too. Such leftovers must not keep a member down, so a restore counts as
+# pending only if quorate has not run this data yet.
+
+
+class PendingRestore:
+    """Watches one instance. Without recovery.signal a call costs one stat()."""
+
+    def __init__(self, instance: PostgresInstance) -> None:
+        self._instance = instance
+        self._target: tuple[tuple[int, ...], str] | None = None
+        """The recovery target, and the modification times of the files that it was read from."""
+
+    async def describe(self, postmaster: Callable[[], int | None]) -> str:
+        """Describe the pending restore and what to do about it, or return "" if there is none."""
+        if not (self._instance.data_dir / RECOVERY_SIGNAL).exists() or not self._is_manual_restore(postmaster()):
+            return ""
+        target = await self._read_target()
+        return target and (
+            f"a point-in-time restore is not finished ({target}). To finish it, start Postgres while the group is paused, stop it once it"
+            f" has reached the target, and run `quorate recover` with --restored. To abandon it, delete {RECOVERY_SIGNAL}"
+        )
+
+    def _is_manual_restore(self, postmaster: int | None) -> bool:
+        if postmaster is not None:
+            return was_started_with(postmaster, "PGAPPNAME", stream_name(self._instance.node)) is False
+        return (self._instance.data_dir / "backup_label").exists() or not is_sealed(self._instance.data_dir)
+
+    async def _read_target(self) -> str:
+        data_dir = self._instance.data_dir
+        files = (data_dir / RECOVERY_SIGNAL, data_dir / AUTO_CONF, self._instance.config_file or data_dir / "postgresql.conf")
+        with contextlib.suppress(ActionError, FileNotFoundError):  # the restore is still copying files, or the server cannot start anyway
+            times = tuple(file.stat().st_mtime_ns for file in files if file.exists())
+            if self._target is None or self._target[0] != times:
+                self._target = times, await configured_target(self._instance)
+            return self._target[1]
+        return ""
+
+
+# ------------------------------------------------------------------ refused writes
+#
+# Detect why a client's write would fail or hang on a responsive primary. This is only reported; it never causes a failover.
+
+BLOCKED_S = 3.0
+"""A commit that has waited this long for a synchronous standby counts as blocked."""
+READ_ONLY = "default_transaction_read_only is on, so writes fail"
+WRAPAROUND = "Postgres has stopped assigning transaction IDs to prevent wraparound, so writes fail"
+
+Refusal = tuple[str, str]
+"""A RefusalCause and its message; both are empty if writes succeed."""
+NO_REFUSAL: Refusal = ("", "")
+
+
+@dataclass(frozen=True, slots=True)
+class _WaitingCommit:
+    """One waiting commit, when it was first seen, and how far the primary had flushed by then."""
+
+    commit: str
+    since: Instant
+    lsn: int
+
+
+class WriteRefusalDetector:
+    """Tracks one server from poll to poll, to detect why its writes fail or hang."""
+
+    def __init__(self) -> None:
+        self._wait: _WaitingCommit | None = None
+        self.transaction_age = 0
+        """The age of the oldest unfrozen transaction ID. The adapter reads it less often than the other facts."""
+
+    def observe(self, facts: PostgresFacts, streams: Streams, now: Instant) -> Refusal:
+        """Record the facts of one poll, and return why writes are refused, or NO_REFUSAL."""
+        if facts.waiting_commit is None:
+            self._wait = None
+        elif self._wait is None or self._wait.commit != facts.waiting_commit:
+            self._wait = _WaitingCommit(facts.waiting_commit, now, facts.lsn)
+        if facts.in_recovery:
+            return NO_REFUSAL
+        if facts.is_read_only_for_all:
+            return RefusalCause.READ_ONLY.value, READ_ONLY
+        if self.transaction_age >= _stop_age(facts.server_version):
+            return RefusalCause.WRAPAROUND.value, WRAPAROUND
+        if self._wait is None or observer_elapsed_s(self._wait.since, now) < BLOCKED_S:
+            return NO_REFUSAL
+        awaited = [replica for replica in facts.replicas if replica.sync_state in ("sync", "quorum")]
+        names = ", ".join(sorted({streams.member_of(replica.application_name) for replica in awaited})) or "a synchronous standby"
+        if awaited and all((replica.flushed_lsn or 0) >= self._wait.lsn for replica in awaited):
+            return RefusalCause.STANDBY_REPLAY.value, f"commits are waiting for {names} to replay them (synchronous_commit = remote_apply)"
+        return RefusalCause.STANDBY_FLUSH.value, f"commits are waiting for {names} to confirm them"
+
+
+def _stop_age(server_version: int) -> int:
+    """Return the age at which Postgres stops assigning transaction IDs."""
+    return 2**31 - 1 - (3_000_000 if server_version >= 140000 else 1_000_000)

@@ -20,7 +20,7 @@ from agent.configuration.check_kinds import build_check
 from agent.configuration.loader import parse
 from agent.notifications.transports import build_transport
 from agent.remediation.alertmanagers import fetch_open_alerts
-from agent.remediation.steps import execute_step
+from agent.remediation.remediator import execute_step
 from agent.routing.endpoint_builder import build_endpoints
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.tls import server_context

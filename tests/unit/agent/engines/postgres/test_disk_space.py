@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.engines.postgres.disk_space import MIN_FREE_BYTES, DiskSpace
+from agent.engines.postgres.reader import MIN_FREE_BYTES, DiskSpace
 
 
 def test_shortage_is_reported_until_twice_the_minimum_is_free(monkeypatch: pytest.MonkeyPatch) -> None:

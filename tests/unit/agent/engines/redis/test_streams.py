@@ -1,4 +1,4 @@
-from agent.engines.redis.streams import members_at, unexpected_replicas
+from agent.engines.redis.reader import members_at, unexpected_replicas
 
 
 async def test_replica_address_is_matched_to_a_member_configured_by_name_or_address() -> None:

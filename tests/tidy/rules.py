@@ -153,7 +153,7 @@ def no_packed_assignments(module: Module) -> Iterator[str]:
         if isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Tuple) and isinstance(node.value, ast.Tuple):
             targets = sorted(map(ast.unparse, node.targets[0].elts))
             if targets != sorted(map(ast.unparse, node.value.elts)):
-                yield f"{module.at(node)}: write one assignment on each line"
+                yield f"{module.location(node)}: write one assignment on each line"
 
 
 EVERYWHERE: tuple[Rule, ...] = (no_packed_assignments, short_functions, module_docstring, no_swallowed_errors, no_direct_chown)

@@ -6,6 +6,7 @@ the simulator. Only the wiring imports the outermost modules (EDGES), and no mod
 
 from __future__ import annotations
 
+import graphlib
 import re
 import sys
 import tomllib
@@ -281,3 +282,10 @@ def test_no_upward_import_exception_is_stale() -> None:
         for name in names
         if not any(is_within(n, name) for n in upward.get(path, ()))
     ] == []
+
+
+def test_product_has_no_import_cycle():
+    """Late imports and those for types count too. The simulator is exempt: its parts name the types of their owners, Host and World."""
+    modules = [module for module in code.modules(*code.PRODUCT) if not module.path.startswith("agent/simulation/")]
+    graph = {module.name: {name for _, name in code.imports(module)} - {module.name} for module in modules}
+    assert set(graph) <= set(graphlib.TopologicalSorter(graph).static_order())

@@ -27,14 +27,14 @@ MESSAGE_FIELDS = frozenset({"cause", "evidence", "sentence"})
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One difference between two decisions: its path, the recorded value and the replayed value."""
+    """One difference between two decisions: its path (`place`), the recorded value and the replayed value."""
 
-    path: str
+    place: str
     recorded: str
     replayed: str
 
     def __str__(self) -> str:
-        return f"{self.path}: recorded {self.recorded}, now {self.replayed}"
+        return f"{self.place}: recorded {self.recorded}, now {self.replayed}"
 
 
 @dataclass(frozen=True, slots=True)

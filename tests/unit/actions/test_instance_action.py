@@ -34,7 +34,7 @@ class ExampleAction(InstanceAction[int]):
 
 async def test_timeout_covers_the_whole_action_and_includes_a_known_reason() -> None:
     action = ExampleAction()
-    with pytest.raises(ActionTimeout, match=r"^example timed out after 0.1 s$"):
+    with pytest.raises(ActionTimeout, match=r"^example_action timed out after 0.1 s$"):
         await action.apply(GUARD)
     action.reason = "replay is blocked"
     with pytest.raises(ActionTimeout, match=r"0\.1 s: replay is blocked"):
@@ -44,7 +44,7 @@ async def test_timeout_covers_the_whole_action_and_includes_a_known_reason() -> 
 @pytest.mark.parametrize(
     ("error", "sentence"),
     [
-        (PermissionError(1, "Operation not permitted", "/data/x"), "example failed: Operation not permitted (/data/x)"),
+        (PermissionError(1, "Operation not permitted", "/data/x"), "example_action failed: Operation not permitted (/data/x)"),
         (ActionError("as it is"), "as it is"),
     ],
 )

@@ -215,7 +215,7 @@ class DeadlineMachine(RuleBasedStateMachine):
     def run_iteration(self) -> None:
         self.state = rules.expire(self.state, self.now)
 
-    @rule(epoch=st.integers(1, 4), boot=st.integers(-2, 8), raw=st.integers(-2, 8), proven=st.booleans())
+    @rule(epoch=st.integers(1, 4), boot=st.integers(-2, 8), raw=st.integers(-2, 8), proven_not_writable=st.booleans())
     def arm(self, epoch: int, boot: int, raw: int, *, proven_not_writable: bool) -> None:
         new = Deadline(epoch, Moment(self.now.boot_ns + boot * NANOSECONDS, self.now.raw_ns + raw * NANOSECONDS), "x")
         before = self.state
@@ -239,7 +239,7 @@ class DeadlineMachine(RuleBasedStateMachine):
             assert self.expired_at is None, "a pause revived a passed deadline"
             self.state = result
 
-    @rule(proven=st.booleans())
+    @rule(proven_not_writable=st.booleans())
     def release(self, *, proven_not_writable: bool) -> None:
         result = rules.disarm(self.state, self.now, proven_not_writable=proven_not_writable)
         if isinstance(result, GroupState):

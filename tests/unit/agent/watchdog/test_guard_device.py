@@ -14,7 +14,7 @@ def test_keepalives_are_sent_only_while_a_reset_would_still_precede_the_lease_en
     now = host.read_clocks()
     store = FakeStore()
     for module in (host, guard):
-        monkeypatch.setattr(module, "moment", lambda: now)
+        monkeypatch.setattr(module, "read_clocks", lambda: now)
     enforcer = Guard(store.lines.append, store)
     assert objection_after(enforcer, TWO_SECONDS_NS, 0) == ""
     enforcer.register(registration(tmp_path))

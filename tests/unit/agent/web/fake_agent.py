@@ -90,7 +90,7 @@ class FakeAgent:
     def readiness(self) -> tuple[bool, str]:
         return self.ready
 
-    def serves(self, group: str) -> UsableRoles | None:
+    def usable_roles(self, group: str) -> UsableRoles | None:
         return None if self.document.group(group) is None else self.serves_as
 
     def explain(self, group: str) -> Explanation | None:

@@ -12,7 +12,7 @@ from tests.unit.agent.web.fake_agent import FakeAgent, serving
 
 
 async def test_client_with_few_connections_is_served_while_another_exhausts_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name, number in (("OPEN_TO_ALL", 4), ("KEPT_FOR_FEW", 2), ("FEW", 1)):
+    for name, number in (("MAX_SHARED_CONNECTIONS", 4), ("RESERVED_CONNECTIONS", 2), ("RESERVE_PER_ADDRESS", 1)):
         monkeypatch.setattr(connections, name, number)
 
     async def connect_from(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -29,7 +29,7 @@ def record() -> DecisionRecord:
 
 
 def differences_of(record: DecisionRecord) -> list[tuple[str, str, str]]:
-    return [(difference.path, difference.recorded, difference.replayed) for difference in replay(record).differences]
+    return [(difference.place, difference.recorded, difference.replayed) for difference in replay(record).differences]
 
 
 def test_replay_reproduces_the_recorded_decision(record: DecisionRecord) -> None:

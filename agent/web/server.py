@@ -91,16 +91,7 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
         ("GET", "/api/v1/traffic/{name}", AccessLevel.READ, partial(traffic.read, source)),
         ("POST", "/api/v1/traffic/{name}", AccessLevel.WRITE, partial(traffic.set_weights, source)),
         ("POST", "/api/v1/traffic/{name}/release", AccessLevel.WRITE, partial(traffic.release, source)),
-        (
-            "POST",
-            "/api/v1/alerts",
-            AccessLevel.ALERT,
-            partial(alerts.alerts, sources.remediations, asyncio.Semaphore(alerts.MAX_CONCURRENT_WEBHOOKS)),
-        ),
-        ("GET", "/api/v1/remediations", AccessLevel.READ, partial(alerts.runs, sources.remediations)),
-        ("POST", "/api/v1/remediations/{identity}/approve", AccessLevel.WRITE, partial(alerts.approve, sources.remediations)),
-        ("POST", "/api/v1/remediations/pause", AccessLevel.WRITE, partial(alerts.pause, sources.remediations, is_on=True)),
-        ("POST", "/api/v1/remediations/resume", AccessLevel.WRITE, partial(alerts.pause, sources.remediations, is_on=False)),
+        *_remediation_routes(sources),
         ("POST", "/api/v1/sentinel-event", AccessLevel.READ, handlers.sentinel_event),
         ("POST", "/api/v1/peers/{group}/promise", AccessLevel.PEER, peers.promise),
         ("GET", "/", AccessLevel.READ, page.asset),
@@ -124,6 +115,18 @@ def _job_routes(sources: Sources) -> tuple[Route, ...]:
         ("GET", "/api/v1/jobs/{identity}/file", AccessLevel.WRITE, partial(jobs.download, sources)),
         ("POST", "/api/v1/jobs/{identity}/abort", AccessLevel.WRITE, partial(jobs.abort, sources)),
         ("POST", "/api/v1/jobs/{identity}/confirm", AccessLevel.WRITE, partial(jobs.confirm, sources)),
+    )
+
+
+def _remediation_routes(sources: Sources) -> tuple[Route, ...]:
+    remediations = sources.remediations
+    webhook_slots = asyncio.Semaphore(alerts.MAX_CONCURRENT_WEBHOOKS)
+    return (
+        ("POST", "/api/v1/alerts", AccessLevel.ALERT, partial(alerts.alerts, remediations, webhook_slots)),
+        ("GET", "/api/v1/remediations", AccessLevel.READ, partial(alerts.runs, remediations)),
+        ("POST", "/api/v1/remediations/{identity}/approve", AccessLevel.WRITE, partial(alerts.approve, remediations)),
+        ("POST", "/api/v1/remediations/pause", AccessLevel.WRITE, partial(alerts.pause, remediations, is_on=True)),
+        ("POST", "/api/v1/remediations/resume", AccessLevel.WRITE, partial(alerts.pause, remediations, is_on=False)),
     )
 
 

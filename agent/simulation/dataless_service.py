@@ -110,7 +110,7 @@ class EverywhereService(DatalessService):
         self.state = ServiceState.PRIMARY
         self.promoting = None
         self.promoted_in_boot = self.host.boot_number
-        return "the address may come here"
+        return "this node may take the VIP"
 
     def clear_leader_marker(self) -> None:
         """Remove the leader's marker. The service keeps running."""
@@ -161,7 +161,7 @@ class LeaderOnlyAdapter(SimulatedService):
         """Do nothing, because there is no replication."""
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
-        raise ActionError("a service without data has nothing to bring back")
+        raise ActionError("a service without data cannot be rebuilt")
 
     async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
         guard.permit()

@@ -57,7 +57,7 @@ class SimulatedStateStorage:
             await asyncio.sleep(self._agent.world.rng.uniform(low, high))
         if self._disk.is_full:
             if durable:
-                raise StorageError("the state folder's disk is full")
+                raise StorageError("the state directory's disk is full")
             return False
         if durable:
             is_late = self._disk.late_writes > 0
@@ -66,7 +66,7 @@ class SimulatedStateStorage:
                 await asyncio.sleep(SAVE_TIMEOUT_S)
             self._disk.state = replace(state, writer=self.writer)
             if is_late:
-                raise WriteOutcomeUnknown("the state folder's disk hangs")
+                raise WriteOutcomeUnknown("the state directory's disk hangs")
         else:
             self._disk.high_water = state.highest
         return True

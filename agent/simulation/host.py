@@ -135,7 +135,7 @@ class Host:
         if self.agent is None and self.is_up and not self.agent_stays_dead:
             self.agent_starts += 1
             self.agent = AgentProcess(self, self.agent_starts)
-            self.world.log_event(self.name, "agent.started", f"life {self.agent_starts}")
+            self.world.log_event(self.name, "agent.started", f"start {self.agent_starts}")
             self.agent.start()
 
     def kill_agent(self, restart_s: float | None = RESTART_S) -> None:

@@ -196,7 +196,7 @@ class Invariants:
         """
         self.losses.on_overwrite(host, source.database)
         if source_restarted_empty and host.name not in self.losses.may_discard:
-            self.fail("no-acknowledged-loss", f"{host.name} threw its data away for that of {source.name}, which came back empty")
+            self.fail("no-acknowledged-loss", f"{host.name} replaced its data with that of {source.name}, which came back empty")
 
     def has_complete_candidate(self) -> bool:
         """Return whether a member that the lease makes eligible still has the recorded position, and every acknowledged write."""
@@ -336,7 +336,7 @@ class Invariants:
             self.fail(
                 "quorate-action",
                 (
-                    f"{record.holder} took epoch {record.epoch} over with {down_votes} votes of the living; "
+                    f"{record.holder} took epoch {record.epoch} over with {down_votes} votes of running nodes; "
                     f"{previous.votes_needed} were needed"
                 ),
             )
@@ -346,7 +346,7 @@ class Invariants:
     def on_vip_assigned(self, host: Host) -> None:
         for other in self._world.hosts.values():
             if other is not host and other.vip.is_assigned and self._world.network.are_linked(host.name, other.name) and other.is_running:
-                self.fail("single-vip", f"{host.name} raised the address while {other.name}, which it reaches, answers for it")
+                self.fail("single-vip", f"{host.name} assigned the VIP while {other.name}, which it reaches, answers for it")
 
     def check_vip_expiry(self) -> None:
         """Check that no VIP outlives its lease by more than the rounding.
@@ -366,7 +366,7 @@ class Invariants:
             elif host.vip_overdue_since_s is None:
                 host.vip_overdue_since_s = self._world.now_s
             elif self._world.now_s - host.vip_overdue_since_s > VIP_SLACK_S:
-                self.fail("single-vip", f"{host.name} answers for the address {VIP_SLACK_S} s after its lease ended")
+                self.fail("single-vip", f"{host.name} answers for the VIP {VIP_SLACK_S} s after its lease ended")
 
 
 def _epoch_of(requester: AgentProcess) -> int:

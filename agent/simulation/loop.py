@@ -82,7 +82,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                     self.call_exception_handler({"message": f"Exception in callback {handle!r}", "exception": error})
                 callbacks_run += 1
                 if callbacks_run > MAX_CALLBACKS_PER_INSTANT:
-                    raise Livelock(f"an agent does not come to rest: {handle!r}")
+                    raise Livelock(f"an agent never becomes idle: {handle!r}")
         finally:
             self.is_dispatching = False
             asyncio._set_running_loop(None)  # noqa: SLF001 - asyncio's own loops do the same

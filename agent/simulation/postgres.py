@@ -310,7 +310,7 @@ class Replication:
             source.senders[name] = WalSender(self._sender_count, str(self._world.now_s), database.lsn, self._world.now_s)
         database.receiving = True
         if not database.is_prefix_of(source):
-            self._world.invariants.fail("one-history", f"{name} receives from {source_name}, whose history is another one")
+            self._world.invariants.fail("one-history", f"{name} receives from {source_name}, whose history has diverged")
         if self._world.rng.random() < self._world.plan.stream_share and not database.is_full:
             database.receive_from(source)
         sender = source.senders.get(name)

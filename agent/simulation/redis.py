@@ -329,7 +329,7 @@ class SimulatedRedisAdapter(SimulatedService):
     async def _run_promotion(self, database: Database, timeline: int, guard: Guard) -> None:
         """Promote the server, which must have no upstream. The new role is recorded for the watchdog first."""
         if database.upstream is not None:
-            raise ActionError("it still receives: it is not promoted")
+            raise ActionError("it is still replicating, so it was not promoted")
         self._record_role(ServiceState.PRIMARY)
         self._is_promoting = True
         try:

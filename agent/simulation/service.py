@@ -170,7 +170,7 @@ class SimulatedService:
         await guard.step("stop_receiving")
         await self._sleep_between(0.01, 0.08)
         if self._require_running() is not database or database.state is not ServiceState.STANDBY:
-            raise ActionError("it is no standby")
+            raise ActionError("the server is not a standby")
         database.upstream = None
         database.receiving = False
         return database.position
@@ -180,7 +180,7 @@ class SimulatedService:
         await guard.step("follow")
         await self._sleep_between(0.02, 0.15)
         if self._require_running().state is not ServiceState.STANDBY:
-            raise ActionError("it is no standby")
+            raise ActionError("the server is not a standby")
         self._maybe_fail("to follow")
         database.upstream = leader
         database.receiving = False
@@ -258,7 +258,7 @@ class SimulatedService:
             await guard.step("promote")
             guard.permit()
             if self._require_running().generation != generation:
-                raise ActionError("it is not the one that was armed any more")
+                raise ActionError("the server has restarted since the watchdog was armed")
             self._maybe_fail("the promotion")
             if database.is_full:
                 raise ActionError("the promotion failed: no space left on device")
@@ -289,7 +289,7 @@ class SimulatedService:
         try:
             guard.permit()
         except BaseException:
-            self._host.kill_service("its promotion lost its permission")
+            self._host.kill_service("the promotion was no longer permitted")
             raise
 
     async def seal(self, guard: Guard) -> None:

@@ -38,7 +38,7 @@ def shrink(
 ) -> ShrinkResult:
     """Shrink `plan`, whose `result` must be a violation. `runner` executes one run. Call it inside `quiet`."""
     if result.violation is None:
-        raise ValueError("nothing is broken in it")
+        raise ValueError("the plan violates no invariant")
     if runner is None:  # a violation during the faults does not need the healing phase, which takes longest
         runner = functools.partial(run.run, heals=result.at_s > WARM_UP_S + plan.faults_s)
     search = _Search(plan, result, runner, tries, time.monotonic() + timeout_s)

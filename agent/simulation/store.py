@@ -68,15 +68,15 @@ class Store:
         holder = None if entry is None else entry.session
         match op.verb:
             case Verb.CHECK_INDEX if entry is None or index != op.index:
-                return "its index is another one"
+                return "the index does not match"
             case Verb.DELETE_CAS if entry is not None and index != op.index:
-                return "its index is another one"
+                return "the index does not match"
             case Verb.CHECK_NOT_EXISTS if entry is not None:
                 return "it exists"
             case Verb.CHECK_SESSION if entry is None or holder != op.session:
                 return "it is not locked by this session"
             case Verb.CAS if index != op.index:
-                return "its index is another one"
+                return "the index does not match"
             case Verb.LOCK if op.session not in self.sessions:
                 return "the session is dead"
             case Verb.LOCK if holder not in (None, op.session):

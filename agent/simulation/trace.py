@@ -204,7 +204,7 @@ def _describe_fences(host: Host) -> Iterator[str]:
             f"{_describe_deadline(Instant(*state.deadline.at), host)}{' SUSPENDED' * state.suspended}"
         )
     if host.world.plan.has_kernel_layer:
-        yield f"door {host.port.read().state.value}"
+        yield f"port {host.port.read().state.value}"
     if host.vip.is_assigned:
         yield "has the VIP"
 

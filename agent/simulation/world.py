@@ -148,7 +148,7 @@ class World:
                 self.invariants.raise_if_violated()
             self._event_count += 1
             if self._event_count > MAX_EVENTS:
-                raise InvariantViolation("progress-after-heal", "the world does not come to rest", self.now_s)
+                raise InvariantViolation("progress-after-heal", "the simulation never becomes idle", self.now_s)
             if is_done is not None and self._has_stepped and is_done():
                 return
             self._has_stepped = False
@@ -196,7 +196,7 @@ class World:
             if not self.is_healthy() and (self.needs_operator or self._check_needs_operator()):
                 self._wait_until_healthy(tuple(OrderKind))
             if not self.is_healthy():
-                sentence = f"no primary that all follow {self.now_s - healed_at_s:.0f} s after all healed: {self.summary()}"
+                sentence = f"no primary with all members following {self.now_s - healed_at_s:.0f} s after the last fault: {self.summary()}"
                 self.invariants.fail("progress-after-heal", sentence)
             healed_s = self.now_s - healed_at_s
             leader = self.primary()

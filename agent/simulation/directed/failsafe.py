@@ -45,7 +45,7 @@ def failsafe_leader_cannot_reach_standby(scenario: Scenario) -> Script:
     """
     yield from _partition_leader_with_witness(scenario)
     holder, _, _ = scenario.hosts_by_role()
-    yield from scenario.expect_other_primary(holder, "commits wait for a standby that is well and may not lead", within_s=40.0)
+    yield from scenario.expect_other_primary(holder, "commits wait for a healthy standby that is not eligible", within_s=40.0)
 
 
 @directed(

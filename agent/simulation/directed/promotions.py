@@ -181,7 +181,7 @@ def two_members_cannot_promote(scenario: Scenario) -> Script:
 
     def fail_promotion(host: Host) -> None:
         if host is not third:
-            raise ActionError("the schedule has it that this one cannot promote")
+            raise ActionError("the schedule makes this member's promotion fail")
 
     scenario.at_step("PromoteService", "promote", fail_promotion)
     holder.kill_service("it crashed")

@@ -41,7 +41,7 @@ def leader_dies_before_pausing(scenario: Scenario) -> Script:
     holder, _, _ = scenario.hosts_by_role()
     scenario.submit_request(IntentKind.PAUSE)
     holder.power_off()
-    yield from scenario.expect_primary("a pause that was asked of the last leader keeps the next one from leading")
+    yield from scenario.expect_primary("a pause that was requested of the last leader blocks the next one")
 
 
 @directed("pause-on-a-full-disk", family="late", plan=default_plan(60.0, failsafe=False))
@@ -96,7 +96,7 @@ def failovers_while_witness_is_added(scenario: Scenario) -> Script:
     yield from scenario.wait_until(scenario.world.is_healthy, 20.0)
     yield 5.0
     candidate.power_off()
-    yield from scenario.expect_primary("a file is on its way, and none of those that have the old one may lead")
+    yield from scenario.expect_primary("during a configuration change, no member with the old file is eligible")
 
 
 @directed("shorter-ttl", family="late", plan=default_plan(60.0, terms=Terms(30.0, 0.5), renew_s=10.0))

@@ -166,7 +166,7 @@ class Scenario:
 
     def inject_fault(self, kind: str, host: Host, length_s: float = 0.0) -> None:
         """Inject one fault of this kind now."""
-        self.world.log_event(host.name, f"FAULT {kind}", "as the schedule has it")
+        self.world.log_event(host.name, f"FAULT {kind}", "as scheduled")
         INJECTORS[kind](self.world, host, FaultEvent(self.world.now_s, kind, host.name, length_s, self.rng.random()))
 
     def submit_request(self, kind: IntentKind, node: str | None = None) -> None:

@@ -32,7 +32,7 @@ def patch_everywhere(old: object, new: object) -> Iterator[None]:
         if value is old
     ]
     if not references:
-        raise ValueError(f"{old!r} is in no module of ours")
+        raise ValueError(f"{old!r} was not found in any of quorate's modules")
     for module, name in references:
         setattr(module, name, new)
     try:

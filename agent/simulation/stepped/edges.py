@@ -273,7 +273,7 @@ class SteppedService:
         guard.permit()
         host = self._host
         if host.database.state is not ServiceState.STANDBY:
-            raise ActionError("it is no standby")
+            raise ActionError("the server is not a standby")
         timeline = max([host.database.timeline, *(promotion.timeline for promotion in promotions)]) + 1
         host.database = host.database._replace(promoting=timeline)
         host.promotion = host.loop.create_future()

@@ -229,7 +229,7 @@ class SteppedGroup:
         """Return the step in which the sender times out. A write may still be executed later."""
         orphaned_write = () if message.kind != "write" else (message._replace(is_orphan=True, age=0, is_held=False),)
         after = self._replace_message(state, number, *orphaned_write)
-        label = "waits no longer"
+        label = "stops waiting"
         if message.kind == "look" or message.number not in self.facts(state, message.host).awaited_ids:
             return Step(label, message.host, message.kind, after)
         kind = "ask" if message.kind == "await" else message.kind
@@ -281,7 +281,7 @@ class SteppedGroup:
         if not self._can_receive(state, message.host) or not self._are_linked(state, source, message.host):
             return None
         remaining_state = self._replace_message(state, number)
-        label = "hears what a voter says"
+        label = "receives a voter's response"
         if message.number not in self.facts(state, message.host).awaited_ids:
             return Step(label, message.host, "said", remaining_state, not message.is_held)
         awaiting = next(
@@ -402,7 +402,7 @@ class SteppedGroup:
         if "stale" in kinds and facts.is_up and fault_state.frozen_host != host and not facts.has_read and self._reaches_store(state, host):
             delayed_read = Message("look", host, 0, (facts.min_index, facts.read_index, state.store), is_held=True)
             if not self._has_delayed_read(state, host):
-                yield Step("FAULT a reading of it is held", host, "", self._replace_message(state, None, delayed_read), is_urgent=False)
+                yield Step("FAULT one of its reads is delayed", host, "", self._replace_message(state, None, delayed_read), is_urgent=False)
 
     def _crash_agent(self, state: State, host: int) -> State:
         """Return the state after the host's agent dies. Its requests may still be executed, and the replies to it are dropped."""

@@ -134,7 +134,7 @@ class Search:
             for step in self._group.steps(source):
                 if step.state == target:
                     return step
-        raise AssertionError("a state was reached once and is not reached again")
+        raise AssertionError("a state could not be reproduced")
 
     def describe_schedule(self, last: int) -> Iterator[str]:
         """Yield the steps that lead to a state, as lines of text."""

@@ -45,9 +45,9 @@ def _local_steps(facts: HostFacts) -> Iterator[tuple[str, Event, bool, bool]]:
     if facts.has_watchdog_request:
         yield "its watchdog answers", ("watchdog",), True, True
     if facts.needs_refresh:
-        yield "hears of its service", ("refresh",), True, True
+        yield "observes its service", ("refresh",), True, True
     if facts.has_pending_commands:
-        yield "a turn", ("turn",), True, True
+        yield "runs its loop", ("turn",), True, True
 
 
 class HostStateTable:

@@ -57,8 +57,11 @@ def write_if_changed(path: Path, text: str, mode: int) -> str:
 
 
 def _unused_backup_path(path: Path) -> Path:
-    candidates = (path.with_name(f"{path.name}.{number}") for number in range(1, MAX_BACKUPS))
-    return next(candidate for candidate in candidates if not candidate.exists())
+    for number in range(1, MAX_BACKUPS):
+        candidate = path.with_name(f"{path.name}.{number}")
+        if not candidate.exists():
+            return candidate
+    raise FileWriteError(f"cannot write {path}: it already has {MAX_BACKUPS - 1} backup copies; delete some of {path.name}.*")
 
 
 def set_owner(uid: int | None, paths: Iterable[Path]) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.setup.atomic_files import FileWriteError, write_atomically
+from agent.setup.atomic_files import MAX_BACKUPS, FileWriteError, write_atomically
 
 
 def test_previous_file_is_backed_up_and_its_mode_is_kept(tmp_path: Path) -> None:
@@ -25,3 +25,13 @@ def test_failed_write_raises_and_leaves_no_file(tmp_path: Path) -> None:
     with pytest.raises(FileWriteError, match="cannot write"):
         write_atomically(tmp_path / "file" / "a", "x")
     assert [*tmp_path.iterdir()] == [tmp_path / "file"]
+
+
+def test_a_file_with_too_many_backup_copies_is_left_unchanged(tmp_path: Path) -> None:
+    file = tmp_path / "quorate.yaml"
+    file.write_text("old")
+    for number in range(1, MAX_BACKUPS):
+        file.with_name(f"{file.name}.{number}").touch()
+    with pytest.raises(FileWriteError):
+        write_atomically(file, "new")
+    assert file.read_text() == "old"

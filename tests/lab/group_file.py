@@ -31,8 +31,8 @@ def configuration(
 ) -> ConfigTree:
     """Return the configuration for the host `local_host`. Hosts differ only in that each lists its own Consul server first.
 
-    `paths` has the directories "state" and "secrets". `engine_config` is the engine's part, and `other_configs` the same for each of
-    `other_groups`. `dns` configures the DNS record that points to the leader.
+    `paths` has the directories "state", "secrets" and "backups". `engine_config` is the engine's part, and `other_configs` the same for
+    each of `other_groups`. `dns` configures the DNS record that points to the leader.
     """
 
     def urls_of(cluster: Collection[str]) -> list[JsonValue]:
@@ -50,6 +50,8 @@ def configuration(
     overrides = {
         key: value for key, value in scenario.group.items() if key != "vip" and not (key == ROUTING_KEY and isinstance(value, dict))
     }
+    if scenario.backups:
+        overrides = merged({"backups": {"pgbackrest": {"config": str(paths["backups"] / "{node}.conf")}}}, overrides)
     groups: ConfigTree = {
         GROUP: merged(_group(scenario, scenario.engine, engine_config, _routing(scenario, str(urls_of([local_host])[0]), dns)), overrides)
     }

@@ -47,6 +47,8 @@ from tests.lab.scenario import GROUP, InvalidScenario, Scenario
 from tests.lab.servers.consul.consul import ServerPlan
 from tests.lab.steps import CLIENT, SHOWN_CHARACTERS, Disk, Role, Selector, names_of
 from tests.polling import WAIT_LIMIT_S
+from tests.servers import pgbackrest
+from tests.servers.postgres import chown_to_os_user
 
 FIRST_NUMBER = 11
 CLIENT_NUMBER = 200
@@ -61,6 +63,7 @@ The data disk holds Postgres, the WAL of dozens of failovers and a base backup. 
 MIN_INITIAL_ROWS = 10
 SCRIPT_TIMEOUT_S = 60.0
 SHELL_FUNCTIONS = Path(__file__).with_name("operator.sh")
+BACKUPS_DIRECTORY = "pgbackrest"
 NOTIFICATIONS = "notifications.log"
 MAX_OUTPUT_CHARACTERS = 2000
 MEMORY_BYTES = 3 << 30
@@ -104,6 +107,8 @@ class Lab:
         self._untimed = untimed
         if scenario.small_disks or in_memory:
             disks.unshare_mounts()
+        if scenario.backups:
+            pgbackrest.program()  # the hosts inherit PATH when they boot
         self.network = Network(self._on_unit_event)
         self.directory = self.network.directory
         if in_memory:
@@ -155,9 +160,24 @@ class Lab:
     def _prepare_services(self) -> None:
         for host in self.hosts.values():
             host.prepare(self.scenario.settings)
+        if self.scenario.backups:
+            self._prepare_backups()
         for group in self.other_groups:
             for member in group.members:
                 member.prepare(group.spec.settings)
+
+    def _prepare_backups(self) -> None:
+        """Write each member's pgbackrest.conf, and make its server archive WAL."""
+        directory = self.directory / BACKUPS_DIRECTORY
+        directory.mkdir()
+        chown_to_os_user(directory)
+        repositories = pgbackrest.Repositories(directory=directory)
+        for host in self.members():
+            server = host.server
+            assert server is not None
+            config = repositories.write_config(host.name, server.data_dir, server.socket_dir, server.port)
+            with server.config_file.open("a", encoding="utf-8") as file:
+                file.writelines(f"{name} = '{value}'\n" for name, value in repositories.settings(config).items())
 
     def _wait_for_the_group(self) -> None:
         self.progress("the group")
@@ -244,7 +264,7 @@ class Lab:
         other_keys = {group.name: group.engine.config(group.members, secrets) for group in self.other_groups}
         channels = self._start_pager() if self.scenario.expect.notified_after_s_max is not None else {}
         for name, host in self.hosts.items():
-            paths = {"state": host.state_dir, "secrets": secrets}
+            paths = {"state": host.state_dir, "secrets": secrets, "backups": self.directory / BACKUPS_DIRECTORY}
             tree = configuration(self.scenario, addresses, name, paths, keys, self.endpoints.dns, other_configs=other_keys) | channels
             host.config_file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
         self._check_configuration(next(iter(self.hosts.values())).config_file)

@@ -112,3 +112,37 @@ address() { python -c 'import sys, dns.resolver as r; print(*r.resolve_at("192.0
 
 # timed COMMAND...: run it, and print how long it took.
 timed() { TIMEFORMAT="$*: %R s"; time "$@" < /dev/null; }
+
+# start_with_release COMMIT: in `before`, make every host run that release. `released COMMAND...` then runs its command line.
+start_with_release() {
+    mkdir "$LAB/released"
+    git -C "$PYTHONPATH" archive "$1" agent checks actions | tar -x -C "$LAB/released"
+    python -m compileall -qq "$LAB/released"
+    local file
+    for file in "$LAB"/*/quorate.yaml; do ln -s "$LAB/released" "${file%/*}/installed"; done
+}
+released() { (cd / && PYTHONPATH=$LAB/released "$@"); }
+
+# runs_version this|released: whether this host's agent is that version. No release reports `is_reachable` for a member.
+runs_version() {
+    local document version=released
+    document=$(curl -sf "http://192.0.2.1${QUORATE_NODE#h}:8480/api/v1/groups/main" -H "Authorization: Bearer $(< "$QUORATE_TOKEN_FILE")") || return
+    prints False json "'is_reachable' in members[0]" <<< "$document" || version=this
+    test "$version" = "$1"
+}
+
+# install_version this|released: upgrade or downgrade this host, as docs/upgrade.md says. The agent must keep its saved state.
+install_version() {
+    if runs_version "$1"; then echo "$QUORATE_NODE already runs $1"; return 1; fi
+    quorate pause main --reason upgrade --yes
+    rm -f "$LAB/$QUORATE_NODE/installed"
+    test "$1" = this || ln -s "$LAB/released" "$LAB/$QUORATE_NODE/installed"
+    local pid pids
+    pids=$(pgrep -f '[a]gent (agent --config|watchdog)')
+    kill $pids
+    for pid in $pids; do eventually test ! -e "/proc/$pid"; done
+    eventually curl -sf -o /dev/null "http://192.0.2.1${QUORATE_NODE#h}:8480/readyz"
+    eventually runs_version "$1"
+    if grep 'state\.lost' "$LAB/$QUORATE_NODE/agent.log"; then return 1; fi
+    quorate resume main --reason upgraded
+}

@@ -173,6 +173,8 @@ def _execute_steps(lab: Lab, start_ns: int) -> tuple[int | None, list[str]]:
         else:
             _execute_step(lab, step)
         since_ns = now_ns()
+        if lab.script_failures:  # the later steps depend on it
+            return first_step_ns, timeouts
     until = lab.scenario.until
     if not isinstance(until, Event):
         _sleep_until(lab, since_ns + int(TAIL_S * 1e9) if until is None else start_ns + int(until * 1e9))

@@ -166,6 +166,8 @@ class Scenario(StrictModel):
     group: dict[str, JsonValue] = Field(default_factory=dict)
     settings: dict[str, str | int] = Field(default_factory=dict)
     """The settings of each member's server. They override the lab's defaults."""
+    backups: bool = False
+    """Whether the group has a pgBackRest repository that all hosts share. A script creates the stanza with `quorate backup setup`."""
     other_groups: dict[Name, OtherGroup] = Field(default_factory=dict)
     before: tuple[Script, ...] = ()
     workload: Workload = Workload()

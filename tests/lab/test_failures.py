@@ -64,6 +64,8 @@ def run(name: str, timeout_s: float = RUN_TIMEOUT_S) -> None:
     for engine in (scenario.engine, *(group.engine for group in scenario.other_groups.values())):
         if (missing := lab.missing_requirement(engine)) is not None:
             left_out(*missing)
+    if scenario.backups:
+        require_part("pgBackRest")
     if scenario.has_clock_steps:
         require_part(needs.FAKETIME)
     if scenario.routing.dns is not None:
@@ -103,11 +105,12 @@ def test_scenario_with_sites(name: str) -> None:
 
 
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
-def test_an_upgrade_and_a_downgrade_lose_no_row() -> None:
-    find_release = ["git", "cat-file", "-e", "a0dbccb"]
+@pytest.mark.parametrize(("name", "release"), [("versions_mixed", "a0dbccb"), ("upgrade_during_a_job", "f9181e5")])
+def test_an_upgrade_from_a_release_keeps_the_data_and_the_state(name: str, release: str) -> None:
+    find_release = ["git", "cat-file", "-e", release]
     if subprocess.run(find_release, check=False, capture_output=True, cwd=ROOT, timeout=WAIT_LIMIT_S).returncode:
-        left_out("the previous release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
-    run("versions_mixed")
+        left_out("an earlier release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
+    run(name)
 
 
 def test_the_watchdog_fences_on_a_busy_host() -> None:

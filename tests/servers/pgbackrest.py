@@ -38,10 +38,10 @@ def program(part: str = "pgBackRest") -> Path:
 class Repositories:
     """The repositories of one stanza, in a directory that is deleted at the end. Change `options` before `configure`."""
 
-    def __init__(self, count: int = 1, stanza: str = "main") -> None:
+    def __init__(self, count: int = 1, stanza: str = "main", directory: Path | None = None) -> None:
         self.program = program()
         self.stanza = stanza
-        self.directory = make_server_dir("q-repo-")
+        self.directory = directory or make_server_dir("q-repo-")
         self.options = {"compress-type": "lz4", "start-fast": "y", "log-level-file": "off", "repo1-bundle": "y"}
         self.options |= {"archive-async": "y"} if count > 1 else {}
         for number in range(1, count + 1):

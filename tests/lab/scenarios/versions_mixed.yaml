@@ -2,40 +2,13 @@ about: >-
   A group runs an earlier release under a write load. One host after the other is upgraded to this version, and then downgraded, with its
   configuration and state unchanged. While the versions are mixed, the group fails over from each version to the other, and overrides are
   refused. No agent discards its saved state. It needs a clone with its history. The environment variable RELEASE names the commit of the
-  earlier release; the default is the latest one.
+  earlier release; the default is 0.1.0.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
 before:
-  - host: h1
-    shell: |
-      mkdir $LAB/released; git -C $PYTHONPATH archive ${RELEASE:-a0dbccb} agent checks actions | tar -x -C $LAB/released
-      python -m compileall -qq $LAB/released
-      for host in h1 h2 h3; do ln -s $LAB/released $LAB/$host/installed; done
-      cat > $LAB/versions.sh <<'END'
-      api=http://192.0.2.1$(hostname | tr -d h):8480
-      runs() {  # this or released: only this version reports the replay lag
-        local status version=released
-        status=$(curl -sf $api/api/v1/status -H "Authorization: Bearer $(cat $QUORATE_TOKEN_FILE)") || return
-        [[ $status != *'"replay_lag_bytes"'* ]] || version=this
-        test $version = $1
-      }
-      has_ended() { ! test -e /proc/$1; }
-      install() {
-        if runs $1; then echo "$QUORATE_NODE already runs $1"; return 1; fi
-        quorate pause main --reason upgrade --yes
-        rm -f $LAB/$QUORATE_NODE/installed
-        test $1 = this || ln -s $LAB/released $LAB/$QUORATE_NODE/installed
-        local pid before=$(pgrep -f '[a]gent (agent --config|watchdog)')
-        kill $before
-        for pid in $before; do eventually has_ended $pid; done
-        eventually curl -sf -o /dev/null $api/readyz
-        eventually runs $1
-        if grep 'state\.lost' $LAB/$QUORATE_NODE/agent.log; then return 1; fi
-        quorate resume main --reason upgraded
-      }
-      END
+  - {host: h1, shell: "start_with_release ${RELEASE:-a0dbccb}"}
 steps:
-  - {at: 1s, phase: the standbys are upgraded, host: [h2, h3], shell: ". $LAB/versions.sh; install this"}
+  - {at: 1s, phase: the standbys are upgraded, host: [h2, h3], shell: "install_version this"}
   - after: whole
     host: [h1, h2]
     shell: |
@@ -46,14 +19,14 @@ steps:
   - {after: whole, phase: failover from the old version to the new one, fault: kill_service, host: h1}
   - {after: takeover, host: h1, shell: "true"}
   - {after: whole, phase: switchover to the old version, host: h2, shell: "quorate switchover main --to h1 --reason back --yes"}
-  - {after: whole, phase: the leader is upgraded, host: h1, shell: ". $LAB/versions.sh; install this"}
+  - {after: whole, phase: the leader is upgraded, host: h1, shell: "install_version this"}
   - {after: whole, host: h1, shell: "eventually quorate reinit main h3 --dry-run"}
-  - {after: whole, phase: the leader is downgraded, host: h1, shell: ". $LAB/versions.sh; install released"}
-  - {after: whole, phase: one standby is downgraded, host: h2, shell: ". $LAB/versions.sh; install released"}
+  - {after: whole, phase: the leader is downgraded, host: h1, shell: "install_version released"}
+  - {after: whole, phase: one standby is downgraded, host: h2, shell: "install_version released"}
   - {after: whole, phase: switchover to the new version, host: h3, shell: "quorate switchover main --to h3 --reason back --yes"}
   - {after: whole, phase: failover from the new version to the old one, fault: kill_service, host: h3}
   - {after: takeover, host: h3, shell: "true"}
-  - {after: whole, phase: the last host is downgraded, host: h3, shell: ". $LAB/versions.sh; install released"}
+  - {after: whole, phase: the last host is downgraded, host: h3, shell: "install_version released"}
   - {after: whole, phase: failover in the old version, fault: kill_service, host: leader}
   - {after: takeover, host: h3, shell: "true"}
 until: whole

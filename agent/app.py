@@ -309,7 +309,11 @@ class App:
         return None if runtime_state.fences.suspended else runtime_state.fences.armed_deadline
 
     async def _await_first_renewal(self, loop: GroupLoop, inherited_deadline: Instant | None) -> None:
-        """Wait until the watchdog, the kernel fence and the VIPs have a deadline that replaces the inherited one."""
+        """Wait until the first lease renewal has given the watchdog, the kernel fence and the VIPs a new deadline.
+
+        `inherited_deadline` is the deadline that the previous agent process left. The wait ends when it passes, or after
+        FIRST_RENEWAL_TIMEOUT_S.
+        """
         runtime_state = loop.context.runtime_state
         clock = loop.context.clock
         if inherited_deadline is None:

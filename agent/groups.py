@@ -111,7 +111,10 @@ class Groups:
         return loop.context.coordinators[0 if sites.has_recent_read(view.coordination, view.group, now) else 1 :]
 
     def open_job(self, group: str) -> JobMarker | None:
-        """Return the marker of the group's open job, if any. A job stays in the site where it began, which may now be the standby site."""
+        """Return the coordinator entry that identifies the group's open job, or None if no job is open.
+
+        Both sites are searched, because a job stays in the site where it began, which may now be the standby site.
+        """
         runtime_state = self._loops[group].context.runtime_state
         view = self._loops[group].view
         readings = [runtime_state.reading]
@@ -137,7 +140,10 @@ class Groups:
         yield from (name for name, loop in self._sentinel_groups.items() if loop.verdict.leader == node)
 
     async def switch_over(self, group: str, node: str) -> str:
-        """Switch over if `node` is the leader, and return the verified result. Raise CoordinationRefused if any group fails."""
+        """Move the leadership of `group` (or of all groups, with ALL) away from `node`, and return a message with the verified results.
+
+        Groups that `node` does not lead are left alone. Raise CoordinationRefused if any switchover fails.
+        """
         led_groups = self.led_by(node)
         targets = led_groups if group == ALL else (group,)
         if not targets:
@@ -163,9 +169,10 @@ class Groups:
         return True, f"switched over {group}: {intent.sentence}"
 
     async def verify_clients(self, group: str, former_leader: str | None = None) -> str:
-        """Wait until clients can use the group with a leader other than `former_leader`, and return the problem that remains, if any.
+        """Wait until clients can use the group with a leader other than `former_leader`.
 
-        A Sentinel switchover verifies itself.
+        Return "" on success, or the remaining problem after the timeout. For a Sentinel group, return "" at once, because its switchover
+        includes this verification.
         """
         if group in self._sentinel_groups:
             return ""
@@ -225,7 +232,10 @@ class Groups:
         raise CoordinationRefused(f"the outcome of request {identity} is unknown. See: quorate status {group}")
 
     def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
-        """Forward a Sentinel event about `master` (empty if it is about the Sentinel itself), and return the groups that now poll again."""
+        """Pass a Sentinel event to the groups that use `master`, so that they poll again, and return their names.
+
+        An empty `master` means that the event is about the Sentinel itself, and it is passed to all Sentinel groups.
+        """
         affected = {name: loop for name, loop in self._sentinel_groups.items() if master in ("", loop.settings.master)}
         for loop in affected.values():
             loop.on_script_event(sentence)
@@ -248,7 +258,10 @@ class Groups:
     # -------------------------------------------------------------- operator orders: failover, recover, reinit
 
     def plan(self, group: str, request: OrderRequest, site: str = "") -> OrderPlan:
-        """Plan an order from this node's latest decision. With `site`, the best member of that site replaces the requested node."""
+        """Plan a manual failover, recovery or rebuild from this node's latest view of the group, without changing anything.
+
+        If `site` is given, the best candidate in that site is used instead of the node in the request.
+        """
         if group in self._sentinel_groups:
             raise CoordinationRefused(f"Redis Sentinel fails over {group}, so {request.kind.value} does not apply to it")
         decision = self._loops[group].decision
@@ -267,9 +280,10 @@ class Groups:
     async def submit_order(
         self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool, loss: str = ""
     ) -> Order:
-        """Store an order if its plan is still the one that the operator confirmed.
+        """Store an operator's order (a manual failover, recovery or rebuild) in the coordinator, and return it.
 
-        `loss`, if given, replaces the plan's description of the data loss in the history.
+        Raise CoordinationRefused if the plan has changed since the operator confirmed it, which is detected by comparing `token`. If `loss`
+        is given, the history shows it instead of the plan's own description of the data loss.
         """
         planned = self.plan(group, request)
         if planned.refusal is not None:

@@ -44,10 +44,10 @@ class ReloadedConfiguration:
 
 
 def should_restart(error: ConfigurationError, groups: Mapping[str, GroupLoop], reload_errors: list[str]) -> bool:
-    """Return whether the agent should restart itself, keeping its leases, to apply the file.
+    """Return whether the agent should restart itself, keeping its leases, to apply the changed configuration file.
 
-    If not, the problems are logged and stored in `reload_errors`, which the status shows until a file is accepted, because an operator who
-    reloads a systemd unit does not see the log.
+    If it should not, the problems are logged and also stored in `reload_errors`, because an operator who reloads a systemd unit does not
+    see the log. The status shows `reload_errors` until a later reload succeeds.
     """
     leases = {name: loop.context.runtime_state.held_lease for name, loop in groups.items()}
     short_ttl_groups = [
@@ -69,9 +69,10 @@ def should_restart(error: ConfigurationError, groups: Mapping[str, GroupLoop], r
 
 
 def _needs_plugin_validation(running: Configuration, reloaded: Configuration, node: str) -> bool:
-    """Return whether plugin checks must be validated.
+    """Return whether the plugin checks must be validated before the reloaded configuration is applied.
 
-    Unchanged checks are skipped, so that a faulty plugin does not block other changes, unless the agent is about to import them.
+    If none of them has changed, validation is normally skipped, so that a faulty plugin does not block other changes. It is not skipped on
+    a node that is in no group, because there the agent imports the plugins into its own process.
     """
     plugins = {name: entry for name, entry in reloaded.checks.items() if is_plugin(entry.type)}
     return any(entry != running.checks.get(name) or not is_in_a_group(reloaded, node) for name, entry in plugins.items())

@@ -33,7 +33,7 @@ class Scope(Enum):
 
 
 async def shut_down(groups: Mapping[str, GroupLoop], scope: Scope) -> None:
-    """Stop the services that `scope` affects, and return when their groups no longer need this agent."""
+    """Shut down the groups affected by a stop of `scope` (the host or the watchdog), and wait up to TIMEOUT_S for them to finish."""
     affected = {name: loop for name, loop in groups.items() if scope is Scope.HOST or _needs_its_watchdog(loop)}
     for name, loop in affected.items():
         log.info("shutdown.started", group=name, sentence=f"leaving {name} because the {scope.name.lower()} is about to stop")

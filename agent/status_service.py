@@ -159,9 +159,10 @@ class StatusService:
         return None if self.traffic is None else self.traffic.splits.get(name)
 
     def _is_up(self, age_s: float | None) -> bool:
-        """Return whether the coordinator counts as reachable.
+        """Return whether the coordinator counts as reachable, given that it last responded `age_s` seconds ago.
 
-        A node without groups sends it no requests. An idle group receives a response once per renew period.
+        On a node without groups it always does, because such a node sends it no requests. Otherwise the limit allows for an idle group,
+        which receives a response only once per lease renewal interval.
         """
         periods_s = (UNREACHABLE_AFTER_PERIODS * loop.view.group.renew_s for loop in self._groups.values() if loop.view is not None)
         return not self._groups or (age_s is not None and age_s <= max([COORDINATOR_TIMEOUT_S, *periods_s]))

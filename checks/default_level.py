@@ -28,7 +28,7 @@ class DefaultLevelOptions(CheckOptions):
         return self._has_default_level
 
     def at_default_level(self) -> Self:
-        """Return a copy for a check without a configured level."""
+        """Return a copy of these options that records that the check's level is the default rather than a configured value."""
         options = self.model_copy()
         options._has_default_level = True  # noqa: SLF001 - of the same class
         return options

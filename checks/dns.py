@@ -171,7 +171,10 @@ async def _query(name: str, kind: dns.rdatatype.RdataType, host: str, port: int,
 
 
 async def _exchange(query: dns.message.Message, host: str, port: int, timeout_s: float) -> dns.message.Message:
-    """Return the first response to any attempt. Earlier attempts keep waiting, because the server may only be slow."""
+    """Send the DNS query, resending it at intervals, and return the first response.
+
+    Earlier attempts are not cancelled when the query is resent, because the server may only be slow.
+    """
 
     async def send(attempt: int) -> dns.message.Message:
         await asyncio.sleep(attempt * min(timeout_s / ATTEMPTS, MAX_RESEND_DELAY_S))
@@ -195,7 +198,10 @@ def _nxdomain(name: str, host: str) -> str:
 
 
 def evaluate(options: DnsOptions, facts: DnsFacts, failures: Iterable[str]) -> Result:
-    """Return the result for the addresses that were found despite `failures`. Pure."""
+    """Return the check result for the addresses that the lookup found.
+
+    `failures` are the messages about the name servers that failed, and each makes the result at least degraded. This function does no I/O.
+    """
     addresses = facts.addresses
     summary = f"{options.name} resolves to {', '.join(addresses) or 'no address'}"
     if not addresses:

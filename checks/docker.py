@@ -99,7 +99,10 @@ shop-container:
 
 
 def _engine_failure(error: ActionError) -> Finding:
-    """Return the finding for a failed request. A stopped engine raises an alert, because its containers stop without `live-restore`."""
+    """Return the finding for a failed request to the Docker Engine.
+
+    A stopped engine is reported as an alert-only failure, because its containers stop with it unless `live-restore` is enabled.
+    """
     sentence = clean(str(error))
     if isinstance(error.__context__, aiohttp.ClientConnectorError):
         finding = explain_client_error(error.__context__, "Docker").failure.finding

@@ -104,7 +104,7 @@ class Finding(NamedTuple):
     is_alert_only: bool = False
 
     def result(self, facts: Facts | None = None) -> Result:
-        """Return the result of a run that found nothing else."""
+        """Return a check result that has this finding as its only finding."""
         return conclude((self,), self.sentence, facts)
 
 
@@ -121,7 +121,7 @@ def unhealthy(cause: Cause, sentence: str) -> Finding:
 
 
 def alert_only(cause: Cause, sentence: str) -> Finding:
-    """Return a finding that is unhealthy, but no reason for an automatic action. See `Result.is_alert_only`."""
+    """Return an unhealthy finding that raises an alert but never triggers an automatic action. See `Result.is_alert_only`."""
     return Finding(Status.UNHEALTHY, sentence, cause, is_alert_only=True)
 
 

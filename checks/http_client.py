@@ -132,7 +132,10 @@ class HttpSession:
     async def request(
         self, method: str, url: str, *, limit_bytes: int = BODY_LIMIT_BYTES, form: Mapping[str, str] | None = None
     ) -> HttpResponse:
-        """Send one request, with the fields of `form` if given. At most `limit_bytes` of the body are read; with 0 it is not waited for."""
+        """Send one request, with the fields of `form` as its body if given, and return the response.
+
+        At most `limit_bytes` of the response body are read. With a limit of 0, this returns without waiting for the body.
+        """
         started_s = self.progress.elapsed_s
         async with self.session.request(method, url, allow_redirects=False, data=form) as response:
             self.progress.awaited_protocol = ""
@@ -222,7 +225,11 @@ def explain_client_error(error: aiohttp.ClientError, name: str) -> ProbeFailed:
 
 
 async def resolve_as_step(progress: Progress, resolver: Resolver, host: str, connect_to: str | None = None) -> list[str]:
-    """Resolve `connect_to`, or else `host`, so that a deadline that passes meanwhile counts as a local failure."""
+    """Resolve `connect_to`, or `host` if that is not set, and return the addresses.
+
+    The lookup is recorded as a separate step in `progress`, so that a timeout during it counts as a local failure instead of a failure of
+    the target.
+    """
     progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
     addresses = await resolver.resolve(connect_to or host)
     progress.enter(CONNECTING)

@@ -328,7 +328,11 @@ class LastKnownResolver(Resolver):
         return addresses
 
     def qualify(self, sentence: str) -> tuple[bool | None, str]:
-        """Return the result for a server that accepts writes: True, or None if its last known address may now be another server's."""
+        """Return the final result and message for a probe that found the server writable.
+
+        The result is True if the host name still resolves. Otherwise it is None (unknown), because the probe used the last known address,
+        which may now belong to another server.
+        """
         if self._is_current:
             return True, sentence
         return None, f"{sentence}, but its name no longer resolves, so its last known address may now belong to another server"

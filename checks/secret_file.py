@@ -12,9 +12,9 @@ from checks.network import ProbeFailed, Reason
 
 
 def secret_of(key: str, value: SecretStr | None, path: Path | None) -> SecretStr | None:
-    """Return the secret in the file, or else `value`. Raises ProbeFailed if the file has never held one.
+    """Return the secret from the file at `path`, or `value` if `path` is None.
 
-    `key` is the option that names the file.
+    Raises ProbeFailed if no secret has ever been read from the file. `key` is the name of the file option, for the error message.
     """
     try:
         return value if path is None else SecretStr(current_secret(path))

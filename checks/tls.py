@@ -101,7 +101,7 @@ certificate:
         self._context: ssl.SSLContext | None = None
 
     async def _probe_target(self, progress: Progress) -> Result:
-        """Make one handshake for each name, and report the first expiry."""
+        """Make one TLS handshake for each server name, and return the result for the certificate chain that expires first."""
         if self._context is None:
             progress.enter("loading the CA certificates", local_reason=Reason.LOCAL)
             self._context = await asyncio.to_thread(context_for, replace(self.options.client_tls, server_name=None))

@@ -166,7 +166,7 @@ def _show_last_drill(options: ClientOptions, configuration: Configuration, group
 
 
 async def _read_repositories(tool: BackupTool, selected_number: int | None, output: Output) -> list[RepositoryStatus]:
-    """Read the repositories concurrently, and print each as soon as it and those before it have been read."""
+    """Read the backup repositories concurrently, print their statuses in order as they become available, and return the statuses."""
 
     async def read(number: int) -> RepositoryStatus:
         try:

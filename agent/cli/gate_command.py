@@ -104,7 +104,10 @@ def _wait_until_open(client: ApiClient, name: str, wait_s: float) -> GateStatus:
 
 
 def _changes(status: GateStatus, states: dict[str, str]) -> Iterator[str]:
-    """Yield a line for the gate and for each need whose state differs from that in `states`, and update `states`."""
+    """Yield a line for the gate if its state has changed, and a line for each of its requirements whose state has changed.
+
+    `states` holds the states that were printed last, and is updated. A requirement is first printed when it blocks the gate.
+    """
     if states.get(GATE_KEY) != status.state:
         states[GATE_KEY] = status.state
         yield f"gate {status.name} is {status.state}: {status.sentence}"
@@ -116,7 +119,7 @@ def _changes(status: GateStatus, states: dict[str, str]) -> Iterator[str]:
 
 
 def gate_lines(status: GateStatus, wall_s: float) -> Iterator[str]:
-    """Yield a description of the gate: its state, then each need that blocks it, for how long, and what to do."""
+    """Yield lines that describe the gate's state and, for each requirement that blocks it, the duration and the recommended action."""
     yield f"gate {status.name} has been {status.state} for {format_elapsed(wall_s - status.since_wall_s)}: {status.sentence}"
     blocking = [need for need in status.needs if need.blocks]
     for need in blocking:

@@ -186,7 +186,11 @@ def _consul_files(draft: Draft, servers: Path | None, policy: Path | None) -> di
 
 
 def _agent_uid(draft: Draft, server: Server | None) -> int | None:
-    """Return the user ID that the agent will run as: the owner of the database that it starts, or else the user in the systemd units."""
+    """Return the user ID that the agent will run as, or None if it is unknown.
+
+    If the agent will start the local database server, this is the server's owner. Otherwise it is `postgres`, the user in the systemd
+    units.
+    """
     if server is not None and all(group["engine"] != "sentinel" for group in draft.groups().values()):
         return server.owner_uid
     try:

@@ -102,7 +102,9 @@ def prompt_for_confirmation(job: JobStatus) -> bool | None:
 def follow(
     client: ApiClient, job: JobStatus, answer: Callable[[JobStatus], bool | None] | None, after_event: int = 0, *, detaches: bool = True
 ) -> JobStatus:
-    """Print the job's progress until it ends, or until it needs a confirmation that `answer` does not give. It then keeps waiting.
+    """Print the job's progress until the job ends or needs a confirmation that `answer` does not give, and return its last status.
+
+    An unconfirmed job keeps waiting after this function has returned.
 
     If `detaches` is true, Ctrl-C exits the command and leaves the job running. Otherwise the interrupt propagates to the caller.
     """

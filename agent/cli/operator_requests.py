@@ -50,7 +50,10 @@ def confirm(question: str) -> bool:
 
 
 def prompt(question: str) -> str:
-    """Ask on standard error, so that standard output holds only the result. typer's own prompt writes a blank there."""
+    """Print the question on standard error, and return the line that the operator types.
+
+    Standard output must hold only the command's result, and typer's own prompt function writes a space to it.
+    """
     typer.echo(f"{without_controls(question)}: ", nl=False, err=True)
     typed = sys.stdin.readline()
     if not typed:
@@ -115,9 +118,10 @@ def await_clients(
     is_interrupted: Callable[[], bool] = lambda: False,
     label: str = "",
 ) -> tuple[GroupStatus, str]:
-    """Wait until clients can use the group, and return its last status and any remaining problem. Raises NoAgentReachable.
+    """Wait until clients can use the group, and return its last status and any remaining problem.
 
-    `before` is the status before a switchover, after which another member must lead. `has_routing` matters only for Sentinel.
+    For a switchover, `before` is the group's earlier status, and a different member must have become the leader. `has_routing` says whether
+    the group has client routing, and matters only for Sentinel groups. Raises NoAgentReachable.
     """
     clock = SystemClock()
     deadline = clock.now().after(client_access.VERIFY_TIMEOUT_S)

@@ -74,7 +74,10 @@ def print_plan(plan: PlanStatus, output: Output) -> None:
 
 
 def confirm_plan(name: str, confirmation: Confirmation, *, needs_acceptance: bool) -> str:
-    """Prompt the operator unless the options already confirm the plan. Return why it is not confirmed, or "" if it is."""
+    """Ask the operator to confirm the planned operation, unless the command-line options already confirm it.
+
+    Return "" if it is confirmed, and otherwise a message that says why nothing was changed.
+    """
     if confirmation.yes and (confirmation.accepts_loss or not needs_acceptance):
         return ""
     if sys.stdin is None or not sys.stdin.isatty():

@@ -182,9 +182,9 @@ class OrderWatch:
         return self._order.outcome is not None
 
     def _wait(self, condition: Callable[[GroupStatus], bool], timeout_s: float | None, *, is_quiet: bool = False) -> bool:
-        """Poll until the condition holds, and return False after an interrupt or the timeout.
+        """Poll the group's status until the condition holds, and return True, or False after an interrupt or the timeout.
 
-        Without a timeout, wait for as long as an agent responds.
+        If `timeout_s` is None, keep waiting for as long as an agent responds.
         """
         deadline = self._clock.now().after(timeout_s or REQUEST_TIMEOUT_S)
         while not self._is_interrupted() and not has_passed(deadline, self._clock.now()):

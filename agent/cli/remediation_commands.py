@@ -113,7 +113,7 @@ def resume(reason: ReasonOption = "", *, options: ClientOptions) -> None:
 
 
 def _set_paused(action: str, reason: str, options: ClientOptions) -> None:
-    """Send the pause or resume request to every coordinator, because each one stores its own pause."""
+    """Send the pause or resume request to one agent for each coordinator, because each coordinator stores the pause state separately."""
     configuration = options.configuration()
     client = options.client(configuration)
     responses = []

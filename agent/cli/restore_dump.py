@@ -30,9 +30,9 @@ WITHOUT_TRIGGERS = "env PGOPTIONS=-csession_replication_role=replica"
 
 
 def run_dump(command: JobCommand, file: Path, database: str, reason: str, *, has_tables: bool) -> None:
-    """Run the dump job and download its file, which appears only when it is complete.
+    """Run the dump job and download the dump to `file`, which is created only when the download is complete.
 
-    The job is of no use without this command, so any error or Ctrl-C aborts it.
+    Nothing but this command downloads the dump, so the job is aborted on an error or Ctrl-C.
     """
     with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _temporary_file_for(file) as temporary_file:
         job = command.start(reason)

@@ -149,7 +149,10 @@ def show_verdict(console: Console, ending: RunResult) -> None:
 
 
 def mutants(results: Sequence[MutantResult], failed: Sequence[FailedRun] = ()) -> RenderableType:
-    """Render a table of the mutants and how many runs each survived. `failed` lists runs that also fail without a mutation."""
+    """Render a table of the mutants, showing whether each was caught and after how many runs.
+
+    `failed` lists the simulation runs that also fail without any mutation.
+    """
     table = Table(box=None, pad_edge=False, header_style="bold", title_justify="left")
     for column in ("mutant", "breaks", "caught"):
         table.add_column(column, no_wrap=True)

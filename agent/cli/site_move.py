@@ -136,9 +136,9 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
 
 
 def _in_terms_of_sites(plan: PlanStatus, status: GroupStatus, request: SiteRequest) -> str:
-    """Return the plan's refusal with its suggested recovery, if any, written for the whole site.
+    """Return the reason why the plan was refused, with any suggested `quorate recover` command rewritten to use --site.
 
-    That command suits all groups, so their refusals are equal and are reported once.
+    The rewritten command is the same for all groups, so their refusal messages are identical and are reported only once.
     """
     suggested = plan.suggested
     if suggested is None:
@@ -149,7 +149,10 @@ def _in_terms_of_sites(plan: PlanStatus, status: GroupStatus, request: SiteReque
 
 
 def _refusal(moves: Sequence[Move]) -> str:
-    """Combine the groups' refusals into one message. The longest wait is reported only if nothing else is wrong."""
+    """Combine the reasons why the groups cannot move into one message, or return "" if all of them can.
+
+    Refusals that end after a waiting time are reported only if there is no other refusal, and then only the one with the longest wait.
+    """
     groups_by_refusal: dict[str, list[str]] = {}
     waits: list[tuple[int, str]] = []
     for move in moves:
@@ -176,9 +179,10 @@ def _print_plans(plans: Sequence[PlanStatus], output: Output) -> None:
 
 
 def _changed_plan_refusal(moves: Sequence[Move]) -> str:
-    """Return a refusal if any plan has changed since it was made, for example during the prompt, or else "".
+    """Return an error message if any group's planned move is out of date, or "" if none is.
 
-    An agent would refuse such an order itself, but by then the other groups would have moved.
+    A group can change while the operator is being prompted, for example. The agent would refuse the outdated move itself, but by then the
+    other groups would already have moved.
     """
     for move in moves:
         if move.result is None and move.arguments is not None and move.plan is not None:
@@ -192,9 +196,10 @@ def _changed_plan_refusal(moves: Sequence[Move]) -> str:
 
 
 def _execute(move: Move, reason: str, is_interrupted: Callable[[], bool]) -> Move:
-    """Submit and follow the move of one group, and return it with its result.
+    """Submit the move of one group to the target site, wait for it to finish, and return `move` with its result.
 
-    A skipped group is verified too, because the command may be repeated for a group that moved but was not usable.
+    Client access is verified even for a group that needs no move. The operator may be repeating the command because the group had moved but
+    clients could not use it.
     """
     label = f"{move.group}: "
     if move.result is not None:

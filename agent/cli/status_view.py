@@ -210,7 +210,10 @@ def _problems(group: GroupStatus, verdict_text: str) -> Iterator[str]:
 
 
 def _repeated_reasons(group: GroupStatus) -> set[str]:
-    """Return the blocking reasons that another line already states: the pause, and objections in the summary of all candidates."""
+    """Return the reasons against a failover that need not be printed, because another line already states them.
+
+    These are the pause, and the reasons about individual members that the "no failover candidate" line already summarises.
+    """
     summarised = {member for reason in group.reasons if reason.blocker == Blocker.NO_HEIR for member in reason.members}
     return {
         reason.sentence
@@ -388,7 +391,7 @@ def _gates(document: StatusDocument) -> Table:
 
 
 def _cloudspaces(ha: HaStatus) -> Iterator[str]:
-    """Yield the state of the two clusters in `ha`, and the differences between them that should not exist."""
+    """Yield a line with the state of the Kubernetes clusters in `ha`, then a line for each unexpected difference between them."""
     cloudspaces = [cloudspace for cloudspace in (ha.primary, ha.secondary) if cloudspace is not None]
     clusters = []
     for cloudspace, role, count in zip(cloudspaces, ("primary", "secondary"), (*ha.available_nodes, None, None), strict=False):
@@ -400,7 +403,10 @@ def _cloudspaces(ha: HaStatus) -> Iterator[str]:
 
 
 def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: bool) -> Iterator[RenderableType]:
-    """Yield this node's unhealthy checks and a count of the rest, or all checks with `details`. The count names `node` if it is given."""
+    """Yield a table of this node's checks that are not healthy, and a line that counts the healthy checks.
+
+    With `details`, the table lists all checks. If `node` is not empty, the line with the count includes the node's name.
+    """
     all_checks = tuple(checks)
     listed = tuple(check for check in all_checks if details or check.status != "healthy")
     healthy_count = len(all_checks) - len(listed)

@@ -138,9 +138,10 @@ def _verify(client: ApiClient, before: TrafficStatus, serial: int, output: Outpu
 
 
 def _client(options: ClientOptions, name: str) -> ApiClient:
-    """Return a client for the split.
+    """Return an API client for the agents that manage this traffic split.
 
-    Like `status`, this needs only the agents' addresses, so that an error elsewhere in the file does not stop it in an emergency.
+    If possible, only the agents' addresses are read from the configuration file, as in `quorate status`. An error elsewhere in the file
+    then does not block the command in an emergency.
     """
     agents = read_known_agents(options.config)
     if agents is not None and name in agents.splits and (options.node is None or options.node in agents.api):

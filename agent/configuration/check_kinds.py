@@ -110,7 +110,11 @@ def _with_level(entry: CheckEntry, *, triggers_actions: bool) -> CheckEntry:
 
 
 def _checks_that_trigger_actions(configuration: Configuration) -> set[str]:
-    """Return the checks that a service group, a gate, a traffic split or a remediation uses, and all checks that these require."""
+    """Return the names of the checks that can trigger an automatic action.
+
+    These are the checks used by a service group, a gate, a traffic split or a remediation, and all checks that they depend on through
+    `requires`.
+    """
     groups = configuration.groups.values()
     pending = [name for group in groups for node in group.members for name in instance_of(group, node).health_checks]
     pending += [*checks_needed(configuration), *checks_used_by_remediations(configuration)]

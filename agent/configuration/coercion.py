@@ -56,7 +56,10 @@ def coerce(error: ErrorDetails, value: Tree) -> Coerced:
 
 
 def coerce_discriminator(error: ErrorDetails, section: Mapping[str, Tree]) -> tuple[str, str] | None:
-    """Return the key that selects the section's type and its value in the correct case, or None if no choice matches."""
+    """Correct the letter case of the value that selects a section's type, and return the key and the corrected value.
+
+    Return None if the value matches no valid choice, even when case is ignored.
+    """
     context = error.get("ctx", {})
     key = str(context.get("discriminator")).strip("'")
     text = section.get(key)

@@ -45,7 +45,10 @@ def with_consul_defaults(values: Entry, environment: Mapping[str, str], site: st
 
 
 def _inherit(entry: Entry, consuls: list[ConsulConnection], url: Tree, *, has_token: bool = False) -> None:
-    """Add the inherited connection settings to `entry`. The first of `consuls` is that of the node's own site."""
+    """Add the coordinator's Consul connection settings (URL, token and TLS) to `entry`, where it does not set its own.
+
+    `consuls[0]` is the Consul connection of the node's own site.
+    """
     if "url" not in entry:
         entry["url"] = url
         local_consul = consuls[0]
@@ -63,7 +66,7 @@ def _inherit(entry: Entry, consuls: list[ConsulConnection], url: Tree, *, has_to
 
 
 def _set_defaults(entry: Entry, **defaults: object) -> None:
-    """Set these keys, unless the entry sets any of them."""
+    """Add the defaults to `entry`, but only if it has none of their keys yet."""
     if entry.keys().isdisjoint(defaults):
         entry.update({key: str(value) for key, value in defaults.items() if value is not None})
 

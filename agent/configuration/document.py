@@ -99,7 +99,10 @@ class Document:
     """The subset of `invalid_paths` whose keys have no value at all."""
 
     def names(self, section: str) -> tuple[str, ...]:
-        """Return all names that a section defines, including those of invalid entries, so that a reference to one is not a second error."""
+        """Return the names of all entries in a section, including invalid entries.
+
+        A reference to an invalid entry is then not reported as a second error.
+        """
         entries = self.values.get(section)
         return tuple(name for name in entries if isinstance(name, str)) if isinstance(entries, (dict, list)) else ()
 

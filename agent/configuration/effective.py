@@ -51,7 +51,10 @@ def _group_tree(group: Group, *, has_two_consuls: bool) -> ConfigTree:
 
 
 def _drills_tree(group: Group) -> ConfigTree:
-    """Return the `drills` section without the default keys that drill_references.py would reject for this group."""
+    """Return the group's `drills` section as plain values, without the defaults that do not apply to this group.
+
+    drill_references.py would reject those keys if the output were loaded as a configuration file.
+    """
     if group.drills is None:
         return {}
     drills = _without({"kill"} if group.has_external_failover else set(), _dump(group.drills))

@@ -77,9 +77,10 @@ PUBLISHED_PORT_KEY = "published_port"
 
 
 def seen_from(configuration: Configuration, node: str) -> Configuration:
-    """Return the configuration as `node` needs it, with the `port` of every other member set to the port that `node` connects to.
+    """Return the configuration from the point of view of `node`.
 
-    The two differ for containers and behind NAT. Entries that inherit their Consul connection get that of the node's site.
+    The `port` of every other member is replaced by the port that `node` connects to, which differs from the listening port for containers
+    and behind NAT. Entries that inherit their Consul connection get the connection of the node's site.
     """
     configuration = configuration.in_site(configuration.nodes[node].site if node in configuration.nodes else None)
     groups = {name: _group_seen_from(group, node) if _has_published_port(group) else group for name, group in configuration.groups.items()}

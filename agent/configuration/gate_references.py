@@ -46,7 +46,10 @@ def needs_of(configuration: Configuration, condition: Condition) -> Requirement:
 
 
 def _ignored_check(configuration: Configuration, gate: str) -> str | None:
-    """Return the check that this gate ignores (the secondary of a disabled `ha`), or None."""
+    """Return the name of the check that this gate ignores, or None.
+
+    If `ha` is disabled, its gate ignores the check of the secondary cluster.
+    """
     ha = configuration.ha
     return ha.secondary if ha is not None and not ha.enabled and ha.gate == gate else None
 
@@ -75,7 +78,7 @@ def _alternatives(choice: Choice) -> tuple[Alternative, ...]:
 
 
 def _nodes_running(configuration: Configuration, need: str) -> tuple[str, ...]:
-    """Return the nodes that run the check which `need` refers to."""
+    """Return the nodes that run the check named in `need`, which has the form CHECK or CHECK/PART."""
     entry = configuration.checks[check_of(need)]
     return tuple(sorted(node for node in configuration.nodes if entry.on is None or node in entry.on))
 

@@ -67,7 +67,11 @@ def has_sites(configuration: Configuration) -> bool:
 
 
 def nodes_sharing_coordinator(configuration: Configuration, node: str) -> tuple[str, ...]:
-    """Return the nodes whose check results reach `node`, including itself: all nodes, or those of its site if that has its own Consul."""
+    """Return the nodes that use the same coordinator as `node`, including `node` itself.
+
+    If each site has its own Consul cluster, these are the nodes of the same site. Otherwise they are all nodes. Only their check results
+    reach `node`.
+    """
     if not consul_sites(configuration):
         return tuple(configuration.nodes)
     return tuple(name for name, other in configuration.nodes.items() if other.site == configuration.nodes[node].site)
@@ -110,8 +114,8 @@ def is_in_a_group(configuration: Configuration, node: str) -> bool:
 def local_node_name(configuration: Configuration, requested: str | None, environment: Mapping[str, str], hostname: str) -> str:
     """Return this node's name: `requested` (--node), else QUORATE_NODE, else the file's only node, else the host name.
 
-    The host name matches in full, up to its first dot, or with - for each dot. Raises UsageError if `requested` is unknown, and
-    ConfigurationError if the variable or the host name is.
+    The host name is tried in full, then up to its first dot, then with each dot replaced by a hyphen. Raises UsageError if `requested` is
+    not a configured node, and ConfigurationError if QUORATE_NODE or the host name matches no node.
     """
     if requested is not None:
         if requested not in configuration.nodes:

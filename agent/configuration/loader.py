@@ -127,5 +127,8 @@ class PathSet:
 
 
 def _is_suppressed(problem: Problem, faulty: PathSet) -> bool:
-    """Return whether the problem depends on a path that overlaps an invalid one, so that it may be only a follow-on error."""
+    """Return whether the problem should be hidden because it may only be a consequence of another error.
+
+    This is the case if it depends on a path that is equal to, above or below one of the invalid paths in `faulty`.
+    """
     return any(faulty.overlaps(dependency) for dependency in problem.depends_on or (problem.path,))

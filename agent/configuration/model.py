@@ -81,7 +81,7 @@ class OpenSection(Section):
 
     @property
     def extra_values(self) -> dict[str, Tree]:
-        """The keys and values that belong to the other model, not yet validated."""
+        """The keys and values that this model does not declare. They are validated later, by a different model."""
         return dict(self.model_extra or {})
 
     def __repr_args__(self) -> Iterator[tuple[str | None, Any]]:
@@ -356,7 +356,10 @@ class GroupSites(Section):
 
 
 def _or_defaults(sites: GroupSites | None) -> GroupSites:
-    """Treat a key without a value as an empty section. A missing key remains None, because pydantic does not validate defaults."""
+    """Return the default settings if `sites:` is written without a value.
+
+    If the key is absent, the field remains None, because pydantic does not run validators on defaults.
+    """
     return sites or GroupSites()
 
 

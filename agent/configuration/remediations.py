@@ -39,7 +39,7 @@ def validate_alertmanager_url(text: str) -> str:
 
 
 def validate_confirmation(value: object) -> object:
-    """Return the value if it is `there` or a positive number of nodes. Raises ValueError otherwise."""
+    """Return the value of a `confirm` entry if it is the keyword `there` or a positive number of nodes. Raises ValueError otherwise."""
     if value != "there" and (not isinstance(value, int) or isinstance(value, bool) or value < 1):
         raise ValueError("expected `there` or a number of nodes")
     return value

@@ -68,6 +68,9 @@ def _changed_keys(before: object, after: object, path: str) -> Iterator[str]:
 
 
 def _instances(configuration: Configuration, other: Configuration, names: list[str]) -> list[Instance]:
-    """Return the settings of the instances that are in both configurations. Services and probes are built from them only at startup."""
+    """Return the instance settings in `configuration` for each member of the named groups that also exists in `other`.
+
+    The agent builds its services and probes from these settings only at startup.
+    """
     pairs = [(configuration.groups[name], other.groups[name]) for name in names]
     return [instance_of(group, node) for group, other_group in pairs for node in sorted(group.members) if node in other_group.members]

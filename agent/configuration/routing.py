@@ -53,7 +53,7 @@ def site_of_node(configuration: Configuration, group: Group, node: str) -> str |
 
 
 def applies_in(site: str | None, options: object) -> bool:
-    """Return whether a leader in this site maintains the VIP, proxy or DNS name that has these options."""
+    """Return whether a client routing entry (a VIP, proxy or DNS name) with these options applies to a leader in `site`."""
     return getattr(options, "site", None) in (None, site)
 
 
@@ -69,7 +69,7 @@ class _Claims:
         self._sites: dict[object, set[str | None]] = {}
 
     def claim(self, resource: object, site: str | None) -> bool:
-        """Record the use, and return whether it is free of conflicts."""
+        """Record that `resource` is used in `site` (None means all sites), and return False if that conflicts with an earlier use."""
         sites = self._sites.setdefault(resource, set())
         is_free = not sites or (site is not None and sites.isdisjoint((None, site)))
         sites.add(site)

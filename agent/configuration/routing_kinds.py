@@ -85,7 +85,7 @@ Dns = Annotated[DnsOptions, OptionsOf(Package.DNS)]
 
 
 def with_kinds(package: Package) -> Callable[[type[ModelT]], type[ModelT]]:
-    """Return a class decorator that adds one optional key to a model for each type in the given package of actions/."""
+    """Return a class decorator that adds an optional field to a model for each action type in `package`, a subpackage of actions/."""
 
     def extended(model: type[ModelT]) -> type[ModelT]:
         keys: dict[str, Any] = {kind: (Annotated[BaseModel, OptionsOf(package, kind)] | None, None) for kind in known_kinds(package)}

@@ -50,7 +50,10 @@ def _servers_by_site(configuration: Configuration, hosts: Sequence[str]) -> Coun
 
 
 def _sites_needed_for_consul_quorum(configuration: Configuration, hosts: Sequence[str]) -> dict[str, int]:
-    """Return the sites whose loss leaves no majority of these hosts, each with its number of hosts."""
+    """Return the sites whose loss would cost Consul its quorum, each with its number of Consul servers.
+
+    `hosts` are the hosts of all Consul servers.
+    """
     return {site: count for site, count in sorted(_servers_by_site(configuration, hosts).items()) if count * 2 >= len(hosts)}
 
 
@@ -123,9 +126,9 @@ def site_warnings(configuration: Configuration) -> Iterator[str]:
 
 
 def consul_server_warnings(configuration: Configuration, hosts: Sequence[str], description: str) -> Iterator[str]:
-    """Warn about each site whose loss would stop the shared Consul cluster.
+    """Yield a warning for each site whose loss would stop the shared Consul cluster.
 
-    `hosts` are the cluster's servers, and `description` names them and their source in the message.
+    `hosts` are the hosts of the Consul servers. `description` is the phrase for them in the warning, and says where the list came from.
     """
     for site, count in _sites_needed_for_consul_quorum(configuration, hosts).items():
         yield (

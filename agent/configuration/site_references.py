@@ -50,7 +50,10 @@ def _site_of_nodes(group: Group, configuration: Configuration) -> dict[str, str 
 
 
 def _site_name_problems(configuration: Configuration, nodes: tuple[str, ...]) -> Iterator[Problem]:
-    """Validate each site name once. A site that no group with `sites` uses is only a label and is not validated."""
+    """Yield an error for each invalid site name, once per name.
+
+    A site name is validated only if the site has its own Consul or is used by a group with a `sites` section. Otherwise it is only a label.
+    """
     paths: dict[str, Path] = {site: (*CONSUL_SITES, site) for site in consul_sites(configuration)}
     if not paths:
         for group in configuration.groups.values():
@@ -101,9 +104,10 @@ def _two_consul_problems(consul: Consul) -> Iterator[Problem]:
 
 
 def _node_site_problems(configuration: Configuration, sites: tuple[str, ...]) -> Iterator[Problem]:
-    """Check that each node is in one of the two sites.
+    """Yield an error for each node that is in neither of the two sites, and for a site without nodes.
 
-    If several nodes agree on an unknown name and one site has no nodes, the site's name is reported as the typo instead of each node.
+    If several nodes name the same unknown site while one configured site has no nodes, the configured name is probably misspelt. That is
+    reported once, instead of an error for each node.
     """
     used = {node.site for node in configuration.nodes.values() if node.site is not None}
     unused = [site for site in sites if site not in used]

@@ -122,7 +122,7 @@ class Split(Section):
 
     @property
     def proxies(self) -> dict[str, Any]:
-        """The `WeightOptions` that are set, by kind. A valid split has one."""
+        """The proxy options that are configured for this split, by proxy type. A valid split has exactly one entry."""
         return {kind: options for kind in known_kinds(Package.WEIGHTS) if (options := getattr(self, kind)) is not None}
 
     @property

@@ -142,7 +142,11 @@ def _set_value(tree: Tree, path: Path, value: Coerced) -> None:
 
 
 def _remove_invalid(tree: dict[str, Tree], errors: list[ErrorDetails]) -> list[Path]:
-    """Remove the invalid parts and return their paths: a wrong key, a section that lacks a key, or a whole list with a wrong item."""
+    """Remove the invalid parts from `tree`, and return their paths.
+
+    An invalid key is removed by itself. If a required key is missing, its whole section is removed. If a list item is invalid, the whole
+    list is removed.
+    """
     removed_paths: list[Path] = []
     for error in errors:
         path = _error_path(tree, error)
@@ -182,7 +186,7 @@ def _problems(model: type[BaseModel], tree: dict[str, Tree], errors: list[ErrorD
 
 
 def _union_path(tree: Tree, error: ErrorDetails, path: Path) -> Path:
-    """Return the path of the union on the way to this error, or the error's own path if there is none."""
+    """Return the path of the union-typed value that contains this error, or the error's own path if it is not inside a union."""
     loc = error["loc"]
     for length in range(1, len(loc)):
         before = path_of_loc(tree, loc[:length])
@@ -192,7 +196,10 @@ def _union_path(tree: Tree, error: ErrorDetails, path: Path) -> Path:
 
 
 def _suggested_key(error: ErrorDetails, path: Path, model: type[BaseModel], section: Section) -> str:
-    """Return the valid key that is closest to an unknown one, or "". That key is then not also reported as missing."""
+    """For an unknown-key error, return the most similar valid key, or "" if there is none or the error is of another type.
+
+    The caller does not also report the suggested key as missing.
+    """
     if error["type"] != "extra_forbidden" or not path:
         return ""
     return closest_key(str(path[-1]), section.allowed_keys(model, path))

@@ -150,9 +150,10 @@ def watchdog_device_warnings(configuration: Configuration) -> Iterator[str]:
 
 
 def max_watchdog_timeout_s(lease: Lease) -> float:
-    """Return the longest safe timeout of a watchdog device.
+    """Return the longest safe timeout of a watchdog device, which is ttl + fence_budget - renew.
 
-    This is what remains of the lease and fence_budget just before a renewal. A device that was last fed then must fire within that time.
+    In the worst case the device was last fed just before a lease renewal was due. It must then reset the host before the rest of the lease
+    and the fence_budget have elapsed.
     """
     return round(lease.ttl + lease.fence_budget - lease.renew, 3)
 

@@ -64,7 +64,11 @@ async def _poll(api: Mapping[str, str], timeout_s: float, evaluate: Callable[[Gr
 
 
 def _leader_if_ready(group: GroupStatus) -> str | None:
-    """Return the leader's name if it accepts writes, all others stream and, with `durability: sync`, the sync set is not empty."""
+    """Return the leader's name if the group is ready, or None if it is not.
+
+    The group is ready when the leader runs as primary, all other members stream from it, and every member is healthy. With `durability:
+    sync`, there must also be a synchronous standby.
+    """
     leader = next((member for member in group.members if member.role is Role.LEADER and member.state.value == "primary"), None)
     standbys = [member for member in group.members if member.role is Role.STANDBY]
     has_sync_standby = group.durability != "sync" or bool(group.sync_set)

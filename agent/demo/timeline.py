@@ -59,7 +59,7 @@ class Timeline:
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def add(self, step_event: StepEvent) -> None:
-        """Record the event if it is the first of its step after the kill."""
+        """Record the event, unless it occurred before the primary was killed or its step has already been recorded."""
         if step_event.at_s < self.killed_s or step_event.step in self.steps:
             return
         self.steps[step_event.step] = step_event

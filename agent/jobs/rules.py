@@ -47,7 +47,10 @@ class Observer:
 
 
 def next_record(job: Job, observer: Observer) -> Job | None:
-    """Return the record that this agent should write, if any. If the record names this agent as the runner, it must run the step."""
+    """Return the updated job record that this agent should write, or None if it should write nothing.
+
+    If the returned record names this agent as the runner, the agent has claimed the current step and must run it.
+    """
     step = job.current_step
     node = observer.runner.node
     wall_s = observer.wall_s
@@ -87,7 +90,7 @@ def with_event(job: Job, sentence: str, node: str, wall_s: float) -> Job:
 
 
 def advanced(job: Job) -> Job:
-    """Return the record after the current step has completed."""
+    """Return the job record advanced to the next step."""
     return _at_step(job, job.step + 1)
 
 
@@ -96,7 +99,11 @@ def _at_step(job: Job, step: int) -> Job:
 
 
 def interrupted(job: Job, cause: str, node: str, wall_s: float) -> Job:
-    """Return the record after the current step was stopped at an unknown point. The step can be claimed again if that is safe."""
+    """Return the job record updated for a step that was interrupted at an unknown point.
+
+    The step is released for another attempt, unless it must not be repeated or has no attempts left. In those cases the job ends without
+    success.
+    """
     step = job.current_step
     assert step is not None
     if step.once:
@@ -111,7 +118,10 @@ def aborted(job: Job, node: str, wall_s: float) -> Job:
 
 
 def failed(job: Job, outcome: JobOutcome, sentence: str, node: str, wall_s: float) -> Job:
-    """Set the outcome and begin to undo. If an undo step fails, the others still run and the first outcome is kept."""
+    """Return the job record with this unsuccessful outcome, positioned at its first undo step.
+
+    If the step that failed is itself an undo step, the remaining undo steps still run and the job keeps its original outcome.
+    """
     step = job.current_step
     way_back = (step and step.way_back) or job.way_back
     if job.outcome is not None:
@@ -138,20 +148,27 @@ def abort_refusal(job: Job, *, is_forced: bool) -> str:
 
 
 def after_move(job: Job, site: str) -> Job:
-    """Return the record after the group has moved to `site`, which has another coordinator. It is unchanged if `site` is empty."""
+    """Return the job record with an abort requested, because the group has moved to `site`, which has a different coordinator.
+
+    The record is returned unchanged if `site` is empty, if the job itself moves the group, or if the job cannot be aborted or is already
+    being aborted.
+    """
     if not site or job.moves_group or job.aborted_by or abort_refusal(job, is_forced=False):
         return job
     return replace(job, aborted_by=f"the move to site {site}")
 
 
 def with_slot(summary: Summary, schedule: str, slot: int) -> Summary:
-    """Mark a scheduled time as used."""
+    """Return the summary with the scheduled time `slot` marked as used for this schedule."""
     others = [(name, slots) for name, slots in summary.slots.items() if name != schedule][1 - MAX_SCHEDULES :]
     return replace(summary, slots={**dict(others), schedule: (*summary.slots.get(schedule, ()), slot)[-MAX_SLOTS:]})
 
 
 def with_report(summary: Summary, report: Job) -> tuple[Summary, tuple[str, ...]]:
-    """Return the summary after a job has ended, and the IDs of the reports to delete. The newest success is always kept."""
+    """Return the job summary updated with a finished job's report, and the IDs of the old reports that should be deleted.
+
+    The report of the newest successful job is never deleted.
+    """
     if report.outcome is JobOutcome.SUCCEEDED:
         summary = replace(summary, success_identity=report.identity, success_wall_s=report.ended_wall_s, missed=0, has_failed=False)
     else:
@@ -173,7 +190,10 @@ def merged_summaries(by_store: Sequence[Mapping[tuple[str, str], Summary]]) -> M
 
 
 def merge_summaries(summaries: Sequence[Summary]) -> Summary:
-    """Merge the summaries of one subject and kind. A success in one site clears the earlier failures and missed times of the other."""
+    """Merge the job summaries that the sites hold for the same subject and job kind.
+
+    A successful job in one site clears the earlier failures and missed scheduled runs of the other site.
+    """
     best, *others = sorted(summaries, key=lambda summary: -(summary.success_wall_s or 0))
     success_wall_s = best.success_wall_s or 0
     for other in others:

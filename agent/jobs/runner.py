@@ -150,9 +150,9 @@ class JobRunner:
                 await (wait_for_event(watch.wakeup, SENTINEL_POLL_S) if self._has_sentinel_drills() else watch.wakeup.wait())
 
     def _abandon_jobs_in_former_site(self, watch: _Watch) -> None:
-        """Clean up after jobs in the unreachable store of a site that their group has left.
+        """Clean up locally after the jobs that are stored in an unreachable site, if their group has moved to the other site.
 
-        That store may never respond again. If it does, the jobs are ended there.
+        That site's coordinator may never respond again. If it does, the jobs are marked as ended there.
         """
         if watch.last_read_at is not None and observer_elapsed_s(watch.last_read_at, self._host.clock.now()) >= rules.ORPHANED_AFTER_S:
             abandoned = (
@@ -252,9 +252,10 @@ class JobRunner:
             await watch.store.write(changed, open_job.index)
 
     async def _kind_for(self, job: Job) -> JobKind[Any, Any] | None:
-        """Return the job's kind, or None unless the current step is unclaimed and this agent knows it.
+        """Return the implementation of the job's kind, or None if this agent cannot claim the job's current step.
 
-        A node that cannot run the step does not import the kind's module.
+        It cannot if the step is already claimed, is assigned to another node, or is unknown to this agent. The kind's module is not
+        imported for a step that is claimed or assigned elsewhere.
         """
         step = job.current_step
         if step is None or job.runner is not None or (step.place in self._host.configuration.nodes and step.place != self._host.node):

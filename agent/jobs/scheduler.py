@@ -68,7 +68,10 @@ class JobScheduler:
             period.is_slot_used = await self._use_slot(schedule, period, is_late=wall_s - period.slot > schedule.start_window_s)
 
     async def _use_slot(self, schedule: Schedule, period: _Period, *, is_late: bool) -> bool:
-        """Start or skip the job for the period's scheduled time. Return whether any agent in either site has now used that time."""
+        """Start the job that is scheduled for this period, or record it as skipped.
+
+        Return True if the scheduled time has now been handled, by this agent or by any other agent in either site.
+        """
         store = self._stores.for_subject(schedule.subject)
         slot = Slot(store, await store.summary(schedule.subject, schedule.kind), schedule.name, period.slot)
         other_summaries = [await other.summary(schedule.subject, schedule.kind) for other in self._stores.reachable() if other is not store]

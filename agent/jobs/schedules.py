@@ -31,7 +31,10 @@ class Schedule:
 
     @property
     def name(self) -> str:
-        """Return a name that changes whenever the schedule does, so that an edit does not make a past time due."""
+        """Return a name built from the schedule's parameters, cron expression and time zone.
+
+        An edited schedule therefore counts as a new one, and does not start a job for a time that has already passed.
+        """
         return " ".join((*self.parameters.values(), self.cron, self.timezone))
 
     def surrounding_times(self, wall_s: float) -> tuple[int, float]:

@@ -56,7 +56,10 @@ class Jobs:
         return os.access(directory, os.R_OK) and any(directory.glob("*.json"))
 
     def poll_markers(self) -> None:
-        """Wake the runner if the job markers that the groups and traffic splits have read have changed."""
+        """Wake the job runner if the set of open jobs has changed.
+
+        The set is taken from the job markers that the groups and traffic splits have already read from the coordinator.
+        """
         markers = (self.host.groups.open_job(name) for name in self.host.loops)
         announced = {marker.identity for marker in markers if marker is not None}
         announced |= {split.keys.shared.open_job for split in self.host.splits.values() if split.keys is not None} - {""}

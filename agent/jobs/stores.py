@@ -36,9 +36,10 @@ class JobStores:
         return self._local_store if site is None else self._by_site[site]
 
     def moved_to_site(self, job: Job, store: JobStore) -> str:
-        """Return the site to which the job's group has moved since the job began, or an empty string.
+        """Return the site to which the job's group has moved since the job began, or an empty string if it has not moved.
 
-        The epoch distinguishes such a move from an earlier one that this node has not seen yet.
+        A move counts only if this node has seen a later epoch than the job's. Otherwise the job may have begun after a move that this node
+        has not seen yet.
         """
         loop = self._two_site_loops.get(job.subject)
         if loop is None or self.for_subject(job.subject) is store or loop.context.runtime_state.highest_seen.epoch <= job.epoch:

@@ -39,7 +39,10 @@ class Day:
 
 
 def day_of(ring: bytes, wall_s: float) -> Day:
-    """Summarise the last 24 hours in a ring. Periods in the future, as after the clock was set back, are ignored."""
+    """Summarise the last 24 hours of a check's results from its ring buffer.
+
+    Periods that lie in the future, for example because the clock was set back, are ignored.
+    """
     first = int(wall_s // PERIOD_S) - PERIODS + 1
     states = ["-"] * PERIODS
     latencies_s: list[float | None] = [None] * PERIODS
@@ -56,7 +59,7 @@ def day_of(ring: bytes, wall_s: float) -> Day:
 
 
 def _worst_state(degraded: int, unhealthy: int, unknown: int) -> str:
-    """Return the letter of `Day.states` for a period with these run counts."""
+    """Return the letter that represents a period's worst result in `Day.states`, given its number of runs with each status."""
     if unhealthy:
         return "u"
     if degraded:
@@ -71,7 +74,10 @@ class CheckHistory:
         self._rings: dict[str, bytearray] = {}
 
     def track(self, names: Iterable[str], stored: Mapping[bytes, bytes]) -> None:
-        """Keep a history for these checks and discard all others. A new check continues its ring in `stored`, if it has one."""
+        """Keep a history for the named checks, and discard the history of all other checks.
+
+        A newly tracked check continues from its ring buffer in `stored`, if there is one.
+        """
         self._rings = {name: self._rings.get(name) or bytearray(stored.get(_key(name), _RING_BYTES)) for name in names}
 
     def record(self, name: str, status: Status, latency_s: float, wall_s: float) -> None:
@@ -90,7 +96,7 @@ class CheckHistory:
             _PERIOD.pack_into(ring, offset, number, *runs, total_s + (0.0 if status is Status.UNKNOWN else latency_s))
 
     def ring(self, name: str) -> bytes:
-        """Return a copy of the check's ring for `day_of`, or empty bytes if the check is unknown."""
+        """Return a copy of the ring buffer with the check's history, for `day_of`, or empty bytes if the check is unknown."""
         return bytes(self._rings.get(name, b""))
 
     def encode(self) -> bytes:
@@ -100,7 +106,7 @@ class CheckHistory:
 
 
 def decode(content: bytes) -> Mapping[bytes, bytes] | None:
-    """Return the rings in the output of `encode`, or None if it is damaged or has another format."""
+    """Parse the output of `encode` into the checks' ring buffers, or return None if it is damaged or has another format."""
     body = content[: -_CHECKSUM.size]
     checksum = content[-_CHECKSUM.size :]
     if not body.startswith(MAGIC) or (len(body) - len(MAGIC)) % RECORD_BYTES or checksum != _CHECKSUM.pack(zlib.crc32(body)):

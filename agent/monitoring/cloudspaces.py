@@ -42,7 +42,10 @@ class Cloudspace(Protocol):
 
 
 def cloudspace_of(facts: Facts | None, *, is_fresh: bool) -> ReportedCloudspace | None:
-    """Return the cloudspace that the facts describe, or None. Stale facts still give its name, region and pools, but no node count."""
+    """Return the Kubernetes cluster that a check's facts describe, or None if they do not describe one.
+
+    If the facts are stale, the result has the cluster's name, region and pools, but no node count.
+    """
     if not isinstance(facts, Cloudspace):
         return None
     available = getattr(facts, "available_nodes", None) if is_fresh else None
@@ -56,9 +59,10 @@ def _compared_settings(pool: NodePool) -> dict[str, str]:
 
 
 def cloudspace_status(last: Facts | None, newest: Facts | None) -> CloudspaceStatus | None:
-    """Return a cloudspace's node counts and credential expiry, or None if the check is not of a cloudspace.
+    """Return a Kubernetes cluster's node counts and credential expiry, or None if the check does not monitor a cluster.
 
-    `last` are the facts of the last run, and `newest` the most recent facts of any run. A value that is unknown is None.
+    `last` holds the facts of the check's last run, which may have produced none. `newest` holds the facts of the most recent run that
+    produced any. Unknown values in the result are None.
     """
     if not hasattr(newest, "pools") or not isinstance(newest, Cloudspace):  # hasattr is a fast path: most checks have no pools
         return None

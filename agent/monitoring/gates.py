@@ -164,7 +164,10 @@ class GateKeeper:
         )
 
     def _local_checks(self) -> tuple[Mapping[str, ReportedCheck], Mapping[str, ReportedCloudspace]]:
-        """Return this node's own results for all needed checks and components, and the cloudspaces that those checks found."""
+        """Return this node's own results for the checks and components that gates and traffic splits depend on.
+
+        The second value holds the Kubernetes clusters that those checks describe, by check name.
+        """
         states = self._scheduler.states()
         now = self._clock.now()
         checks = {
@@ -222,7 +225,10 @@ class GateKeeper:
         return self._all_checks(self._clock.now())
 
     def health(self, needs: Requirement) -> tuple[ComponentHealth, str]:
-        """Return the health of a side of a traffic split, and the message of a check that is not healthy. A degraded side still serves."""
+        """Return the health of the traffic split side that has these requirements, and a message that explains it if it is not healthy.
+
+        A degraded check counts as healthy here, because the side can still serve clients.
+        """
         checks = self.reported_checks()
         results = {component.name: checks.get(component.name, {}) for component in components_of(needs)}
         health_by_need = {
@@ -239,9 +245,10 @@ class GateKeeper:
         return health, "" if health.is_healthy else next(problems, "no node reports its checks")
 
     def fails_clients(self, needs: Requirement) -> bool:
-        """Return whether a side is unhealthy when alert-only failures count too. For alerts only.
+        """Return whether the traffic split side with these requirements is unhealthy if alert-only failures are counted too.
 
-        An example of such a failure is the name of a dead container that no longer resolves.
+        Use the result only for alerts, never for automatic actions. An example of an alert-only failure is a dead container whose host name
+        no longer resolves.
         """
         health_by_need = {
             need: {node: _component_health_for_alerts(check) for node, check in by_node.items()}
@@ -277,7 +284,10 @@ class GateKeeper:
         return ha_status(self._cloudspace(ha.primary), secondary, pool_names, enabled=ha.enabled, gate_passed=passed)
 
     def _cloudspace(self, check: str) -> ReportedCloudspace | None:
-        """Return the first report of the cloudspace that has a node count, or else the first report of any kind."""
+        """Return a node's report on the Kubernetes cluster that this check monitors, or None if there is no report.
+
+        The first report that includes a node count is preferred.
+        """
         reports = tuple(self._cloudspaces(check))
         return next((report for report in reports if report.available_nodes is not None), next(iter(reports), None))
 

@@ -48,9 +48,10 @@ class OverviewExchange:
         return self._requested_at is not None and observer_elapsed_s(self._requested_at, self._clock.now()) < REQUEST_TTL_S
 
     async def read(self, others: Iterable[str]) -> Overview:
-        """Return the overview of this node and of `others`.
+        """Return the check overviews of this node and of the nodes in `others`.
 
-        The first call only requests the other nodes' overviews, and returns what they published last.
+        Nodes publish their overviews only on demand. The first call therefore asks them to publish, and returns whatever they published
+        last, which may be outdated.
         """
         was_wanted = self.is_wanted
         self._requested_at = self._clock.now()

@@ -78,7 +78,7 @@ class Prober:
         return Outcome(result, measured=measured) if run_log.error is None else replace(error_outcome(run_log.error), result=result)
 
     def cancel(self) -> None:
-        """Cancel an abandoned probe again."""
+        """Cancel the probe that timed out earlier, if it ignored its first cancellation and is still running."""
         if self._stuck is not None:
             self._stuck.cancel()
 

@@ -71,10 +71,10 @@ class ComponentState:
 
 
 def step_parts(before: Mapping[str, ComponentState], result: Result, rise: int, fall: int, now: Instant) -> Mapping[str, ComponentState]:
-    """Return the components' states after one more run. A component that the new facts do not list is dropped.
+    """Return the states of a check's components after one more run, dropping any component that the run's facts do not list.
 
-    A run without facts gives no information about the components. Like the check itself, they keep their status until that has happened
-    `fall` times in a row, and then become unknown. After an unknown or alert-only result, they become unknown at once.
+    A run without facts gives no information about the components. Like the check itself, they keep their status until there have been
+    `fall` such runs in a row, and then become unknown. If such a run has an unknown or alert-only result, they become unknown at once.
     """
     if result.facts is not None:
         if not result.facts.parts:

@@ -32,9 +32,10 @@ class Timetable:
         self._schedules: dict[str, _Schedule] = {}
 
     def add(self, name: str, every_s: float, now: Instant, spread: float, *, is_batched: bool = False) -> None:
-        """Schedule `name`, replacing any earlier schedule. `spread` is a random number in [0, 1) that offsets its first run and its grid.
+        """Schedule `name` to run every `every_s` seconds, replacing any earlier schedule for it.
 
-        The ticks of batched names are rounded up to whole seconds, so that they coincide.
+        `spread` is a random number in [0, 1) that offsets the first run and all later runs. With `is_batched`, the run times are rounded up
+        to whole seconds, so that batched names become due together.
         """
         first_ns = now.boot_ns + _ns(min(every_s, MAX_FIRST_DELAY_S) * spread)
         # The grid starts at least half an interval after the first run, so that the two never coincide.

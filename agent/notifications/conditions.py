@@ -50,7 +50,10 @@ class AlertCondition:
         return self.event in OUTAGES or (self.event is ConditionKind.CHECK and self.level is Level.BAD)
 
     def is_selected_by(self, patterns: tuple[str, ...]) -> bool:
-        """Return whether a channel with these patterns gets this condition. It also gets a worse condition that replaces a wanted one."""
+        """Return whether a channel with these event patterns is notified of this condition.
+
+        Some conditions replace a less severe one (see REPLACES). They are also selected by a pattern that matches the replaced condition.
+        """
         names = (self.event, REPLACES.get(self.event, self.event))
         return any(is_wanted(name.value, patterns) for name in names)
 
@@ -161,7 +164,10 @@ def _condition(event: ConditionKind, subject: str, resolved_text: str, verdict: 
 
 
 def channel_condition(node: str, channel: str, problem: str) -> AlertCondition:
-    """Return the condition that this node cannot deliver to a channel. `problem` is the error, or "" if delivery works."""
+    """Return the alert condition for failed deliveries from this node to a channel.
+
+    `problem` is the delivery error, or "" if delivery works.
+    """
     message = f"{node} could not deliver its last notification to channel {channel}"
     step = Step("To test the channel", f"quorate notify test {channel}")
     subject = f"{channel} on {node}"
@@ -173,7 +179,7 @@ def channel_condition(node: str, channel: str, problem: str) -> AlertCondition:
 
 
 def event_notice(event: Event, node: str) -> Notice | None:
-    """Return the notice for an event, or None if a condition covers it or it needs no notification."""
+    """Return the notice for an event, or None if the event needs no notification or is already notified as an alert condition."""
     if event.kind in STATE_EVENTS or event.fields.get("outcome") == Outcome.OVER.value:
         return None
     subject = event.group or str(event.fields.get("remediation") or node)

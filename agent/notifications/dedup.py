@@ -60,12 +60,18 @@ class NotificationLog:
     marks: tuple[str, ...] = ()
 
     def with_message(self, known: Mapping[str, NotifiedProblem], message: Message, marks: tuple[str, ...]) -> NotificationLog:
-        """Return the log with one more unsent message, and with the problems that are notified once it is sent."""
+        """Return a copy of the notification log with `message` added as unsent.
+
+        `known` replaces the log's notified problems, and already includes the changes that the message announces.
+        """
         unsent = (*self.unsent, UnsentMessage(message, (message.node,)))[-MAX_UNSENT:]
         return NotificationLog(known, unsent, (*self.marks, *marks)[-MAX_MARKS:])
 
     def without(self, messages: frozenset[str]) -> NotificationLog:
-        """Return the log without these messages. They have been sent, or will be by the node that has them on its disk."""
+        """Return a copy of the notification log without these unsent messages.
+
+        Each of them has either been sent, or is stored on the disk of a node that will send it.
+        """
         return replace(self, unsent=tuple(unsent for unsent in self.unsent if unsent.message.identity not in messages))
 
     def reassigned(self, message: str, node: str) -> NotificationLog:
@@ -75,7 +81,7 @@ class NotificationLog:
         return replace(self, unsent=tuple(updated), marks=(*self.marks, f"{message}/{previous_owner}")[-MAX_MARKS:])
 
     def is_taken_over(self, message: str, node: str) -> bool:
-        """Return whether `node` had this message and another node has taken it over."""
+        """Return whether another node has taken over the delivery of this message from `node`."""
         owner = next((unsent.tried[-1] for unsent in self.unsent if unsent.message.identity == message), None)
         return f"{message}/{node}" in self.marks if owner is None else owner != node
 
@@ -167,7 +173,10 @@ class NotifierInput:
     wall_s: float
 
     def is_responsible_for(self, known: NotifiedProblem) -> bool:
-        """Return whether this node sends the follow-ups for a problem. It does if it reported the problem, or the reporter is gone."""
+        """Return whether this node sends the follow-up notifications for a problem.
+
+        It does so if it sent the first notification, or if the node that sent it is unreachable.
+        """
         return known.by == self.node or known.by not in self.reachable_nodes
 
 
@@ -182,7 +191,10 @@ class DueNotices:
 def update_observations(
     previous: Mapping[str, ObservedCondition], conditions: Iterable[AlertCondition], now: Instant
 ) -> dict[str, ObservedCondition]:
-    """Return the observations after another poll. A condition whose state is unknown keeps its previous observation."""
+    """Return this node's observations of the alert conditions, updated with the latest poll.
+
+    A condition whose state is currently unknown keeps its previous observation.
+    """
     observations: dict[str, ObservedCondition] = {}
     for condition in conditions:
         last = previous.get(condition.key)
@@ -203,9 +215,9 @@ def update_observations(
 def restart_observations(
     observed: Mapping[str, ObservedCondition], before: Mapping[str, NotifiedProblem], after: Mapping[str, NotifiedProblem], now: Instant
 ) -> dict[str, ObservedCondition]:
-    """Restart the timers of the conditions that another node has just notified or resolved.
+    """Restart the timers of the alert conditions that another node has just notified or resolved.
 
-    This node then contradicts that node only if its own observation lasts for the full delay again.
+    If this node disagrees, it then sends a contradicting notification only after its own observation has lasted for the full delay again.
     """
     changed = before.keys() ^ after.keys()
     return {

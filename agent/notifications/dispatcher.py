@@ -61,7 +61,7 @@ class ChannelDispatcher:
         self._clock = clock
         self._coordinator = coordinator
         self._timing = ChannelTiming(channel.after, channel.repeat)
-        self.outbox = make_outbox(lambda message: self._stored.sent_log.is_taken_over(message, node), self._settle)
+        self.outbox = make_outbox(lambda message: self._stored.sent_log.is_taken_over(message, node), self._mark_as_needing_no_takeover)
         self._stored = VersionedLog()
         self._unrecorded: dict[str, NotifiedProblem | None] = {}
         """The notifications that were sent while the coordinator was unavailable, and are not recorded there yet."""
@@ -92,11 +92,14 @@ class ChannelDispatcher:
         self._stored = stored
         self._observed = restart_observations(self._observed, previous, self._notified(), self._clock.now())
 
-    def _settle(self, messages: frozenset[str]) -> None:
+    def _mark_as_needing_no_takeover(self, messages: frozenset[str]) -> None:
         self._settled |= messages
 
     def _notified(self) -> dict[str, NotifiedProblem]:
-        """Return the notified problems: those in the stored log, updated with what this node has sent but not yet recorded."""
+        """Return the problems that have already been notified on this channel.
+
+        These are the problems in the stored log, updated with the notifications that this node has sent but not yet written to the log.
+        """
         notified = dict(self._stored.sent_log.known)
         for key, problem in self._unrecorded.items():
             if problem is None:
@@ -143,7 +146,10 @@ class ChannelDispatcher:
         self.outbox.put(message)
 
     def _forget_events(self, count: int) -> None:
-        """Forget the oldest `count` events. The first of them may have left the queue, which can overflow during a write."""
+        """Remove `count` events from the front of the pending queue, minus any that have already been dropped from it.
+
+        The queue can overflow, and drop its oldest events, while a write to the coordinator is in progress.
+        """
         self._pending_events = self._pending_events[max(0, count - self._dropped_events) :]
         self._dropped_events = max(0, self._dropped_events - count)
 
@@ -154,7 +160,7 @@ class ChannelDispatcher:
         return self._first_seen
 
     async def _sync_log(self, reachable_nodes: frozenset[str], first_seen: dict[object, Instant], now: Instant) -> None:
-        """Record what is not in the stored log yet, and take over a message that another node cannot send."""
+        """Write this node's unrecorded changes to the channel's notification log, or take over a message that another node has not sent."""
         sent_log = self._stored.sent_log
         for unsent in sent_log.unsent:
             owner = unsent.tried[-1]
@@ -169,7 +175,10 @@ class ChannelDispatcher:
             self._settled = frozenset()
 
     async def _write(self, sent_log: NotificationLog) -> bool | None:
-        """Write the log. Return True on success, None if the outcome is unknown, and False after a conflict, when it is read again."""
+        """Write the channel's notification log to the coordinator.
+
+        Return True on success, and None if the outcome is unknown. After a write conflict, read the stored log again and return False.
+        """
         try:
             outcome = await self._coordinator.transact((write_operation(self.name, sent_log, self._stored.index),), REQUEST_TIMEOUT_S)
             if not isinstance(outcome, Committed):

@@ -116,7 +116,10 @@ class Outbox:
             await wait_for_event(self._wakeup, delay_s)
 
     def finish(self) -> None:
-        """Make `run` return after the current delivery. If that were cancelled, the message would be sent again after a restart."""
+        """Make `run` return after the current delivery has finished.
+
+        The delivery is not cancelled, because its message would then be sent again after a restart.
+        """
         self._is_closing = True
         self._wakeup.set()
 

@@ -54,7 +54,10 @@ async def fetch_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matche
 
 
 def queries_for(matchers: Iterable[Iterable[Matcher]]) -> list[str]:
-    """Return the query strings to send. Remediations that filter by the same labels share one, as far as its length allows."""
+    """Return the query strings with which to fetch the matching alerts from Alertmanager.
+
+    Remediations that filter by the same labels are combined into one query, up to the maximum query length.
+    """
     batches: dict[frozenset[str], list[list[dict[str, str]]]] = {}
     for matcher_list in matchers:
         patterns = {matcher.label: pattern for matcher in matcher_list if (pattern := _pattern(matcher))}
@@ -73,7 +76,10 @@ def _query(batch: list[dict[str, str]]) -> str:
 
 
 def _pattern(matcher: Matcher) -> str:
-    """Return a pattern without quotes or escapes that matches at least the values that the matcher accepts, or "" if there is none."""
+    """Return a regular expression for an Alertmanager query that matches every label value that the matcher accepts.
+
+    The expression contains no quotes or escapes, and may also match other values. Return "" if no such expression can be built.
+    """
     if _LABEL.fullmatch(matcher.label) is None:
         return ""
     if matcher.operator == "=":

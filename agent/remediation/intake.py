@@ -70,7 +70,7 @@ class AlertIntake:
         return matched
 
     async def _record(self, triggered: Mapping[tuple[str, str], str]) -> bool:
-        """Write one batch of the runs that do not exist yet, and return whether another pass is needed."""
+        """Store one batch of the triggered remediation runs that do not exist yet, and return whether the caller must call this again."""
         existing = parse_runs(await self._coordinator.read(KEY_PREFIX, RECORD_TIMEOUT_S))
         missing: dict[tuple[str, str], Operation] = {}
         for run_key, alert in triggered.items():

@@ -166,7 +166,10 @@ class Remediator:
         self.first_seen = {key: self.first_seen.get(key, now) for key in keys}
 
     async def _prune_past_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
-        """Remove the past runs that no budget counts any more. After a restart, an agent would mistake them for recent ones."""
+        """Delete the past remediation runs that are too old to count towards any budget.
+
+        If they were kept, a restarted agent would mistake them for recent runs.
+        """
         now = self._clock.now()
         longest_s = max([self._limits.budget.within_s, *(spec.budget.within_s for spec in self._specs.values())])
         for run_key, stored in runs.items():
@@ -175,10 +178,10 @@ class Remediator:
                 await self._write(run_key, replace(stored.run, past=remaining), stored.index)
 
     async def _repeat_dry_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
-        """Open a new run for each dry run whose remediation has left that mode and whose alert is still firing.
+        """Start a real run for each finished dry run, if the remediation is no longer in dry-run mode and the alert is still firing.
 
-        Alertmanager would resend the alert only after its repeat_interval. Only the node that ended the dry run does this, so that nodes
-        with different files do not open and end runs in a loop.
+        Otherwise nothing would happen until Alertmanager resends the alert after its repeat_interval. Only the node that ended the dry run
+        does this, so that nodes with different configuration files do not start and end runs in a loop.
         """
         due = {
             run_key: stored
@@ -394,7 +397,7 @@ def _nodes_with_status(results: Mapping[str, Mapping[str, ReportedCheck]], *stat
 
 
 def _timestamp_keys(run: StoredRun) -> tuple[str, ...]:
-    """Return the keys in `first_seen` for a run: the run itself, its next step and its past runs."""
+    """Return the keys under which `first_seen` stores the times for a remediation run, its next step and its past runs."""
     return run.identity, f"{run.identity} {run.next_step}", *(past.identity for past in run.past)
 
 

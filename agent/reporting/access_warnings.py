@@ -10,7 +10,10 @@ MAX_NAMES = 5
 
 
 def access_warnings(leader: str, primary: RedisAccess, replicas: Mapping[str, RedisAccess]) -> Iterator[str]:
-    """Yield a warning for each replica whose users or modules differ, and one for anything that cannot be compared."""
+    """Yield a warning for each Redis replica whose ACL users or modules differ from the primary's.
+
+    A warning is also yielded if the users, passwords or modules cannot be compared.
+    """
     if not replicas:
         return
     members = {leader: primary, **replicas}

@@ -14,9 +14,10 @@ VERIFY_TIMEOUT_S = 60.0
 
 
 def client_problem(group: GroupStatus, former_leader: str | None = None) -> str:
-    """Return why clients cannot use the group, if they cannot.
+    """Return why clients cannot use the group, or "" if they can.
 
-    With `former_leader`, another member must be the leader. A switchover returns to the former leader if no other can be promoted.
+    If `former_leader` is given, it is also a problem if that member is the leader. This can happen after a switchover, because the former
+    leader is promoted again if no other member can be.
     """
     if former_leader is not None and group.leader == former_leader:
         return f"{former_leader} is still the leader"
@@ -42,7 +43,10 @@ def _strict_mode_problem(group: GroupStatus) -> str:
 
 
 def _sync_problem(group: GroupStatus) -> str:
-    """Report commits that wait for a synchronous standby. Just after a promotion, they do so before the leader reports it."""
+    """Return a message if commits are waiting for a synchronous standby, or "" if they are not.
+
+    This is derived from which standbys are streaming, because just after a promotion commits already wait before the leader reports it.
+    """
     streaming = {member.name for member in group.members if member.receiving and member.upstream == group.leader}
     if streaming.intersection(group.sync_set or ()):
         return ""

@@ -33,9 +33,10 @@ class FailoverTimeline:
         """The epoch whose lease this node released."""
 
     def observe(self, lease: LeaseView, now: Instant, *, writes_resumed: bool) -> None:
-        """Update the timeline from the lease.
+        """Update the failover timeline from the current state of the lease.
 
-        `writes_resumed` clears it: a member accepts writes again, and the change has been reported.
+        If `writes_resumed` is true, the timeline is cleared instead, because a member accepts writes again and the leader change has been
+        reported.
         """
         if writes_resumed:
             self._step_times.clear()

@@ -18,7 +18,11 @@ MAX_LINES = 5
 
 
 def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str, ...]:
-    """Return one message for each finding. Members that are unreachable or may never be promoted are not compared."""
+    """Return warnings about the problems that a failover to one of the standbys would cause.
+
+    Examples are a WAL replay backlog, lost replication slots and different access rules. Members that are unreachable or may never be
+    promoted are ignored.
+    """
     standbys = {
         name: member
         for name, member in sorted(view.members.items())

@@ -84,7 +84,10 @@ def _with_advice(need: NeedStatus, component: Component, health: ComponentHealth
 def ha_status(
     primary: ReportedCloudspace | None, secondary: ReportedCloudspace | None, pools: tuple[str, ...], *, enabled: bool, gate_passed: bool
 ) -> HaStatus:
-    """Compare the two clusters. `pools` are the node pools that the gate names. There is no secondary unless HA is enabled."""
+    """Return the HA status, which compares the primary and the secondary Kubernetes cluster.
+
+    `pools` are the node pools that the HA gate requires. The secondary cluster is ignored unless HA is enabled.
+    """
     clusters = (primary, secondary) if enabled else (primary,)
     available = [None if cluster is None else cluster.available_nodes for cluster in clusters]
     known_counts = [count for count in available if count is not None]

@@ -253,9 +253,10 @@ class GroupReporter:
             self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
     def _report_coordinator_change(self, view: View, now: Instant) -> None:
-        """Report when the coordinator becomes unreachable or reachable again.
+        """Record an event when the coordinator becomes unreachable, or reachable again.
 
-        A leader in failsafe mode or a pause has no state for that.
+        This cannot be left to the events for state changes, because the state of a leader in failsafe mode or in a paused group does not
+        change.
         """
         answered = view.coordination.last_read_at
         if answered is None:
@@ -324,7 +325,7 @@ class GroupReporter:
             self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
     def _record_order(self, command: FinishOrder | RecoverGroup, view: View) -> None:
-        """Write the history of an order that begins no epoch."""
+        """Write a history entry for an operator's order that does not begin a new epoch, such as the rebuild of a member."""
         order = self._closing_orders.pop(type(command), None)
         if order is None or (isinstance(command, FinishOrder) and command.outcome is not IntentOutcome.DONE):
             return
@@ -427,7 +428,7 @@ def report_endpoint_event(audit: EventLog, group: str, event: EndpointEvent) -> 
 
 
 def _takeover_from(command: TakeLease | BootstrapGroup, view: View, now: Instant) -> Takeover:
-    """Derive the circumstances of the new epoch from the lease record that is being replaced."""
+    """Return the previous leader, the reason and the start of the outage for a new epoch, based on the lease record being replaced."""
     previous_record = view.lease.record
     observed_lease = view.lease.observed_lease
     previous_leader = None if previous_record is None else previous_record.holder
@@ -453,7 +454,11 @@ def _classify_planned_move(takeover: Takeover, view: View) -> Takeover:
 
 
 def _acknowledged_before(view: View, record: LeaseRecord) -> Acknowledged | None:
-    """Return the position against which the loss in the local standby's promotion is measured. Redis acknowledges every write at once."""
+    """Return the last write position that the previous primary acknowledged to clients, or None if it is unknown.
+
+    The data loss of promoting the local standby is measured against it. Redis acknowledges every write at once, so for Redis this is the
+    primary's last known position.
+    """
     if view.group.engine != "redis":
         return record.acknowledged
     position = view.service.position
@@ -463,9 +468,10 @@ def _acknowledged_before(view: View, record: LeaseRecord) -> Acknowledged | None
 
 
 def _order_loss_bytes(order: Order, measured_bytes: int | None) -> int | None:
-    """Return the bytes that an order lost, or None if unknown.
+    """Return the number of bytes that an operator's manual failover, recovery or rebuild has lost, or None if it is unknown.
 
-    Both figures are lower bounds, so a measurement of zero proves nothing if the plan showed a loss of unknown size.
+    Both the planned loss and `measured_bytes` are lower bounds, so the larger is used. If the plan showed a loss of unknown size, a
+    measurement of zero does not prove that nothing was lost, and the result is None.
     """
     if order.loss is None:
         return 0

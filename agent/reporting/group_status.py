@@ -113,9 +113,10 @@ def sync_wait_status(wait: SyncWait | None, now: Instant) -> SyncWaitStatus | No
 
 
 def leadership(view: View, now: Instant) -> tuple[str | None, int | None]:
-    """Return the leader and the epoch.
+    """Return the current leader and epoch, each None if there is none.
 
-    In failsafe mode a primary can outlive the coordinator's data. Only its heartbeat then identifies it.
+    They normally come from the lease record. In failsafe mode a primary can keep running after the coordinator has lost its data, and it is
+    then identified by its heartbeat.
     """
     record = view.lease.record
     if record is None or view.coordination.went_back:
@@ -131,8 +132,8 @@ def leadership(view: View, now: Instant) -> tuple[str | None, int | None]:
 def lease_remaining_s(view: View, now: Instant) -> float | None:
     """Return how long this node may still act as leader, or None if it has no lease with a deadline.
 
-    That is the time until its own deadline, or until the one that the watchdog acknowledged if that is earlier. During a pause it is always
-    the full ttl, because the lease does not expire and the watchdog's countdown is suspended.
+    This is the time until the lease's deadline or the deadline that the watchdog has acknowledged, whichever is earlier. During a pause it
+    is always the full ttl, because the lease does not expire and the watchdog's countdown is suspended.
     """
     held_lease = view.held_lease
     if (

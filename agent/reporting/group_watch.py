@@ -99,6 +99,9 @@ def _cause(writes: WriteAvailability, view: View) -> str:
 
 
 def _last_renewal(last_seen: TimedMark, record: LeaseRecord, now: Instant, wall_s: float) -> Instant | None:
-    """Return when the lease was last renewed, if the previous agent process saw that renewal, or None if it was renewed since."""
+    """Return the time of the last lease renewal, as `last_seen` recorded it before this agent restarted.
+
+    Return None if the epoch has changed or the lease has been renewed more than once since then.
+    """
     is_last = last_seen.mark.epoch == record.epoch and record.sequence - last_seen.mark.sequence <= 1
     return now.after(min(0.0, last_seen.wall_s - wall_s)) if is_last else None

@@ -30,7 +30,10 @@ def last_duration_s(kind: JobKindStatus) -> float | None:
 
 
 def drill_result(name: str, document: StatusDocument) -> Readings:
-    """Yield one value from the results of the last drill of each kind, if the drill got as far as measuring it."""
+    """Yield the labels and the value of the result `name` for the last drill of each subject and kind.
+
+    A drill that ended before measuring this value is skipped.
+    """
     for kind_status in document.jobs.kinds:
         value = None if kind_status.last is None or not kind_status.kind.endswith("-drill") else kind_status.last.results.get(name)
         if isinstance(value, (int, float)):

@@ -72,12 +72,12 @@ class JobStatus:
 
     @property
     def activity(self) -> str:
-        """Return `sentence` with the percentage, for an open job."""
+        """Return the message of an open job, followed by its progress in percent if that is known."""
         return self.sentence if self.fraction is None else f"{self.sentence} ({self.fraction:.0%})"
 
     @property
     def result(self) -> str:
-        """Return `sentence` with the outcome, for a job that has ended."""
+        """Return the message of a finished job, prefixed with its outcome."""
         prefix = "done" if self.outcome is JobOutcome.SUCCEEDED else str(self.outcome)
         return self.sentence if self.sentence.startswith(prefix) else f"{prefix}: {self.sentence}".removesuffix(": ")
 

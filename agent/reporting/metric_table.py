@@ -36,7 +36,7 @@ def _by_group(value: Callable[[GroupStatus, StatusDocument], float | None], docu
 
 
 def _by_group_item(read: Callable[[GroupStatus], Iterable[tuple[str, float | None]]], document: StatusDocument) -> Iterator[Reading]:
-    """Yield a reading for each named item of each group."""
+    """Yield the labels (group, item name) and the value of each item that `read` returns for each group, skipping unknown values."""
     for group in document.groups:
         yield from (((group.name, name), number) for name, number in read(group) if number is not None)
 
@@ -85,7 +85,7 @@ def _vips(value: Callable[[VipStatus], float], document: StatusDocument) -> Iter
 
 
 def _endpoints(document: StatusDocument) -> Iterator[tuple[str, EndpointView]]:
-    """Yield the DNS records and proxies that this node points to itself, each with its group."""
+    """Yield the group name and the status of each DNS record and proxy that this node directs to its own server."""
     yield from (
         (group, endpoint) for group, member in _local_members(document) for endpoint in member.signposts if endpoint.epoch is not None
     )

@@ -71,10 +71,10 @@ def order_status(group: str, order: Order) -> OrderStatus:
 
 
 def advised_step(group: str, advice: Advice) -> Step:
-    """Return the recommended action for the advice.
+    """Return the action to recommend to the operator for this advice.
 
-    A command that would be refused is replaced by the reason, unless the refusal ends by itself. Otherwise the operator might do harm by
-    preparing for it.
+    If the advised command would be refused, the reason for the refusal is shown instead of the command, because the operator might do harm
+    by preparing for a command that cannot run. The command is still shown if the refusal is only temporary.
     """
     plan = plan_status(group, advice.plan)
     if not advice.when_to_run:

@@ -19,9 +19,10 @@ def running_primary(status: GroupStatus) -> str | None:
 
 
 def switchover_plan(status: GroupStatus, recovery: PlanStatus, site_nodes: set[str], *, is_order: bool) -> PlanStatus:
-    """Return the plan for a switchover to the site with the nodes `site_nodes`.
+    """Return the plan for a switchover to the site that consists of `site_nodes`.
 
-    `recovery` names the best member of the site, if there is one, even if that recovery is refused.
+    `recovery` is the plan for a recovery into that site. It names the site's best candidate, if there is one, even if the recovery itself
+    would be refused.
     """
     if status.paused:
         return _refused(recovery, f"the group is paused. Run `quorate resume {status.name}` first")

@@ -66,10 +66,10 @@ class SiteWatch:
 
     @staticmethod
     def lost_s(view: View, now: Instant) -> float | None:
-        """Return how long the active site has been unreachable from this node of the standby site, or None if it does not count as lost.
+        """Return how long the active site has been unreachable from this node in the standby site, or None if it does not count as lost.
 
-        It counts as lost only once a failover inside it would have finished. The node must reach its own site's coordinator, because the
-        fault may otherwise be its own. A group that was never bootstrapped has nothing to lose.
+        The active site counts as lost only after the time that a failover within it would take. This node must also be able to reach its
+        own site's coordinator, because otherwise the fault may be local. The result is None for a group that was never bootstrapped.
         """
         standby_site = view.standby_site
         if (

@@ -73,7 +73,10 @@ def with_verdict(group: GroupStatus, local_node: str, advice: Advice | None = No
 
 
 def _site_lost_verdict(group: GroupStatus, lost_site: SiteStatus, advice: Advice | None) -> Verdict:
-    """Return the verdict for a lost site. It names a command even while that would be refused, because the operator is paged only once."""
+    """Return the verdict for a group whose active site is unreachable.
+
+    The verdict includes the recovery command even if that command would still be refused, because the operator is paged only once.
+    """
     survivor = next(site.name for site in group.sites if site is not lost_site)
     instruction = f"If site {lost_site.name} is lost, and not only the link to it, recover in site {survivor}"
     step = Step(instruction, f"quorate recover --site {survivor} --assume-down {lost_site.name}")
@@ -86,7 +89,10 @@ def _site_lost_verdict(group: GroupStatus, lost_site: SiteStatus, advice: Advice
 
 
 def _with_orders(verdict: Verdict, group: GroupStatus) -> Verdict:
-    """Recommend waiting if an order is running. A rebuild counts only for a warning, because it does not explain an outage."""
+    """Return the verdict with a recommendation to wait, if an operator's manual failover, recovery or rebuild is in progress.
+
+    A rebuild is considered only if the verdict is a warning, because a rebuild does not explain an outage.
+    """
     order = next((open_order for open_order in group.orders if open_order.kind != OrderKind.REINIT or verdict.level is Level.FAIR), None)
     return verdict if order is None else replace(verdict, step=Step(f"No action is needed yet. {order.who} is running `{order.command}`"))
 
@@ -191,7 +197,7 @@ def _recommended_step(group: GroupStatus, local_node: str) -> Step:
 
 
 def _fix_error_step(group: GroupStatus, local_node: str) -> Step | None:
-    """Return the action for a member whose service is down because of the error that the verdict quotes, if there is one."""
+    """Return the recommendation to fix the member error that the verdict quotes, or None unless that member's service is down."""
     member = _first_with_error(group, local_node)
     if member is None or member.state is not ServiceState.DOWN:
         return None
@@ -199,7 +205,10 @@ def _fix_error_step(group: GroupStatus, local_node: str) -> Step | None:
 
 
 def _unreachable_advice(group: GroupStatus) -> str:
-    """Return the text that introduces the command to start the unreachable agents, or an empty string if all are reachable."""
+    """Return a message that names the unreachable agents, or an empty string if all are reachable.
+
+    The caller appends the command that starts them.
+    """
     names = [member.name for member in group.members if not member.is_reachable]
     if len(names) > 1:
         return f"The agents on {', '.join(names[:-1])} and {names[-1]} are unreachable. Check the hosts, then run on each"

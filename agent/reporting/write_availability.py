@@ -80,9 +80,10 @@ def next_availability(previous: WriteAvailability | None, observation: WriteObse
 
 
 def observe_writes(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
-    """Return the observation of the member that accepts writes at `now` or, if none does, of the one that should.
+    """Return an observation of whether the group accepts writes at `now`.
 
-    A member other than the leader may accept writes too: during a pause, or before it is fenced.
+    It describes the member that accepts writes or, if none does, the leader. A member other than the leader can accept writes during a
+    pause, or before it is fenced.
     """
     record = view.lease.record
     holder = None if record is None or record.state is not LeaseState.HELD else record.holder
@@ -120,7 +121,7 @@ def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObse
 
 
 def _from_heartbeat(member: MemberView, engine: str) -> WriteObservation:
-    """Return the observation that the member's own agent reports."""
+    """Return whether the member accepts writes according to its own agent's heartbeat, as a WriteObservation."""
     if member.state is ServiceState.UNKNOWN:
         return WriteObservation(
             member.name, member.heartbeat_at, "the agent cannot determine the state of the service", accepts_writes=None
@@ -133,10 +134,10 @@ def _from_heartbeat(member: MemberView, engine: str) -> WriteObservation:
 
 
 def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
-    """Combine the report of the leader's agent with this node's own probe of the leader.
+    """Determine whether the leader accepts writes, from its agent's report and from this node's own probe of its server.
 
-    A report that the leader refuses writes always counts. Otherwise the later observation counts, except that a failed probe outweighs the
-    report if a quorum has voted against the leader.
+    A report that the leader refuses writes always takes precedence. Otherwise the more recent of the two is used, except that a failed
+    probe overrides the report if a quorum has voted against the leader.
     """
     member = view.members.get(name)
     probe = view.observation

@@ -40,9 +40,9 @@ class InitOptions:
 
 
 def discover(options: InitOptions) -> tuple[Draft, Server | None]:
-    """Build a draft from the source files, or else from the local server. Return it with that server, if the server is a member.
+    """Build a draft configuration from the imported files or, if they define no group, from the server running on this host.
 
-    Raises ConfigurationError or ServerUnavailable.
+    Return the draft and the local server, which is None unless it is a member. Raises ConfigurationError or ServerUnavailable.
     """
     draft = Draft()
     host = ThisHost(options.node, None if options.address is None else _parse_host("--address", options.address))
@@ -99,7 +99,10 @@ def _select_server(options: InitOptions) -> Server:
 
 
 def _add_server(draft: Draft, server: detect_postgres.RunningPostgres) -> None:
-    """Add what the files omit and the running server knows: its paths, and whether it replicates synchronously."""
+    """Complete the draft configuration with settings from the running Postgres server that the imported files omit.
+
+    These are the server's paths, and whether it replicates synchronously.
+    """
     for name, group in list(draft.groups().items()):
         if group["engine"] != "postgres":
             continue
@@ -124,7 +127,10 @@ def _add_server(draft: Draft, server: detect_postgres.RunningPostgres) -> None:
 
 
 def complete(draft: Draft, options: InitOptions, secrets_dir: Path) -> None:
-    """Add the options and answers, which override the sources, and then the defaults. Raises ConfigurationError or UsageError."""
+    """Complete the draft configuration with the command-line options and the --answers file, and then with the defaults.
+
+    Options and answers override imported and detected values. Raises ConfigurationError or UsageError.
+    """
     imported = [*draft.groups()]
     _add_nodes(draft, options)
     if options.consul:
@@ -155,7 +161,10 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path) -> None:
 
 
 def _add_nodes(draft: Draft, options: InitOptions) -> None:
-    """Add the hosts of --member and --witness. A node that a source has at the same address gets the given name."""
+    """Add the hosts given with --member and --witness to the draft configuration.
+
+    If an imported configuration already has a node at that address, rename it to the name given in the option.
+    """
     added_names: set[str] = set()
     for option, pairs in (("--member", options.members), ("--witness", options.witnesses)):
         for name, host in (_parse_node_option(option, entry) for entry in pairs):
@@ -178,7 +187,11 @@ def _add_nodes(draft: Draft, options: InitOptions) -> None:
 
 
 def _apply_answers(draft: Draft, answers: Keys) -> None:
-    """Merge the answers into the draft. A key that they set for a whole group also replaces the detected values of its members."""
+    """Merge the contents of the --answers file into the draft configuration.
+
+    If the file sets a key for a whole group, the values that were detected for individual members are removed, so that the group's value
+    applies.
+    """
     for name, group in draft.groups().items():
         for key in subsections(subsections(answers, "groups").get(name, {}).copy(), str(group["engine"])):
             for member in subsections(group, "members").values():
@@ -187,7 +200,10 @@ def _apply_answers(draft: Draft, answers: Keys) -> None:
 
 
 def _review_imported_group(draft: Draft, name: str, group: Keys) -> None:
-    """Report what no source has stated about an imported group, and remove the permanent slots of its own members."""
+    """Report the settings of an imported group that the imported files leave open, such as addresses, durability and priorities.
+
+    Also remove the replication slots of the group's own members from `keep_slots`.
+    """
     members = subsections(group, "members")
     for member in (member for member in members if "address" not in draft.nodes().get(member, {})):
         sentence = f"unknown; set it with --address or --member {member}=ADDRESS"

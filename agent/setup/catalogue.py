@@ -29,7 +29,10 @@ Checks = Iterator[tuple[str, Keys]]
 
 
 def add_checks(draft: Draft, node: str) -> None:
-    """Add the checks. `node` is this host's. A check that the answers define under the same name is kept as it is."""
+    """Add the standard checks to the draft configuration.
+
+    `node` is the name of the local node. If the --answers file defines a check with the same name, its definition is kept.
+    """
     added: dict[str, Keys] = {}
     for name, group in draft.groups().items():
         if group["engine"] in DEFAULT_PORTS:
@@ -127,7 +130,8 @@ def _liveness_and_deep(server: Keys, severity: str, deep: Keys) -> Checks:
 def _storage_checks(data_dir: Path, *, is_local: bool) -> Checks:
     """Yield the storage checks for a data directory, and for its WAL if that is on another file system.
 
-    Only this host's mount points are known. WAL is checked through pg_wal, which exists on every member wherever it links to.
+    Mount points can be detected only on this host. The WAL check uses the path pg_wal, which exists on every member even if it is a link to
+    a different location on each.
     """
     paths = {"disk": data_dir}
     with contextlib.suppress(OSError):

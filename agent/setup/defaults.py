@@ -75,7 +75,10 @@ def _add_postgres(draft: Draft, name: str, group: Keys, secrets_dir: Path) -> No
 
 
 def _add_secret(draft: Draft, secrets_dir: Path, name: str, length_bytes: int) -> str:
-    """Return the secret from the draft or from an existing file, or else generate one in hexadecimal digits."""
+    """Make sure that the draft configuration has the named secret, and return it.
+
+    A missing secret is read from its file in `secrets_dir` if that exists, and is otherwise generated as random hexadecimal digits.
+    """
     if name not in draft.secrets:
         path = secrets_dir / name
         draft.secrets[name] = (

@@ -40,7 +40,10 @@ class Draft:
     _group_wide: dict[str, list[tuple[int, ImportResult, str]]] = field(default_factory=dict)
 
     def merge(self, reading: ImportResult, source: str) -> None:
-        """Merge another source. Raises ConfigurationError where it contradicts an earlier one."""
+        """Merge an imported configuration into this draft.
+
+        `source` names its origin in messages. Raises ConfigurationError if it contradicts a configuration that was merged earlier.
+        """
         self._resolve_name_clashes(reading)
         self._match_nodes(reading)
         self.keys = self._merge_keys(self.keys, reading.keys, (), source)
@@ -55,7 +58,10 @@ class Draft:
             self._group_wide.setdefault(group, []).append((authority, settings, source))
 
     def has_group_of(self, reading: ImportResult) -> bool:
-        """Return whether an earlier source described one of the reading's groups, so that the two belong to different members."""
+        """Return whether this draft already has one of the groups in the imported configuration `reading`.
+
+        If so, `reading` comes from a different member of that group than the earlier import did.
+        """
         groups = self.groups() if "groups" in self.keys else {}
         return any(
             groups.get(candidate, {}).get("engine") == group["engine"]
@@ -64,7 +70,10 @@ class Draft:
         )
 
     def finalise(self) -> None:
-        """Resolve what depends on all sources together. Call it after the last one. Raises ConfigurationError."""
+        """Resolve the settings that depend on all imported configurations together.
+
+        Call this after the last call of `merge`. Raises ConfigurationError.
+        """
         for candidates in self._group_wide.values():
             highest = max(authority for authority, _, _ in candidates)
             for authority, settings, source in candidates:
@@ -87,7 +96,10 @@ class Draft:
             self.remarks.append((group, Remark("priority", f"rescaled to at most {MAX_PRIORITY}, in the same order")))
 
     def _resolve_name_clashes(self, reading: ImportResult) -> None:
-        """Rename a keepalived group that has the name of a database group, as is common for the instance that moves the database's VIP."""
+        """Rename a group imported from keepalived if a database group has the same name.
+
+        This is common, because the VRRP instance that moves a database's VIP is often named after the database.
+        """
         if "groups" not in self.keys or "groups" not in reading.keys:
             return
         existing = self.groups()
@@ -103,7 +115,10 @@ class Draft:
                 _rename_group(reading, name, new)
 
     def _match_nodes(self, reading: ImportResult) -> None:
-        """Give a host one name in all sources. A name that a source states replaces one that was derived from the address."""
+        """Rename nodes so that each host has the same name in this draft and in the imported configuration `reading`.
+
+        A name that an imported file states explicitly takes precedence over a name that was derived from the address.
+        """
         if "nodes" not in reading.keys:
             return
         node_by_address = _only_node_by_address(self.keys)
@@ -141,9 +156,10 @@ class Draft:
         return merged
 
     def _common_routing(self, first: list[Value], other: list[Value], path: KeyPath, source: str) -> list[Value]:
-        """Return one `follows_leader` list for all members.
+        """Reconcile the `follows_leader` lists imported from two hosts into one list for all members.
 
-        Hosts often differ only in the name of the interface, which quorate can detect by itself.
+        The lists often differ only in the interface name, which is then omitted, because quorate can detect it. If they differ otherwise,
+        `first` is used. Both cases add a warning.
         """
         if not first or not other:
             return first or other
@@ -164,13 +180,16 @@ class Draft:
         return subsections(self.keys, "nodes")
 
     def name_node_at(self, address: str, name: str, keep: Collection[str] = ()) -> None:
-        """Rename the only node at this address, unless its name is in `keep`."""
+        """If exactly one node has this address, rename it to `name`, unless its current name is in `keep`."""
         old = _only_node_by_address(self.keys).get(address, name)
         if old not in keep:
             _rename_node(self.keys, old, name)
 
     def attach_vips_to_database(self) -> None:
-        """If there is exactly one database, keepalived's VIPs and scripts follow its leader instead of forming groups of their own."""
+        """If there is exactly one database group, move the VIPs and scripts imported from keepalived into its `follows_leader` list.
+
+        The separate groups that were created for them are removed.
+        """
         databases = [name for name, group in self.groups().items() if group["engine"] != "service"]
         if len(databases) != 1:
             return
@@ -235,7 +254,11 @@ def _only_node_by_address(keys: Keys) -> dict[str, str]:
 
 
 def _rename_node(keys: Keys, old: str, new: str) -> bool:
-    """Rename the node, unless the new name has an address already. A node of that name without an address is the same node."""
+    """Rename a node throughout the configuration, and return whether it was renamed.
+
+    Nothing is changed if a node called `new` already exists and has an address. If it exists without an address, it is taken to be the same
+    node, and the two entries are merged.
+    """
     if old == new or "address" in subsections(keys, "nodes").get(new, {}):
         return False
 

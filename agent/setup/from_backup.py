@@ -131,9 +131,9 @@ def restore_lock(directory: Path) -> Iterator[None]:
 
 
 def _reason_data_exists(entries: Mapping[str, Entry], group: str, members: Collection[str]) -> str:
-    """Return a message that names a member with data, or "" if none has any. For a group that the coordinator still knows.
+    """Return a message that names a member with data, or "" if no member has any.
 
-    Raises CoordinationError while a member has not reported.
+    Use this for a group whose keys still exist in the coordinator. Raises CoordinationError if a member has not reported yet.
     """
     for name in members:
         entry = entries.get(member_key(group, name))

@@ -45,7 +45,10 @@ class ThisHost:
 
     @property
     def source_address(self) -> str | None:
-        """The address of the file's host, for a file that does not state it."""
+        """This host's address if the imported file is assumed to belong to this host, and otherwise None.
+
+        It is used when the file itself states no address.
+        """
         return self.address if self.is_source else None
 
 
@@ -125,7 +128,10 @@ class ImportResult:
             servers_per_host[host] += 1
 
     def put_lease(self, group: str, setting: str, ttl_s: float, renew_s: float) -> None:
-        """Set the nearest lease that quorate accepts. `setting` names the source's settings."""
+        """Set the group's lease ttl and renew interval to the values closest to `ttl_s` and `renew_s` that quorate accepts.
+
+        `setting` is the name of the imported setting, for use in messages.
+        """
         if ttl_s <= 0:
             raise ConfigurationError((f"{setting}: expected a time greater than 0",))
         ttl = max(ttl_s, MIN_TTL_S)
@@ -140,7 +146,7 @@ class ImportResult:
             )
 
     def store_secret(self, name: str, secret: str) -> str:
-        """Store a secret for a file of its own, and return that file's path."""
+        """Remember a secret that will be written to its own file, and return the path of that file."""
         if is_password_placeholder(secret):
             raise ConfigurationError((f"the value for {name} is a placeholder; render the template first",))
         if re.search("[\0\n\r\ud800-\udfff]", secret) or len(secret.encode()) >= MAX_SECRET_BYTES:
@@ -157,7 +163,7 @@ class ImportResult:
         return {"password_file": self.store_secret(f"{name}.password", password)}
 
     def login(self, name: str, user: str | None, password: str | None) -> Value | None:
-        """Return the keys for a user and password, or None if the source has neither."""
+        """Return the configuration keys for a user name and password, or None if neither is given."""
         keys: Keys = {"user": user} if user else {}
         return keys | self.password(name, password) or None
 
@@ -169,9 +175,10 @@ class ImportResult:
         self.remarks.append(Remark(setting, sentence, is_warning=True))
 
     def report_unread(self, settings: Settings, remarks: Mapping[str, str], warnings: Mapping[str, str]) -> None:
-        """Report the settings that were not read.
+        """Report the settings of the imported file that the importer did not use.
 
-        The tables map a path or a path prefix to a message. An empty message means that nothing is lost.
+        `remarks` and `warnings` map a setting's path, or a prefix of it, to the message to show. An empty message marks a setting that can
+        be ignored safely, and it is not reported.
         """
         table = {path.lower(): (sentence, messages is warnings) for messages in (remarks, warnings) for path, sentence in messages.items()}
         paths_by_message: dict[tuple[str, bool], list[str]] = {}
@@ -192,7 +199,7 @@ def to_name(text: str) -> str:
 
 
 def name_for_host(host: str, kind: str = "node") -> str:
-    """Return a node name derived from the host, for a node that no source names."""
+    """Return a node name derived from a host name or IP address, for a node that the imported configuration does not name."""
     return to_name(f"{kind}-{host}" if is_ip_address(host) else host)
 
 

@@ -57,7 +57,11 @@ RUNS_AS = "runs as the agent's user, not as {}; check that it has the privileges
 
 
 def read(text: str, host: ThisHost, file_name: str) -> ImportResult:
-    """Import one host's file. Another host's member is named after the file if it has no address. Raises ConfigurationError."""
+    """Import one host's keepalived.conf.
+
+    If the file belongs to another host and does not state that host's address, the member is named after `file_name`. Raises
+    ConfigurationError.
+    """
     file = parse(text)
     reading = ImportResult()
     _refuse_preprocessing(file)
@@ -156,7 +160,10 @@ def _vips(reading: ImportResult, instance: Block) -> Iterator[Value]:
 
 
 def _hooks(reading: ImportResult, group: str, blocks: Sequence[Block]) -> Iterator[Value]:
-    """Yield one `hook` entry for each instance or sync group that has scripts. The arguments after a script are its user and group."""
+    """Yield one `hook` entry for each VRRP instance or sync group that has notify scripts.
+
+    In keepalived.conf, the words after a script are the user and group that it runs as, so they are not passed to it as arguments.
+    """
     for block in blocks:
         hook: Keys = {}
         for line in (line for keyword in HOOKS if (line := block.last(keyword))):

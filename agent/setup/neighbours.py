@@ -20,7 +20,10 @@ POOLER_PORT = 6432
 
 
 def add_redis_directories(draft: Draft, node: str) -> None:
-    """Add the data directory of the local Redis to each Sentinel group and assume it for all members, since Sentinel does not know it."""
+    """Set the Redis data directory for each Sentinel group, using the directory of the group's Redis server on this host.
+
+    Sentinel does not know the directories, so all members are assumed to use the same path.
+    """
     for name, access in draft.redis_access.items():
         port = subsections(draft.groups()[name], "members").get(node, {}).get("port")
         for server in () if port is None else detect_redis.running_redis():
@@ -29,7 +32,10 @@ def add_redis_directories(draft: Draft, node: str) -> None:
 
 
 def add_neighbours(draft: Draft, node: str, port: int) -> None:
-    """Add this host's other servers, apart from the one on `port` from which the groups were derived."""
+    """Add the other Redis, Sentinel and PgBouncer servers on this host to the draft configuration, so that they get checks.
+
+    The server on `port`, from which the groups were derived, is skipped. Other Postgres servers are only reported as not monitored.
+    """
     covered = {port, *(subsections(group, "members").get(node, {}).get("port") for group in draft.groups().values())}
     for postgres in detect_postgres.running_postgres():
         if postgres.port not in covered:

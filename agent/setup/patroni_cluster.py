@@ -59,9 +59,10 @@ WARNINGS: Mapping[str, str] = {
 
 
 def read(local: Settings, group: str, data_dir: str) -> tuple[int, ImportResult]:
-    """Import the most authoritative copy of the settings, and return its authority with the result.
+    """Import Patroni's cluster-wide settings, and return the rank of the copy that was used together with the result.
 
-    `local` is patroni.yml. Raises ConfigurationError.
+    The current settings in the data directory rank highest, then `bootstrap.dcs` in `local` (patroni.yml), then Patroni's defaults. Raises
+    ConfigurationError.
     """
     reading = ImportResult()
     path = Path(data_dir, DYNAMIC_FILE)

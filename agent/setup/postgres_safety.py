@@ -30,7 +30,10 @@ def put_synchronous(reading: ImportResult, group: str, setting: str) -> None:
 
 
 def put_tls(reading: ImportResult, group: str, connections: Mapping[str, Mapping[str, str]]) -> None:
-    """Set postgres.tls from the strictest of the connections, given as libpq parameters by setting. Raises ConfigurationError."""
+    """Set postgres.tls from the imported connection that has the strictest TLS settings.
+
+    `connections` maps the name of each imported setting to its libpq parameters. Raises ConfigurationError.
+    """
     tls_by_location: dict[str, Keys] = {}
     for location, parameters in connections.items():
         mode = parameters.get("sslmode", "prefer").lower()

@@ -75,9 +75,10 @@ async def create(configuration: Configuration, group: str, node: str, request: R
 
 
 async def _require_other_owner(restic: Restic) -> None:
-    """Raise ActionError unless every repository names other members as its owner.
+    """Raise ActionError unless every repository is recorded as owned by a different set of members than this group's.
 
-    Nothing else marks a group as a copy, so only that keeps its agents from writing to the original's repositories.
+    Nothing else marks a group as a copy, so only this recorded ownership keeps the copy's agents from writing to the original group's
+    repositories.
     """
     for number, catalog in (await read_catalogs(restic))[0].items():
         if catalog.lineage_with_members(restic.members) is not None:

@@ -31,7 +31,7 @@ class Settings:
         return self._find(path) is not None
 
     def get(self, path: str) -> Tree:
-        """Return the value, or None. It counts as read, with everything below it."""
+        """Return the value at the path, or None if it is missing, and mark it and everything below it as read."""
         if (value := self._find(path)) is not None:
             self._used.add(_split_path(path))
         return value
@@ -81,13 +81,17 @@ class Settings:
         return ConfigurationError((f"{self.prefix}{path}: {sentence}",))
 
     def skip_if_off(self, *paths: str) -> None:
-        """Count these settings as read if they are false, because then nothing is lost."""
+        """Mark these settings as read if they are switched off, because a disabled feature need not be reported as not imported."""
         for path in paths:
             if isinstance(value := self._find(path), str) and value.lower() in OFF:
                 self.get(path)
 
     def unread(self, known_paths: Collection[str] = ()) -> Iterator[str]:
-        """Yield the paths that were not read. A mapping counts as one path, unless a part of it was read or is among `known_paths`."""
+        """Yield the paths of the settings that were not read.
+
+        An unread mapping is yielded as a single path. If any key in it was read or is in `known_paths`, its unread keys are yielded
+        individually.
+        """
         expanded = {steps[:length] for steps in (*self._used, *map(_split_path, known_paths)) for length in range(len(steps))}
         return self._unread(self._tree, (), expanded | {()})
 

@@ -24,7 +24,10 @@ UNDECODABLE = "\ufffd"
 
 
 def read(path: Path, host: ThisHost) -> dict[str, ImportResult]:
-    """Import a file and return the results by source: one, or one for each service of a Compose file. Raises ConfigurationError."""
+    """Import a configuration file, and return the results keyed by a label for their origin.
+
+    There is one result, except for a Compose file, which has one for each service. Raises ConfigurationError.
+    """
     text = re.sub(r"\r+\n?", "\n", read_text(path, errors="replace").removeprefix("\ufeff"))
     try:
         if "\0" in text:

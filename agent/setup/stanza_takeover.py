@@ -27,9 +27,9 @@ class Takeover:
         self._written_wall_s = 0.0
 
     async def begin(self, *, is_known_lost: bool) -> None:
-        """Watch the stanza until nothing has been written to it for long enough.
+        """Wait until the pgBackRest stanza has had no writes for OWNER_TIMEOUT_S, which shows that the group that used it has stopped.
 
-        Its owner need not wait if the coordinator shows the loss.
+        There is no wait if the coordinator already shows that this group is lost (`is_known_lost`) and no other group owns the stanza.
         """
         self._repositories = await readable_repositories(self._stanza)
         self._written_wall_s = await last_write_wall_s(self._stanza, self._repositories)

@@ -28,7 +28,10 @@ def unquoted(token: str) -> str:
 
 
 def without_comment(line: str, comment_characters: str) -> str:
-    """Return the line without its comment, which begins with one of the characters, outside quotes, at the start or after whitespace."""
+    """Return the line without its trailing comment.
+
+    A comment begins with one of `comment_characters` that is outside quotes, and is either at the start of the line or after whitespace.
+    """
     quote = ""
     for index, character in enumerate(line):
         if quote:

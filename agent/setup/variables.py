@@ -78,7 +78,10 @@ def refuse_templates(variables: Mapping[str, str]) -> None:
 
 
 def _expanded(reading: ImportResult, name: str, value: str, environment: Mapping[str, str]) -> str:
-    """Return the value with `${NAME}` and `$$` replaced. If a variable is not set, it is unchanged, so that a later error can name it."""
+    """Return the value with `${NAME}` and `$$` expanded.
+
+    If it refers to a variable that is not set, the value is returned unchanged, so that a later error message can name the variable.
+    """
     with contextlib.suppress(ValueError):
         if len(value) <= MAX_VALUE_LENGTH and len(expanded := expand(value, environment)) <= MAX_VALUE_LENGTH:
             _literal(reading, name, REFERENCE.sub("", value.replace("$$", "")))
@@ -87,7 +90,10 @@ def _expanded(reading: ImportResult, name: str, value: str, environment: Mapping
 
 
 def _literal(reading: ImportResult, name: str, value: str) -> str:
-    """Return the value unchanged, with a warning if it is a secret that contains `$`, which only `docker run --env-file` keeps."""
+    """Return the value unchanged, and add a warning if it is a secret that contains `$`.
+
+    Compose and shells would expand the `$`, and only `docker run --env-file` takes it literally.
+    """
     if "$" in value and is_secret_key(name) and not REFERENCE.fullmatch(value):
         reading.warn(name, "the `$` in this value is kept, though Compose and shells would expand it; check the password if it is used")
     return value

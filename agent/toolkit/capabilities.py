@@ -33,7 +33,7 @@ _CAPABILITY_VERSION_3 = 0x20080522
 
 
 def keep_only(capabilities: tuple[int, ...]) -> None:
-    """Drop all other capabilities of this thread. The arguments must be below 32."""
+    """Drop all of this thread's capabilities except the given ones, whose numbers must be below 32."""
     libc = ctypes.CDLL(None)
     header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0)
     sets = (ctypes.c_uint32 * 6)()  # effective, permitted and inheritable; first the low words, then the high words
@@ -49,7 +49,10 @@ def clear_ambient() -> None:
 
 @contextmanager
 def inherited_by_children(capabilities: tuple[int, ...]) -> Iterator[None]:
-    """Let processes that this thread starts within the block inherit these capabilities, as far as this process has them."""
+    """Let the processes that this thread starts within the block inherit these capabilities.
+
+    Capabilities that this process does not have are skipped.
+    """
     raised = [capability for capability in capabilities if _ambient(RAISE, capability)]
     try:
         yield

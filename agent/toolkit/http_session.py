@@ -82,4 +82,4 @@ class _Resolver(AbstractResolver):
         ]
 
     async def close(self) -> None:
-        """There is nothing to release."""
+        """Do nothing, because this resolver holds no resources."""

@@ -24,7 +24,7 @@ class Instant:
         return Instant(self.boot_ns + delta_ns, self.raw_ns + delta_ns)
 
     def earlier(self, other: Instant) -> Instant:
-        """Return the earlier value on each clock separately, which is the safe choice between two deadlines."""
+        """Return an instant that has the earlier of the two values on each clock, which is the safe way to combine two deadlines."""
         if self.boot_ns <= other.boot_ns and self.raw_ns <= other.raw_ns:
             return self
         return Instant(min(self.boot_ns, other.boot_ns), min(self.raw_ns, other.raw_ns))

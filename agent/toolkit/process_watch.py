@@ -42,10 +42,11 @@ class ProcessWatch:
         self._watches: dict[int, tuple[asyncio.AbstractEventLoop, Callable[[], None]]] = {}
 
     def watch(self, pid: int, callback: Callable[[], None], start_time_ticks: int | None = None) -> Callable[[], None]:
-        """Call `callback` once from the event loop when the process exits, or soon if it already has. Return a function that cancels this.
+        """Call `callback` once from the event loop when the process exits, and return a function that cancels the watch.
 
-        `start_time_ticks` identifies the process; without it, the one that has the pid now is watched. Raises OSError if the kernel refuses
-        the watch, for example because no file descriptors are left.
+        If the process has already exited, the callback is scheduled immediately. `start_time_ticks` guards against a reused pid; without
+        it, whichever process now has the pid is watched. Raises OSError if the kernel refuses the watch, for example because no file
+        descriptors are left.
         """
         loop = asyncio.get_running_loop()
         try:

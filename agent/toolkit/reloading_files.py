@@ -28,7 +28,10 @@ class ReloadingFile(Generic[T]):
         self._warned_signature: FileSignature | None = None
 
     def get(self) -> T:
-        """Return the value for the current files, or the last good value. If there has never been one, the error of `make` is raised."""
+        """Return the value built from the files, building it again if they have changed.
+
+        If `make` fails, the last good value is returned. If there is none yet, the error is raised.
+        """
         signature = tuple(_file_signature(file) for file in self._files)
         if self._cached is not None and self._cached[0] == signature:
             return self._cached[1]

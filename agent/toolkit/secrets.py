@@ -39,12 +39,18 @@ def hide_secrets(text: str) -> str:
 
 
 def is_secret_key(key: str) -> bool:
-    """Return whether a value under this key must never be quoted. `password_file` is only a path, so it may be."""
+    """Return whether this key holds a secret, whose value must never appear in a message.
+
+    A key such as `password_file` holds only a path, so it does not count.
+    """
     return _SECRET_KEY.search(key) is not None
 
 
 def read_secret(file: Path, *, trim: bool = False) -> str:
-    """Return the file's first line, with surrounding whitespace unless `trim` is set. Raises ConfigurationError, which names the file."""
+    """Return the secret in the file's first line, stripping surrounding whitespace only if `trim` is set.
+
+    Raises ConfigurationError with a message that names the file.
+    """
     try:
         with open(file, "rb", opener=open_nonblocking) as stream:
             line = stream.readline(MAX_SECRET_BYTES + 8).removeprefix(codecs.BOM_UTF8).rstrip(b"\n").partition(b"\r")[0]
@@ -64,7 +70,10 @@ def read_secret(file: Path, *, trim: bool = False) -> str:
 
 
 def current_secret(file: Path, *, trim: bool = False) -> str:
-    """Return the secret like `read_secret`, but cached at the cost of one `stat`. If the file becomes unusable, the last one is kept."""
+    """Return the secret like `read_secret`, but read the file again only if `stat` shows that it has changed.
+
+    If the file becomes unusable, the last secret that was read is returned.
+    """
     return _reloading_secret(file, trim).get()
 
 

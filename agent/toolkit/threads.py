@@ -64,7 +64,10 @@ class Ticket:
         return self._withdrawn
 
     def claim(self) -> None:
-        """Claim the right to commit. Call this immediately before the change becomes final. Raises `Withdrawn`."""
+        """Claim the job's right to commit its change, or raise `Withdrawn` if the caller has stopped waiting for the job.
+
+        Call this immediately before the change becomes final.
+        """
         with self._lock:
             if self._withdrawn:
                 raise Withdrawn

@@ -9,9 +9,10 @@ T = TypeVar("T")
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float) -> None:
-    """Wait until the event is set. The timeout also sets it, which suits loops that continue either way and then clear it.
+    """Wait until the event is set, or set it when the timeout expires.
 
-    This costs a fifth as much as `asyncio.timeout`, which has to cancel and then uncancel its task.
+    This suits a loop that continues in either case and then clears the event. It costs a fifth as much as `asyncio.timeout`, which has to
+    cancel and then uncancel its task.
     """
     if event.is_set():
         return

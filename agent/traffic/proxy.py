@@ -33,7 +33,10 @@ class LocalProxy:
         self._baseline: Mapping[str, Counts] = {}
 
     async def poll(self, state: SplitState, previous: ProxyReport) -> ProxyReport:
-        """Apply the weights and return a new report. It continues the counts of `previous`, which may be from an earlier agent process."""
+        """Apply the split's weights to the local proxy, and return a new report on the proxy.
+
+        The report's request counts continue from `previous`, which may have been written by an earlier agent process.
+        """
         report = replace(await self._apply(state.weights), serial=state.serial, abandoned_job=state.abandoned_job)
         if previous.serial != state.serial:
             self._baseline = {}
@@ -44,7 +47,7 @@ class LocalProxy:
         return await self._with_counts(report, previous) if self._is_counted else report
 
     async def _read(self) -> tuple[ProxyState, str]:
-        """Return the proxy's state and "", or an empty state and the error."""
+        """Read the proxy's state, and return it with an error message. On success the message is "", and on failure the state is empty."""
         try:
             return await self._proxy.read(), ""
         except ActionError as error:
@@ -75,7 +78,10 @@ class LocalProxy:
         )
 
     async def _update(self, target: Weights, *, is_loaded: bool) -> str:
-        """Apply the weights, and return the error or "". After a timeout, the proxy may still load them."""
+        """Apply the weights to the proxy, and return an error message, or "" on success.
+
+        After a timeout error, the proxy may still load the weights.
+        """
         if is_loaded:
             self._failure = None
         if (

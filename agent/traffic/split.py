@@ -224,7 +224,10 @@ class TrafficSplit:
     # -------------------------------------------------------------- operator requests
 
     async def set_weights(self, requested: Weights | None, who: str, why: str, *, is_forced: bool) -> int:
-        """Store an operator's weights, or end an override if they are None. Return the new serial. An open rollout ends as aborted."""
+        """Store the weights that an operator has set, and return the serial number of the new traffic record.
+
+        If `requested` is None, the manual override ends and automatic balancing resumes. A rollout that is in progress is aborted.
+        """
         if requested is None and self.spec.balance_hold_s is None:
             raise RequestRefused(f"{self.name} has no `balance`, so there is no override to release")
         try:

@@ -113,7 +113,7 @@ class ApiHandlers:
         return json_response(result)
 
     async def status(self, request: web.Request, name: str = "status") -> web.StreamResponse:
-        """Respond with the status document, or with its field of this name."""
+        """Respond with the whole status document if `name` is "status", and otherwise with the document's field of that name."""
 
         async def build() -> CachedResponse:
             document = self._source.status()

@@ -81,7 +81,10 @@ class Health:
 
 
 def health_of(document: StatusDocument, part: str) -> Health | None:
-    """Return the health of a part, or None if nothing on this node belongs to it."""
+    """Return the combined health of the checks and groups that `part` selects, or None if it selects nothing on this node.
+
+    `part` is ALL, LEADERSHIP_PART (the groups), a check type, or the component that a check type belongs to (its `part` attribute).
+    """
     items = _items(document, part)
     if not items and part != ALL:
         return None
@@ -102,7 +105,7 @@ def _check_item(check: CheckStatus) -> HealthItem:
 
 
 def _group_item(group: GroupStatus) -> HealthItem:
-    """Return the health of a group. One that could not fail over now is degraded at best."""
+    """Return the health of a group. An otherwise healthy group is reported as degraded if a failover is not possible now."""
     status = _STATUS_BY_SITUATION.get(group.situation, Status.UNKNOWN)
     sentence = f"{group.sentence} (state: {group.situation})"
     if status is Status.HEALTHY and not group.failover_possible:

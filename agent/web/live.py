@@ -34,7 +34,7 @@ class LiveUpdates:
         self._poll_task: asyncio.Task[None] | None = None
 
     async def stream(self, request: web.Request) -> web.StreamResponse:
-        """Stream a signal immediately, and another whenever the status changes."""
+        """Send a server-sent event immediately, and another whenever the status changes, to tell the web UI to fetch the status."""
         if len(self._pages) >= MAX_PAGES:
             raise web.HTTPServiceUnavailable(text=f"too many live connections (the limit is {MAX_PAGES}); poll /api/v1/status instead")
         wakeup = asyncio.Event()

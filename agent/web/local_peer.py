@@ -31,9 +31,11 @@ async def uid_of_peer(peer: Address, local: Address) -> int | None:
 
 
 def find_uid(peer: Address, local: Address) -> int | None:
-    """Return the uid in the row whose local end is `peer` and whose remote end is `local`. May raise OSError or ValueError.
+    """Return the uid that owns the peer's socket of a local TCP connection, or None if it cannot be determined.
 
-    Only an established connection that still has a socket counts, because the kernel shows one that its owner has closed as user 0.
+    The socket is looked up in /proc/net/tcp or tcp6, as the row whose local address is `peer` and whose remote address is `local`. Only an
+    established connection whose socket is still open counts, because the kernel lists a closed socket as owned by uid 0. May raise OSError
+    or ValueError.
     """
     addresses = (_unmapped_address(peer[0]), _unmapped_address(local[0]))
     table = "/proc/net/tcp6" if addresses[0].version == IPV6 else "/proc/net/tcp"

@@ -62,7 +62,10 @@ class PeerHandlers:
 
 
 def _parse_request(signed_request: SignedRequest, group: str) -> PromiseRequest | None:
-    """Return the failsafe request in the body, or None unless it is valid, is for this group, and was sent by the leader that it names."""
+    """Parse the body as a leader's request for a failsafe acknowledgement.
+
+    Return None if the body is invalid, is for another group, or names a leader other than the node that signed the request.
+    """
     try:
         failsafe_request = loads(PromiseRequest, signed_request.body)
     except CodecError:

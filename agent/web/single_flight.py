@@ -76,7 +76,10 @@ class SingleFlight:
 
 
 async def _build_after_yield(build: Callable[[], Awaitable[CachedResponse]]) -> CachedResponse:
-    """Let the requests that have already arrived join first, so that the response is no older than any of them."""
+    """Yield to the event loop once, and then build the response.
+
+    Requests that have already arrived can then share this response, and it is built after all of them arrived.
+    """
     await asyncio.sleep(0)
     return await build()
 

@@ -48,9 +48,9 @@ class SplitSource(Protocol):
     def status(self) -> TrafficStatus: ...
 
     async def set_weights(self, requested: Mapping[str, int] | None, who: str, why: str, *, is_forced: bool) -> int:
-        """Store the weights, or end an override if they are None, and return the serial.
+        """Store the weights that an operator has set, and return the serial number of the new traffic record.
 
-        May raise `RequestRefused` or `CoordinationError`.
+        If `requested` is None, the manual override ends. May raise `RequestRefused` or `CoordinationError`.
         """
 
 

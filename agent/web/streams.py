@@ -24,7 +24,7 @@ class Streams:
     async def stream(self, request: web.Request, send: Send, max_duration_s: float | None = None) -> web.StreamResponse:
         """Send server-sent events until `send` returns, for at most `max_duration_s`.
 
-        A TimeoutError from it means the client is too slow.
+        If `send` raises TimeoutError, the client is too slow, and its connection is aborted.
         """
         response = web.StreamResponse(headers=HEADERS)
         await response.prepare(request)

@@ -46,7 +46,7 @@ class Access:
 
 
 def in_cluster() -> Access:
-    """Return the access of the pod's service account. Raises ProbeFailed(LOCAL) outside a pod."""
+    """Return the API server's address and the credentials of the pod's service account. Raises ProbeFailed(LOCAL) outside a pod."""
     token_file = SERVICE_ACCOUNT / "token"
     host = os.environ.get("KUBERNETES_SERVICE_HOST")
     port = os.environ.get("KUBERNETES_SERVICE_PORT", "443")

@@ -44,7 +44,10 @@ class ApiSession:
     was_throttled: bool = False
 
     async def get(self, path: str, permission: str) -> HttpResponse:
-        """Return the response to a successful GET, or raise ProbeFailed. `permission` is what the account lacks if that is forbidden."""
+        """Send a GET request and return the successful response, or raise ProbeFailed.
+
+        `permission` names the Kubernetes permission that the request needs, for the error message if the request is forbidden.
+        """
         response = await self.http.get(path)
         progress = self.http.progress
         for _ in range(MAX_ATTEMPTS - 1):
@@ -64,9 +67,10 @@ class ApiSession:
     async def items(
         self, resource: str, adapter: TypeAdapter[ObjectList[ItemT]], query: Mapping[str, str], *, from_cache: bool = False
     ) -> AsyncGenerator[ItemT, None]:
-        """Yield the objects of a list, with one page in memory at a time.
+        """Yield the Kubernetes objects of type `resource`, with one page in memory at a time.
 
-        `from_cache` spares etcd. The server's cache ignores the page size, so a list that is too large is requested again from etcd.
+        With `from_cache`, the API server answers from its cache, which reduces the load on etcd. The cache ignores the page size, so a
+        response that is too large is requested again from etcd, in pages.
         """
         size = PAGE_SIZE
         position = {"resourceVersion": "0"} if from_cache else {}

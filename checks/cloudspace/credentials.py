@@ -79,7 +79,10 @@ class ClusterAuth:
 
     @asynccontextmanager
     async def open(self, progress: Progress, now_wall_s: float | None) -> AsyncIterator[tuple[HttpSession, Credentials]]:
-        """Open the session of one run. `now_wall_s` is the last known time by the cluster's clock."""
+        """Open an authenticated HTTP session for one run of the check, and yield it with its credentials.
+
+        `now_wall_s` is the last known time on the cluster's clock.
+        """
         progress.enter("reading the credentials", local_reason=Reason.LOCAL)
         access = await asyncio.to_thread(self._load_access)  # parsing the largest permitted kubeconfig takes seconds
         credentials = await self._credentials(access, progress, now_wall_s)

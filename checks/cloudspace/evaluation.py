@@ -42,7 +42,10 @@ class Reading:
 
     @property
     def phase(self) -> Phase:
-        """The phase that the provider reports, or SILENT if it has been unreachable for too long."""
+        """The phase that the provider reports for the cluster.
+
+        It is SILENT if there is no data from the provider, or the provider has been unreachable for too long.
+        """
         provider = self.facts.provider
         return Phase.SILENT if provider is None or self.provider_state.unreachable_s > PROVIDER_GRACE_S else provider.state
 
@@ -56,7 +59,11 @@ class Reading:
 
 
 def evaluate(reading: Reading) -> Result:
-    """Return the result of a run: one decisive finding, or else all problems with the worst first."""
+    """Return the check result for the data that one run has collected.
+
+    If the provider reports that the cluster is unavailable, or the cluster's API cannot be queried, only that is reported. Otherwise the
+    result lists the problems, the worst first.
+    """
     name = reading.facts.name
     if (decisive := _decisive_provider_finding(reading) or _api_failure_finding(reading)) is not None:
         return decisive.result(reading.facts)
@@ -74,7 +81,7 @@ def evaluate(reading: Reading) -> Result:
 
 
 def _decisive_provider_finding(reading: Reading) -> Finding | None:
-    """Return the provider's explanation of why there is no cluster, or soon will be none, if it has one."""
+    """Return a finding if the provider's status explains why the cluster is unavailable or soon will be, and otherwise None."""
     facts = reading.facts
     provider = reading.facts.provider
     phase = reading.phase
@@ -209,7 +216,10 @@ def _describe_too_few_nodes(reading: Reading, cluster: Cluster) -> str:
 
 
 def _describe_pool_mismatch(reading: Reading, cluster: Cluster) -> str:
-    """Describe a pool that has no nodes while nodes belong to unknown pools. A name is then misspelt, or it is the wrong cluster."""
+    """Return a message if an expected pool has no nodes while some nodes belong to unexpected pools, and otherwise "".
+
+    This indicates that a pool name is misspelt, or that the check is connected to the wrong cluster.
+    """
     pool_names = {pool.label or pool.name: pool.name for pool in _pools(reading)}
     present = {node.pool for node in cluster.nodes if node.pool}
     missing = [name for label, name in pool_names.items() if label not in present]
@@ -315,7 +325,10 @@ def _provider_findings(reading: Reading) -> Iterator[Finding]:
 
 
 def _current_reclaim_notices(reading: Reading) -> Iterator[Leaving]:
-    """Yield the reclaim notices that are not outdated. For older ones, the list of nodes shows whether the server is gone."""
+    """Yield the provider's notices that it will reclaim a server, except those more than NOTICE_VALID_S past their time.
+
+    After that, the cluster's node list shows whether the server is gone.
+    """
     provider = reading.facts.provider
     for leaving in provider.leaving if provider is not None else ():
         late_s = reading.age_s(leaving.at_wall_s)

@@ -76,12 +76,12 @@ class ProviderPool:
 
     @property
     def is_lost(self) -> bool:
-        """Whether its bid was too low for any server."""
+        """Whether the pool has lost the spot auction, because its bid was too low to win any server."""
         return normalise_state(self.bid_status or "") in _LOST_BID_STATES and not self.won
 
     @property
     def is_undecided(self) -> bool:
-        """Whether its bid has no result at all yet."""
+        """Whether the spot auction has not yet returned any result for the pool's bid."""
         return self.bid_status == "" and not self.won
 
 
@@ -111,7 +111,10 @@ class ProviderFacts:
 
     @property
     def state(self) -> Phase:
-        """The normalised phase. The reason or a bid's status may show that the subscription is suspended."""
+        """The provider's phase for the cluster, converted to a `Phase`.
+
+        It is SUSPENDED if the provider's `reason` or the bid status of any pool shows that the subscription is suspended.
+        """
         if _SUSPENDED in {normalise_state(self.reason), *(normalise_state(pool.bid_status or "") for pool in self.pools)}:
             return Phase.SUSPENDED
         return _PHASES.get(normalise_state(self.phase), Phase.UNFAMILIAR)
@@ -142,7 +145,10 @@ class Node:
 
     @property
     def was_ready(self) -> bool:
-        """Whether the node has ever been ready. If it has not, its condition has not changed since it registered."""
+        """Whether the node has ever been ready.
+
+        A node that is not ready now is assumed to have been ready if its Ready condition has changed since it registered.
+        """
         if self.is_ready or self.since_wall_s is None or self.created_wall_s is None:
             return self.is_ready
         return abs(self.since_wall_s - self.created_wall_s) > _FIRST_REPORT_S
@@ -194,7 +200,11 @@ class Pool:
 
     @property
     def status(self) -> Status:
-        """Healthy if all expected nodes are ready, or at least `min` and at least one."""
+        """The pool's health, based on its number of ready nodes.
+
+        It is healthy if all expected nodes are ready, or if `min` is set and at least that many (and at least one) are ready. Otherwise it
+        is degraded, or unhealthy if no node is ready.
+        """
         if self.ready is None:
             return Status.UNKNOWN
         if self.ready >= self.wanted or (self.min is not None and self.ready >= max(self.min, 1)):

@@ -117,7 +117,10 @@ SectionT = TypeVar("SectionT", bound=_Section)
 
 
 def read_kubeconfig(path: Path, context: str | None = None) -> Access:
-    """Return the access of the named context, or of the current one. Raises ProbeFailed(LOCAL)."""
+    """Return the cluster address and credentials of the named kubeconfig context, or of the current context.
+
+    Raises ProbeFailed(LOCAL).
+    """
     try:
         with open_regular(path) as file:
             text = file.read(SIZE_LIMIT_BYTES + 1)

@@ -248,7 +248,11 @@ def explain_query(error: psycopg.Error, name: str) -> Failure:
 
 
 async def _explain_connect(error: psycopg.Error, target: Target, address: str | None) -> Failure:
-    """Classify a connection error by libpq's message, or else by the SQLSTATE of a raw start-up, or else as a rejected login."""
+    """Return the classified failure for a connection error.
+
+    If libpq's message is not recognised, a start-up packet is sent without libpq to obtain the server's SQLSTATE. If that does not identify
+    the cause either, the error counts as a rejected login.
+    """
     text = str(error)
     known = explain_text(text, target.name)
     if known is not None:
@@ -263,7 +267,10 @@ async def _explain_connect(error: psycopg.Error, target: Target, address: str | 
 
 
 async def _raw_sqlstate(target: Target, address: str | None) -> str | Failure:
-    """Return the SQLSTATE with which the server rejects a raw start-up, "" if it does not, or the failure of that attempt."""
+    """Send a start-up packet without libpq, and return the SQLSTATE with which the server rejects it.
+
+    Return "" if the server proceeds to authentication instead, or a Failure if the connection fails or the response is invalid.
+    """
     garbage = Failure(Reason.GARBAGE, f"{target.name} {_GARBAGE}")
     try:
         async with asyncio.timeout(_RAW_STARTUP_TIMEOUT_S):
@@ -285,7 +292,10 @@ async def _raw_startup(target: Target, address: str | None) -> tuple[bytes, byte
 
 
 def _first_message_bytes(received: bytes) -> int:
-    """Return the length of the first message, as far as it is known yet. Raises ValueError if it is not a start-up response."""
+    """Return how many bytes are needed for the server's complete first message, judging by the bytes received so far.
+
+    Until the header is complete, this is the header's length. Raises ValueError if the bytes are not a response to a start-up packet.
+    """
     if len(received) < 5:
         return 5
     size = int.from_bytes(received[1:5], "big") - 4
@@ -317,13 +327,14 @@ async def _exchange(target: Target, address: str | None, packet: bytes, expected
 
 
 async def accepts_new_connections(connection: Connection, target: Target) -> bool:
-    """Return whether the server of `connection` accepts a new connection up to the login. The caller enforces the deadline.
+    """Return whether the server of `connection` accepts a new connection, without completing the login.
 
-    If this returns False, the caller should connect normally to find out why.
+    If this returns False, the caller should connect normally to find out why. The caller enforces the deadline.
 
-    The server has to fork, find a free slot and request the password. It does not get one, and logs nothing about that. With TLS it may
-    reject an unencrypted start-up, so the test is then only whether it responds to a GSSENCRequest, which it does not log either. A login
-    without a password is so cheap that this test would save nothing, so the result is then False.
+    To pass the test, the server has to fork, find a free connection slot and request the password. No password is sent, and the server does
+    not log the abandoned attempt. A server that uses TLS may reject an unencrypted start-up packet, so in that case the test is only
+    whether it responds to a GSSENCRequest, which is not logged either. If `connection` needed no password, this returns False without a
+    test, because a full login is then just as cheap.
     """
     pgconn = connection.pgconn
     if not pgconn.used_password:
@@ -356,11 +367,14 @@ _IN_RECOVERY = "SELECT pg_is_in_recovery()"
 
 
 async def is_writable(target: Target, timeout_s: float) -> Writable:
-    """Test on a new connection whether a server accepts writes. This ends within about `timeout_s`, and raises only on cancellation.
+    """Test on a new connection whether a server accepts writes.
 
-    The result is also False without a usable response (refused, timed out, no route, starting up, invalid), because the server cannot be
-    written to from here. A server without free connections may still accept other clients' writes, so that gives None. If its name no
-    longer resolves, the last known address is probed. A writable server there may be a different one, so that gives None too.
+    This ends within about `timeout_s`, and raises only on cancellation.
+
+    The result is False if the server is in recovery, and also if there is no usable response (refused, timed out, no route, starting up,
+    invalid), because the server cannot be written to from here. It is None (unknown) if the server has no free connections, because it may
+    still accept writes from other clients. If the host name no longer resolves, the last known address is probed. A writable server at that
+    address also gives None, because it may be a different server.
     """
     progress = Progress(RunLog())
     resolver = LastKnownResolver()

@@ -114,7 +114,11 @@ class PooledConnection:
         await _POOL.release(self)
 
     async def _take_reusable(self, target: Target, progress: Progress) -> Connection | None:
-        """Return a pooled connection, or None if there is none or the test of a new connection fails."""
+        """Return an idle connection from the pool, or None if there is none.
+
+        If this check also tests new connections and the server does not accept one, None is returned too, so that the caller connects
+        normally and sees the error.
+        """
         pooled = _POOL.take(target)
         if pooled is None or not self._tests_new_connections:
             return pooled

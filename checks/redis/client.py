@@ -111,7 +111,10 @@ class Session:
         return str(reply)
 
     async def pipeline(self, *commands: tuple[str, ...]) -> list[object]:
-        """Pipeline the commands and return their replies in order. An error reply that concerns only its command becomes a Refused."""
+        """Send the commands in a pipeline, and return their replies in order.
+
+        If the server rejects only an individual command, the list has a `Refused` object in place of that command's reply.
+        """
         self._connection.send(*commands)
         return [await self._reply_or_refusal() for _ in commands]
 

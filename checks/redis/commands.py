@@ -65,7 +65,10 @@ class PooledConnection:
     """A persistent connection to one server, so that clients that exhaust `maxclients` cannot lock the agent out."""
 
     def __init__(self, server: Callable[[], Server]) -> None:
-        """`server` is called for each new connection, because the password may have changed by then."""
+        """Store `server`, a function that returns the server's address and credentials.
+
+        It is called for each new connection, because the password may have changed.
+        """
         self._server = server
         self._idle: tuple[Session, AsyncExitStack] | None = None
         """The connection while it is not in use. A caller removes it from here, so that two replies cannot be mixed up."""
@@ -87,7 +90,10 @@ class PooledConnection:
                 return await self._execute_on(session, stack.pop_all(), *command)
 
     async def _execute_on(self, session: Session, stack: AsyncExitStack, *command: str | int) -> str:
-        """Execute a command on `session`, and keep the connection unless the command fails or another one is idle by now."""
+        """Execute a command on `session`, and return the reply.
+
+        The connection is kept for reuse, unless the command fails or another idle connection has been stored in the meantime.
+        """
         async with AsyncExitStack() as cleanup:
             cleanup.push_async_exit(stack)
             reply = await session.execute(*command)
@@ -105,9 +111,9 @@ class PooledConnection:
 async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, str]:
     """Return whether the server accepts writes, and a message. This raises only on cancellation.
 
-    The result is None if the failure may be local, or the server has no free connection. A server that is out of memory counts as writable:
-    a failover would not help, because the others hold the same data. If its name no longer resolves, the last known address is probed. A
-    writable server there may be a different one, so that gives None too.
+    The result is None (unknown) if the failure may be local, or if the server has no free connection. A server that is out of memory counts
+    as writable, because the replicas hold the same data and a failover would not help. If the host name no longer resolves, the last known
+    address is probed. A writable server at that address also gives None, because it may be a different server.
     """
     resolver = LastKnownResolver()
     sentence = f"{server.target.name} accepts writes"

@@ -69,7 +69,7 @@ class MemoryFacts:
 
     @property
     def evicts(self) -> bool:
-        """Whether any key may be evicted at the limit. A full server is then an ordinary cache."""
+        """Whether the eviction policy may evict any key when maxmemory is reached. Such a server is a cache, and being full is normal."""
         return self.policy.startswith("allkeys-")
 
 
@@ -161,7 +161,11 @@ def _failed_saves(info: Mapping[str, str]) -> list[str]:
 
 
 def _unappended_bytes(info: Mapping[str, str]) -> int | None:
-    """Return how much the append-only file lacks, or None during a rewrite. After a full sync the old file has the previous data."""
+    """Return the number of bytes not yet written to the append-only file, or None if that file is disabled or awaits a rewrite.
+
+    The number is meaningless while a rewrite is scheduled or running, because after a full synchronisation the old file still holds the
+    previous data set.
+    """
     is_complete = (info.get("aof_enabled"), info.get("aof_rewrite_in_progress"), info.get("aof_rewrite_scheduled")) == ("1", "0", "0")
     return int(info.get("aof_buffer_length", 0)) if is_complete else None
 

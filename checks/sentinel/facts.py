@@ -59,7 +59,7 @@ class SentinelFacts(Facts):
 
     @property
     def sentinels(self) -> int:
-        """The number of Sentinels that it knows of, including itself."""
+        """The number of Sentinels that the queried Sentinel knows of, including itself."""
         return self.others + 1
 
     @property
@@ -100,7 +100,10 @@ def parse_facts(address: object, master: object, replicas: object, info: object,
 
 
 def _max_link_down_ms(master: Mapping[str, str]) -> float:
-    """Return how long a replica's link may be down before it is ineligible. The time that the master itself has been down is added."""
+    """Return how long a replica's link to the master may be down before Sentinel will no longer promote the replica.
+
+    The limit includes the time for which the master itself has been down.
+    """
     return STALE_LINK_FACTOR * int(master["down-after-milliseconds"]) + int(master.get("s-down-time", 0))
 
 

@@ -232,7 +232,10 @@ edge:
     async def _check_metrics(
         self, facts: TraefikFacts, now_wall_s: float, headers: Mapping[str, str], progress: Progress
     ) -> FactsAndFindings:
-        """Check in the metrics the expiry of all other loaded certificates, and that the newest configuration was loaded."""
+        """Check Traefik's metrics for expiring certificates, and for configuration changes that were not loaded.
+
+        Certificates that are already in `facts`, because a handshake has checked them, are skipped.
+        """
         if self.options.metrics_url is None:
             return facts, []
         try:
@@ -296,7 +299,11 @@ edge:
 
 
 def _is_draining(ping: HttpResponse, terminating_status: int) -> bool:
-    """Return whether Traefik is draining. It then sends only the status code's reason phrase, unlike a proxy that cannot reach it."""
+    """Return whether the ping response shows that Traefik is draining connections before it shuts down.
+
+    Traefik then responds with `terminating_status` and a body that is empty or only the reason phrase. The body distinguishes this from the
+    error page of a proxy that cannot reach Traefik.
+    """
     return ping.code == terminating_status and ping.text.strip() in {"", responses.get(ping.code, "")}
 
 

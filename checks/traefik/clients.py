@@ -145,7 +145,10 @@ async def probe_request(request: RequestOptions, client: HttpClient, progress: P
 
 
 def evaluate(request: RequestOptions, response: HttpResponse) -> Finding | None:
-    """Return a finding if the response is wrong. One that is identical to Traefik's own error response is attributed to Traefik."""
+    """Return a finding if the response is not the expected one, and otherwise None.
+
+    If the response is identical to one of Traefik's own error pages, the finding says that it came from Traefik instead of the backend.
+    """
     traefik_error = TRAEFIK_ERROR_RESPONSES.get((response.code, response.text.strip()))
     if traefik_error is not None:
         cause = Cause.NOT_FOUND if response.code == 404 else Cause.BACKEND_DOWN

@@ -104,7 +104,7 @@ class Service:
 
     @property
     def servers(self) -> int | None:
-        """The number of its servers, or None if it forwards to other services or is internal to Traefik."""
+        """The number of the service's backend servers, or None if it forwards to other services or is internal to Traefik."""
         return None if self.load_balancer is None else max(len(self.load_balancer.servers), len(self.server_status or {}))
 
     @property
@@ -114,7 +114,7 @@ class Service:
 
     @property
     def is_checked(self) -> bool:
-        """Whether it has a health check. Without one, UP is only assumed."""
+        """Whether the service has a health check. Without one, Traefik reports its servers as UP without testing them."""
         return self.load_balancer is not None and self.load_balancer.health_check is not None
 
 
@@ -140,7 +140,10 @@ class TraefikFacts(Facts):
 
 
 def _load_balanced(facts: TraefikFacts) -> list[Service]:
-    """Return the services that have servers. Those with a server that is down come first, so that the limit on series omits others."""
+    """Return the load-balanced services, starting with those that have a server down.
+
+    With this order, the limit on the number of metric series drops the healthy services first.
+    """
     return sorted((service for service in facts.services if service.servers is not None), key=lambda service: not service.down)
 
 

@@ -39,7 +39,10 @@ _STORED = TypeAdapter(dict[str, dict[str, KnownRouter]])
 def updated_routers(
     known: Mapping[str, KnownRouter], routers: Sequence[Router], now_wall_s: float, forget_after_s: float
 ) -> dict[str, KnownRouter]:
-    """Return the enabled routers and the lost ones. A router is not lost if another has taken over its rule and entry points. Pure."""
+    """Return the routers to remember: those that are enabled now, and those that disappeared less than `forget_after_s` ago.
+
+    A router does not count as having disappeared if another router now has the same rule and entry points. This function does no I/O.
+    """
     result = {router.name: KnownRouter(router.rule, router.entry_points) for router in routers if router.status is not State.DISABLED}
     served = set(result.values())
     for name, router in known.items():
@@ -74,7 +77,7 @@ class KnownRouters:
         """The content of the file, or None until it has been read."""
 
     async def compare(self, routers: Sequence[Router], now_wall_s: float, progress: Progress) -> list[Finding]:
-        """Record the current routers, and report those that were lost."""
+        """Remember the current routers, and return findings for the previously known routers that have disappeared."""
         if self._file is not None and self._stored is None:
             await self._load(self._file, progress)
         known = updated_routers(self._known, routers, now_wall_s, self._forget_after_s)

@@ -84,7 +84,10 @@ class BackupCheck:
         await _cancel_and_wait(*tasks)
 
     async def _watch_active_site(self) -> None:
-        """Watch the reports, and start over when the group moves, because a watch on the former site's coordinator would see no change."""
+        """Watch the backup reports in the active site's coordinator, and restart the watch when the group moves to the other site.
+
+        A watch on the former site's coordinator would see no further changes.
+        """
         while True:
             site = self._host.groups.active_site(self._group)
             task = asyncio.create_task(self._board.watch())
@@ -187,7 +190,10 @@ class BackupCheck:
         return request if request is not None and request.node == self._host.node else None
 
     async def _supply(self, tool: BackupTool, request: FileRequest) -> int:
-        """Archive the requested files and return their number. Stop if the leader withdraws the request, as it then asks another member."""
+        """Archive the WAL files that the leader has requested, and return how many were archived.
+
+        Stop early if the leader withdraws the request, because the leader then asks another member.
+        """
         task = asyncio.create_task(tool.supply(request.files))
         try:
             while self._pending_request() == request:

@@ -39,13 +39,19 @@ class RepositoryObservation:
 
 
 def differing_members(local: RepositoryObservation, others: Mapping[str, RepositoryObservation]) -> list[str]:
-    """Return the members that see a different repository ID, ignoring observations from before the repository was replaced."""
+    """Return the members that reported a different repository ID than this member sees.
+
+    Reports are ignored if they are older than MAX_AGE_S or were made before this member saw the repository being replaced.
+    """
     since_wall_s = max(local.changed_wall_s, local.wall_s - MAX_AGE_S)
     return sorted(name for name, other in others.items() if other.identity != local.identity and other.wall_s > since_wall_s)
 
 
 async def exchange_observations(coordinator: Coordinator, key_prefix: str, node: str, local: RepositoryObservation) -> list[str]:
-    """Store this member's observation, and return the members that see another repository. May raise CoordinationError."""
+    """Publish the repository ID that this member sees, and return the members that see a different ID.
+
+    May raise CoordinationError.
+    """
     entries = (await coordinator.read(key_prefix, REQUEST_TIMEOUT_S)).entries
     observations = {
         key.removeprefix(key_prefix): observation

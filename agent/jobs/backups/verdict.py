@@ -93,7 +93,11 @@ def _repository_findings(repository: RepositoryStatus, evidence: Evidence) -> It
 
 
 def overdue_before_wall_s(schedules: Sequence[Schedule], now_wall_s: float) -> float:
-    """Return the second most recent scheduled time. The backup for the most recent one may still be running."""
+    """Return the second most recent time at which a backup was scheduled, or 0 if there is none.
+
+    Backups are overdue if none has been taken since then. The most recent scheduled time is not used, because its backup may still be
+    running.
+    """
     latest = max((schedule.surrounding_times(now_wall_s)[0] for schedule in schedules), default=0)
     return max((schedule.surrounding_times(latest - 1)[0] for schedule in schedules), default=0) if latest else 0
 

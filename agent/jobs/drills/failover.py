@@ -135,10 +135,10 @@ class FailoverDrill(JobKind[Parameters, Results]):
         return steps
 
     def _client_node(self, group: GroupStatus) -> str:
-        """Choose the node that runs the client.
+        """Return the node on which the drill's test client should run.
 
-        A witness is disturbed least, but may not have the Redis admin password. In a Sentinel group it is not known which other agents are
-        running, so this node is preferred.
+        A witness is preferred because the drill affects it least, except where the client needs the Redis admin password, which a witness
+        may not have. In a Sentinel group this node is preferred, because it is not known which other agents are running.
         """
         if self._section.has_external_failover and (self.host.node != group.leader or self.host.configuration.coordination.local):
             return self.host.node
@@ -381,7 +381,10 @@ class KillDrill(FailoverDrill):
 
 
 def _loss_warnings(group: GroupStatus | None) -> tuple[str, ...]:
-    """Return the group's data loss warnings. The drill's own client may lose nothing while clients on other routes do."""
+    """Return the group's warnings if a switchover can lose writes, and otherwise an empty tuple.
+
+    The drill reports them because its own client may lose no writes while clients that connect by other routes do.
+    """
     return tuple(f"warning: {warning}" for warning in group.warnings) if group is not None and group.switchover_loses_writes else ()
 
 
@@ -399,7 +402,10 @@ def outage_since(since_s: float, writer: Writer, observation: Observation) -> fl
 
 
 def _with_history(results: Results, history: tuple[HistoryEntry, ...], started_wall_s: float) -> Results:
-    """Add what the group itself has recorded since the drill began. A restart on the same member may keep the epoch."""
+    """Return `results` with the outage duration and the lost bytes that the group's history has recorded since the drill began.
+
+    Besides leader changes, this includes a restart of the primary on the same member, which may not begin a new epoch.
+    """
     entries = [
         entry
         for entry in history

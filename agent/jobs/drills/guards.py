@@ -105,9 +105,10 @@ def _versions_problem(group: GroupStatus) -> str:
 
 
 def _other_work(document: StatusDocument, group: GroupStatus, *, is_site_drill: bool) -> Iterator[str]:
-    """Yield the running jobs, remediations and operator requests that conflict with the drill.
+    """Yield a description of each running job, remediation and operator request that conflicts with the drill.
 
-    The site drills of several groups run together, so they have no mutual exclusion key, unlike the other failover drills.
+    Conflicts between site drills and the other failover drills are detected here. Site drills do not take the mutual exclusion key that the
+    others use, because the site drills of several groups must run at the same time.
     """
     conflicting_kinds = ("switchover-drill", "kill-drill") if is_site_drill else ("site-drill",)
     yield from (f"the {job.kind} {job.identity} of {job.subject} is running" for job in document.jobs.open if job.kind in conflicting_kinds)

@@ -155,7 +155,11 @@ class SiteDrill(FailoverDrill):
         return group
 
     async def _move(self, context: Context, site: str) -> None:
-        """Move the group to `site`. There has been no await since the guards were checked, so the plan is the one that they saw."""
+        """Move the group's leader to `site`.
+
+        Nothing has been awaited since the drill's preconditions were checked, so the move is planned from the same group state that passed
+        those checks.
+        """
         group = self._group()
         groups = self.host.groups
         job = context.job

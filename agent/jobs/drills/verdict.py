@@ -85,7 +85,8 @@ class Observation:
 def waiting_for(observation: Observation, rto_objective_s: float) -> str:
     """Return what the drill is still waiting for, or an empty string if it can end.
 
-    The group has the whole of `MAX_WATCH_S` to recover. Client routing has twice the objective, after which the drill has clearly failed.
+    The drill waits up to `MAX_WATCH_S` for the group to recover. It waits only twice the RTO objective for client routing, because by then
+    the drill has clearly failed.
     """
     client_timeout_s = max(2 * rto_objective_s, MIN_CLIENT_TIMEOUT_S)
     if observation.elapsed_s >= MAX_WATCH_S:
@@ -134,7 +135,11 @@ def _meets_rto(results: Results) -> bool:
 
 
 def _meets_rpo(results: Results) -> bool:
-    """Return whether the RPO was met. The client only samples, so lost bytes in the history also count against an objective of zero."""
+    """Return whether the drill met the RPO objective.
+
+    The test client writes only at intervals and can miss a loss. An objective of zero is therefore also missed if the group's history
+    records lost bytes.
+    """
     return (results.rpo_s or 0.0) <= results.rpo_objective_s and not (results.lost_bytes and results.rpo_objective_s == 0)
 
 

@@ -32,7 +32,10 @@ def directory_text(settings: RestoreDrill) -> str | None:
 
 
 def last_tested(jobs: JobsStatus, group: str) -> int:
-    """Return the number of the repository that the last drill tested, or 0. A scheduled drill tests the next one."""
+    """Return the number of the repository that the last restore drill tested, or 0 if there is none.
+
+    Scheduled drills use it to test the repositories in rotation.
+    """
     last = next((entry.last for entry in jobs.kinds if (entry.subject, entry.kind) == (group, "restore-drill")), None)
     tested = None if last is None else last.results.get("repo")
     return tested if isinstance(tested, int) else 0

@@ -115,7 +115,11 @@ class GroupRestore(JobKind[P, R]):
 
     @abstractmethod
     async def keep_data(self, context: JobContext[R]) -> str:
-        """Return where this member's replaced data is kept. It is called after `replace_data`, and on the others before their rebuild."""
+        """Return the location at which this member's pre-restore data is preserved.
+
+        On the member that staged the restore, this is called after `replace_data`. On the other members, it is called before they are
+        rebuilt.
+        """
 
     # ------------------------------------------------------------------ planning
 
@@ -313,7 +317,10 @@ class GroupRestore(JobKind[P, R]):
         return record
 
     def _recovered_epoch(self, results: R) -> int | None:
-        """Return the epoch in which the group adopted the restored data, by this job's order or an operator's, or None."""
+        """Return the epoch in which the group adopted the restored data, or None if it has not done so.
+
+        It does not matter whether this job or an operator ran the recovery.
+        """
         since = math.inf if results.epoch is None else results.epoch
         return next(
             (
@@ -363,9 +370,10 @@ class GroupRestore(JobKind[P, R]):
             raise JobFailed(f"cannot {kind.value} {self.subject}: {intent.sentence}")
 
     async def _run_order(self, context: JobContext[R], build_request: Callable[[], OrderRequest], is_done: Callable[[], bool]) -> None:
-        """Submit an order as soon as it is possible, and wait for it. Repeat it if it fails, as it does when an agent restarts.
+        """Submit the recovery or rebuild order from `build_request` as soon as it is accepted, and wait for it to finish.
 
-        The step's time limit applies.
+        An order can fail, for example when an agent restarts, so it is attempted up to ORDER_ATTEMPTS times before JobFailed is raised.
+        Nothing more is submitted once `is_done` returns True. The step's time limit applies.
         """
         await self.wait_for_group_state(context)
         failures = 0

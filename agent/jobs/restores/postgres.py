@@ -168,9 +168,9 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         return max([0, *timelines, *(promotion.timeline for promotion in self.record.promotions)])
 
     async def _refresh_stage(self, context: Context) -> None:
-        """Bring the staged copy up to date.
+        """Bring the staged copy of the database up to date before it is installed.
 
-        While the job waited, a password may have changed, or a failover may have used its timeline ID.
+        While the job waited for confirmation, a password may have changed, or a failover may have taken the timeline ID that the copy uses.
         """
         await self.wait_for_group_state(context)
         stage = await self._stage(context)

@@ -176,7 +176,10 @@ class PostgresRestoreDrill(JobKind[Parameters, Results]):
         return source
 
     async def _stage(self, context: Context, stanza: Stanza, source: Source, parent: Path) -> Stage:
-        """Return the stage for the drill. The drill starts only if 10% of the disk will stay free, and ends if less than 5% is free."""
+        """Return an empty staging area into which the drill restores the backup.
+
+        The drill starts only if 10% of the disk will stay free after the restore, and is ended if less than 5% is free.
+        """
         has_standbys = len(self.host.configuration.groups[self.subject].members) > 1
 
         def require_standby() -> None:

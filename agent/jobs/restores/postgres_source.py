@@ -65,7 +65,8 @@ def plan_source(host: Host, group: str, parameters: SourceParameters) -> str:
 def expected_source(repositories: Sequence[RepositoryStatus], parameters: SourceParameters) -> str:
     """Describe the backup that the restore is expected to use.
 
-    This is an estimate: the report lists only the newest backups, and its last restorable period may have grown since.
+    This is only an estimate, because `repositories` comes from the backup check's last report. That report lists only the newest backups,
+    and more WAL may have been archived since it was made.
     """
     target = parameters.target
     label = target.backup or parameters.backup
@@ -86,10 +87,10 @@ def expected_source(repositories: Sequence[RepositoryStatus], parameters: Source
 
 
 async def archive_newest_wal(context: JobContext[Any], stanza: Stanza) -> None:
-    """Commit a transaction on the leader, and archive its WAL segment.
+    """Commit a transaction on the leader, and archive the WAL segment that contains it.
 
-    Postgres recognises a target time by the first commit after it, which is why one is made. A failure to archive is only reported, because
-    an older target needs no working archiver.
+    The commit is needed because Postgres detects that recovery has reached a target time only when it finds a later commit. A failure to
+    archive is reported but not raised, because an older target can be restored without a working archiver.
     """
     stanza.command()
     await query(stanza.instance, "SELECT txid_current()")

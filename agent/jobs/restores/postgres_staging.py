@@ -85,7 +85,10 @@ async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) ->
 
 
 async def _wait_for_repository(stanza: Stanza, number: int, segment: str) -> None:
-    """Wait until one repository lists the segment. This is needed because the archiver reports no success while another one is down."""
+    """Wait until the repository with this number contains the WAL segment.
+
+    The repository is listed directly, because the archiver reports no success while any other repository is down.
+    """
     ready = stanza.instance.data_dir / "pg_wal" / "archive_status" / f"{segment}.ready"
     while True:
         await asyncio.sleep(LIST_INTERVAL_S)

@@ -126,8 +126,8 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
     async def _suspend_retention(self, context: Context) -> None:
         """Record the restore in the repositories, which suspends the expiry of snapshots.
 
-        This is called before the data is replaced, because the job may never reach its last step, and again in that step, for a repository
-        that was down.
+        This is called twice. The first call comes before the data is replaced, because the job may never reach its last step. The second
+        call, in the last step, covers any repository that was down during the first.
         """
         restic = self._restic
         now_wall_s = self.host.clock.wall_s()
@@ -173,9 +173,10 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
 
 
 def expected_source(repositories: Sequence[RepositoryStatus], search: Search) -> str:
-    """Describe the snapshot that the restore is expected to use, from the backup check's report.
+    """Describe the snapshot that the restore is expected to use, according to the backup check's last report.
 
-    The report lists only the newest snapshots. Return an empty string if a better one may be among the others.
+    The report lists only the newest snapshots. Return an empty string if no listed snapshot is suitable, or if an unlisted snapshot may be
+    a better choice.
     """
     candidates = []
     for repository in (entry for entry in repositories if search.repository in (None, entry.number) and not entry.problem):

@@ -57,9 +57,9 @@ async def find_source(configuration: Configuration, restic: Restic, search: Sear
 async def fetch_intact(
     restic: Restic, source: Source, only_repo: int | None, fetch: Callable[[int, Snapshot], Awaitable[None]], on_event: EventCallback
 ) -> Source:
-    """Fetch the snapshot, or else the same one from another repository. Raise ActionError if all fail.
+    """Fetch the snapshot, falling back to copies of it in other repositories, and return the source that worked.
 
-    Falling back to an older snapshot is left to the operator.
+    Raise ActionError if no copy can be read. Only the operator may decide to use an older snapshot instead.
     """
     untried = [source]
     failures = []
@@ -81,7 +81,10 @@ async def fetch_intact(
 
 
 async def record_restore(restic: Restic, entry_for: Callable[[Catalog], Entry | None], on_event: EventCallback) -> None:
-    """Store the entry that `entry_for` returns, if any, in each repository. A failure does not fail the restore."""
+    """Record the restore in each repository, by storing the entry that `entry_for` builds from that repository's catalog.
+
+    A repository is skipped if `entry_for` returns None. An error is reported as a warning and does not fail the restore.
+    """
 
     async def record_in(number: int) -> None:
         try:

@@ -193,10 +193,10 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             raise JobFailed(f"{results.old} has all traffic, but is not healthy ({side.sentence})")
 
     def _rules(self, results: RolloutResults, percent: int) -> StepRules:
-        """Return the rules for the step that sends `percent` to the new side.
+        """Return the pass criteria for the rollout step that sends `percent` of the traffic to the new side.
 
-        The last step below 100% must prove that the new side is no worse. A blue-green rollout has no such step, so the proof can only
-        follow the switch.
+        The last step below 100% must show that the new side is no worse than the old side. A blue-green rollout has no such step, so this
+        is required of the 100% step, after all traffic has been switched.
         """
         proof_percent = next((share for share in reversed(results.percents) if 0 < share < ALL_PERCENT), ALL_PERCENT)
         return StepRules(results.new, results.old, percent, results.hold_s, results.patience_s, results.margins, percent == proof_percent)
@@ -211,7 +211,10 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
     async def _observe(
         self, context: Context, rules: StepRules, *, is_preparing: bool = False
     ) -> AsyncIterator[tuple[TrafficRecord, StepView]]:
-        """Set the step's weights, then keep renewing them and yielding observations until the caller stops."""
+        """Set the traffic weights for this step, then yield the traffic record and the step's measurements at every poll.
+
+        The weights are renewed in the coordinator at intervals, until the caller stops iterating.
+        """
         record = await self._write(context, None if is_preparing else rules.percent)
         clock = self.host.clock
         earlier_counts = [step.counts.old for step in context.results.steps if step.percent < ALL_PERCENT and step.counts is not None]
@@ -231,7 +234,11 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             await asyncio.sleep(POLL_S)
 
     def _require_own_record(self, context: Context, keys: SplitKeys) -> TrafficRecord:
-        """Return the traffic record if this rollout still owns it. Raise JobAborted if an operator has set the weights since the plan."""
+        """Return the stored traffic record if this rollout still controls the weights.
+
+        Raise JobAborted if an operator has set the weights since the rollout was planned. Raise JobFailed if the coordinator has lost the
+        rollout or the split's sides were reconfigured.
+        """
         record = stored_record(self._split.spec, keys.shared)
         if keys.shared.open_job != context.job.identity or record.serial < context.results.serial:
             raise JobFailed("the coordinator has lost this rollout")
@@ -250,9 +257,10 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             await asyncio.sleep(POLL_S)
 
     async def _write(self, context: Context, percent: int | None, *, is_final: bool = False) -> TrafficRecord:
-        """Store the new side's share, or keep the current share if `percent` is None.
+        """Store weights that send `percent` of the traffic to the new side, and return the stored traffic record.
 
-        A repeated step reuses the record that it wrote before, which preserves its request counts.
+        If `percent` is None, the current share is kept. If the step is being repeated and has already stored these weights, the existing
+        record is returned, so that the proxies' request counts are not reset.
         """
         job = context.job
         results = context.results
@@ -274,7 +282,10 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             await asyncio.sleep(POLL_S)
 
     async def _await_proxies(self, context: Context, record: TrafficRecord) -> str:
-        """Wait for the proxies to confirm the record, and describe those that have not done so in time."""
+        """Wait for the proxies to confirm the weights in `record`.
+
+        Return a description of the proxies that have not confirmed them within the timeout, or "" if all have.
+        """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CONFIRM_TIMEOUT_S):
                 await context.wait_until(lambda: not unconfirmed(self._split, record), "the proxies")

@@ -24,13 +24,13 @@ MAX_SAMPLES = 512
 
 
 def reports_for(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, ProxyReport]:
-    """Return the proxy reports that were made with this record, by node."""
+    """Return, by node, the proxy reports that refer to this version of the traffic record."""
     reports = {} if split.keys is None else split.keys.reports
     return {node: reports[node] for node in split.nodes if node in reports and reports[node].serial == record.serial}
 
 
 def unconfirmed(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, str]:
-    """Return the reason for each node whose proxy is not known to have the record's weights."""
+    """Return the nodes whose proxies have not confirmed the weights in `record`, each with the reason."""
     reports = reports_for(split, record)
     reasons = {}
     for node in split.nodes:

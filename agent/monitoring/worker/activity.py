@@ -60,7 +60,10 @@ def create() -> int:
 
 
 def read(descriptor: int) -> Activity:
-    """Return a snapshot of the record. It uses pread instead of mmap, so that a worker that truncates the file cannot crash the agent."""
+    """Return a snapshot of the worker's activity from the file that it shares with the agent.
+
+    This uses pread instead of mmap, so that a worker that truncates the file cannot crash the agent.
+    """
     cells = memoryview(os.pread(descriptor, SIZE_BYTES, 0).ljust(SIZE_BYTES, b"\0")).cast("q").tolist()
     suspects = [cells[CULPRIT]] if cells[CULPRIT] else [cells[CURRENT], *cells[THREADS.start : THREADS.stop]]
     commands = tuple((cells[index], cells[index + 1]) for index in COMMANDS if cells[index] > 0)

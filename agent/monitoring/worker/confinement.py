@@ -39,7 +39,7 @@ def child_command(*arguments: str) -> list[str]:
 
 
 def child_environment() -> dict[str, str]:
-    """Return the agent's environment without access to the service manager, and with the agent's module search path."""
+    """Return the environment for a worker process: the agent's own, without systemd's variables and with its module search path."""
     inherited = {name: value for name, value in os.environ.items() if name not in _SYSTEMD_VARIABLES}
     return {**inherited, "QUORATE_WORKER_PATH": json.dumps([str(entry) for entry in sys.path])}
 
@@ -60,7 +60,10 @@ def confine(agent_pid: int) -> None:
 
 @contextlib.contextmanager
 def inherited_memory_limit() -> Iterator[None]:
-    """A program started in this block gets the agent's memory limit. Runtimes such as the JVM reserve more than the worker's."""
+    """Lift the worker's memory limit within the block, so that a program started there gets the agent's limit instead.
+
+    Runtimes such as the JVM reserve more memory than the worker's limit allows.
+    """
     with _limit_lock:
         resource.setrlimit(resource.RLIMIT_DATA, _INHERITED_DATA_LIMIT)
         try:

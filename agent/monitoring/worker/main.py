@@ -208,7 +208,7 @@ class _Worker:
         return replace(reply, was_delayed=was_delayed, delays_others=usage.is_slow) if was_delayed or usage.is_slow else reply
 
     def _are_threads_spinning(self, entry: _Entry, started_s: float, outcome: Outcome) -> bool:
-        """Return whether threads that outlive this run have used a quarter of a core since the previous run."""
+        """Return whether the check has leftover threads that used more than a quarter of a CPU core since its previous run."""
         since_s, before_s = entry.thread_cpu_sample or (started_s, 0.0)
         now_s = self._tracker.now_s()
         cpu_s = entry.usage.thread_cpu_s()

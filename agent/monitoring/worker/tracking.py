@@ -81,7 +81,7 @@ class Tracker:
 
     @contextlib.contextmanager
     def loading(self) -> Iterator[None]:
-        """Marks the import and construction of a check, which may take longer than a callback."""
+        """Mark the worker as loading a check within the block, because an import and construction may take longer than a callback may."""
         self._cells[activity.LOADING] = 1
         try:
             yield
@@ -96,7 +96,10 @@ class Tracker:
             self.out_of_memory()
 
     def out_of_memory(self) -> NoReturn:
-        """Terminate. The culprit is the check that holds most of the memory, which need not be the one that failed to allocate."""
+        """Terminate the worker because it is out of memory.
+
+        The check that holds most of the memory, if any does, is reported as the cause. It need not be the check whose allocation failed.
+        """
         largest = self._largest
         self.terminate(ExitReason.MEMORY, largest if largest is not None and largest.resident_bytes > MAX_RESIDENT_BYTES // 2 else None)
 

@@ -47,7 +47,10 @@ class CancellableWait:
         self._timeout: asyncio.Timeout | None = None
 
     def cancel(self, reason: str) -> None:
-        """Cancel the wait, now or as soon as it begins. Steps that change the system are never interrupted."""
+        """Cancel the action's wait inside `scope`, either now or as soon as the action enters it.
+
+        Steps that change the system are never interrupted.
+        """
         if self._cancel_reason:
             return
         self._cancel_reason = reason

@@ -43,9 +43,10 @@ class HookEvent:
 
 
 async def run_hook(command: tuple[str, ...], timeout_s: float, event: HookEvent, guard: Guard) -> str:
-    """Run a hook and return its last line of output. The hook is killed if the permission expires.
+    """Run a hook and return its last line of output.
 
-    Undoing its effects is left to `on_defeated`. Raises ActionTimeout and ActionError like `run_checked`, and ActionTooLate.
+    The hook is killed if `guard` stops permitting it to run. Undoing its effects is left to the `on_defeated` hook. Raises ActionTimeout
+    and ActionError like `run_checked`, and ActionTooLate.
     """
     guard.permit()
     task = asyncio.create_task(run_checked(f"hook {command[0]}", command, event.environment, timeout_s))

@@ -72,7 +72,10 @@ def replace_file(path: Path, content: bytes, owner_stat: os.stat_result, mode: i
 
 
 def _write_in_place(path: Path, content: bytes, *, durable: bool) -> None:
-    """Overwrite a file from the first byte that differs. In redis.conf, that is only the last lines."""
+    """Overwrite a file with `content`, starting at the first byte that differs.
+
+    For redis.conf, this means that only the last lines are rewritten.
+    """
     old = path.read_bytes()
     common_length = next(
         (index for index, (new_byte, old_byte) in enumerate(zip(content, old, strict=False)) if new_byte != old_byte),

@@ -96,7 +96,10 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
         return self._options.ttl if self._options.proxied else int(str(record["ttl"]))
 
     async def write(self, changes: tuple[Change, ...]) -> None:
-        """Delete the old records and create the new ones in one batch, so that their numbers need not match."""
+        """Delete the old DNS records and create the new ones in one batch request.
+
+        A batch also works when the number of old records differs from the number of new ones.
+        """
         deletes = [{"id": record_id} for change in changes if change.before is not None for record_id in change.before.provider_ids]
         posts = [self._record_body(change.key, value, change.after) for change in changes if change.after for value in change.after.values]
         await self._api.request_json("POST", f"{self._records_path}/batch", {"deletes": deletes, "posts": posts})

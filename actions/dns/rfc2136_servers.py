@@ -177,7 +177,11 @@ def _adds_alias(change: Change) -> bool:
 
 
 def _add_change(update: dns.update.UpdateMessage, change: Change) -> None:
-    """Add one replacement. Only the epoch's record is compared, because the other answers may have come from a wildcard."""
+    """Add the replacement of one record set to a DNS update message.
+
+    Only for the TXT record that stores the epoch does the update require the old value to be unchanged. The values read for other record
+    types may have come from a wildcard, so they cannot be required to exist.
+    """
     name = dns.name.from_text(change.key.name)
     kind = change.key.type
     if kind is RecordType.TXT and change.before is not None:

@@ -96,7 +96,10 @@ class _Audit:
             await self._check_history(number)
 
     async def _check_leftovers(self, timeline: int) -> None:
-        """Withdraw files left from this member's last term as primary if another member has archived them since."""
+        """Stop waiting to archive WAL files of earlier timelines that are already in the archive.
+
+        Such files are left from when this member was last the primary, and another member may have archived them since.
+        """
         waiting = await asyncio.to_thread(lambda: sorted(path.stem for path in (self._wal_dir / "archive_status").glob("*.ready")))
         for name in [name for name in waiting if name < f"{timeline:08X}"][:MAX_SEGMENTS]:
             size = await self._archived_size(name)
@@ -118,7 +121,11 @@ class _Audit:
                 await self._send(name)
 
     async def _check_segments_before(self, switch_segment: int, history: tuple[tuple[int, int], ...]) -> None:
-        """Walk back from the segment in which a timeline began. Segments are archived in order, so the first one found ends the gap."""
+        """Find the segments before `switch_segment` that the archive lacks, and queue them for archiving or report them as lost.
+
+        `switch_segment` is the segment in which a timeline began. The search goes backwards from it. Segments are archived in order, so it
+        ends at the first segment that is in the archive.
+        """
         missing: list[str] = []
         for number in range(switch_segment - 1, 0, -1):
             name = self._segment_name(number, history)
@@ -133,7 +140,10 @@ class _Audit:
             await self._send(name)
 
     async def _has_older_segment(self, number: int, history: tuple[tuple[int, int], ...]) -> bool:
-        """Return whether the archive has a segment before this one; if not, no backup needs it. Samples at growing distances."""
+        """Return whether the archive has any WAL segment older than segment `number`.
+
+        If it has none, no backup needs this segment. Only a sample of the older segments is checked, at growing distances.
+        """
         distance = 1
         while distance < number:
             if await self._archived_size(self._segment_name(number - distance, history)) is not None:
@@ -142,7 +152,10 @@ class _Audit:
         return False
 
     def _segment_name(self, number: int, history: tuple[tuple[int, int], ...]) -> str:
-        """Return the name of a segment that was completed before the last switch, on the timeline that completed it."""
+        """Return the file name of WAL segment `number`, using the timeline on which the segment was completed.
+
+        The segment must have been completed before the last timeline switch in `history`.
+        """
         timeline = next((timeline for timeline, switch_lsn in history if number < switch_lsn // self._segment_bytes), history[-1][0])
         return f"{timeline:08X}{files.segment_suffix(number, self._segment_bytes)}"
 
@@ -161,7 +174,10 @@ class _Audit:
         return await asyncio.to_thread(self._status_path(name, status).exists)
 
     async def _send(self, name: str) -> None:
-        """Mark a file as ready for the archiver. If it has been archived in the meantime, the next pass withdraws it."""
+        """Mark a WAL file as ready for the archiver.
+
+        If the file has been archived in the meantime, the next check of the archive takes it out of the archiver's queue.
+        """
         if name not in self.gaps.pending:
             await asyncio.to_thread(_mark_ready, self._instance.data_dir, name)
             self.gaps.pending.append(name)
@@ -172,7 +188,10 @@ class _Audit:
 
 
 def send_again(data_dir: Path, names: Iterable[str]) -> tuple[str, ...]:
-    """Make a primary's archiver send these files, and return those that it does not have. The archive must accept duplicates."""
+    """Make a primary's archiver send the named WAL files again, and return the names that are not in pg_wal.
+
+    The archive must accept duplicates.
+    """
     absent = []
     is_changed = False
     try:
@@ -235,9 +254,9 @@ def wake_archiver(data_dir: Path) -> None:
 
 
 def _persist_gap(data_dir: Path, timeline: int, lost: str) -> str:
-    """Record a gap on disk until the next base backup, and return the recorded gap.
+    """Save the name of a WAL segment that the archive has lost, and return the saved name, or an empty string if there is none.
 
-    Once later files are archived, no pass would find it again.
+    The name is kept on disk until the next base backup, because once later files are archived, no check would find the gap again.
     """
     marker = data_dir / "pg_wal" / f"{timeline:08X}.quorate-gap"
     if _was_backed_up(data_dir, timeline):

@@ -146,9 +146,10 @@ def coverage(backups: Sequence[Backup], archived: Mapping[str, float], history: 
 
 
 def last_restore_wall_s(archived: Mapping[str, float], history: History, segment_bytes: int) -> float | None:
-    """Return when this history last abandoned WAL that was already archived, as a point-in-time restore does, or None.
+    """Return the time of the last point-in-time restore in this timeline history, or None if there was none.
 
-    After a failover, the old timeline's last segment is incomplete, and so not in `archived`.
+    A restore is recognised as a timeline switch that abandoned WAL that was already archived. A failover does not look like this, because
+    the old timeline's last segment is then incomplete, and so not in `archived`.
     """
     children = (*(timeline for timeline, _ in history.ancestors[1:]), history.timeline)
     times = [
@@ -169,7 +170,10 @@ def _is_consistent(backup: Backup, archived: Mapping[str, float], times: Mapping
 
 
 def _segment_times(archived: Mapping[str, float], history: History, size: int) -> dict[int, float]:
-    """Return the latest time at which each segment of the history can have been completed. A repair archives segments out of order."""
+    """Return, by segment number, an upper bound for the time at which each archived WAL segment of `history` was completed.
+
+    The bound is the earliest archive time of that segment or any later one, because a repair archives segments out of order.
+    """
     times: dict[int, float] = {}
     earliest = float("inf")
     for number, name in sorted(((segment_number(name, size), name) for name in archived if len(name) == 24), reverse=True):

@@ -49,7 +49,10 @@ def bypasses_lock(archive_command: str) -> bool:
 
 
 async def relay(stanza: Stanza, failed_file: str) -> None:
-    """Send the primary's waiting files until the archiver can get past the file `failed_file`. Raises ActionError."""
+    """Send the primary's waiting WAL files to each repository separately, while the archiver is stuck on `failed_file`.
+
+    Raises ActionError.
+    """
     config = await stanza.read_config()
     data_dir = stanza.instance.data_dir
     options = config.options("archive-push")
@@ -82,7 +85,8 @@ def parse_size(text: str) -> int | None:
 def _is_stuck(data_dir: Path, failed_file: str, limit_bytes: int | None = None) -> bool:
     """Return whether the archiver is still stuck on `failed_file`.
 
-    Above archive-push-queue-max it does not count as stuck: it then discards WAL to save the disk, which must not be prevented.
+    It does not count as stuck once the waiting WAL exceeds `limit_bytes` (archive-push-queue-max). pgBackRest then discards WAL to keep the
+    disk from filling up, and that must not be prevented.
     """
     waiting = files.waiting_for_archive(data_dir)
     with contextlib.suppress(OSError):
@@ -92,7 +96,10 @@ def _is_stuck(data_dir: Path, failed_file: str, limit_bytes: int | None = None) 
 
 
 def _restart_archiving(data_dir: Path, failed_file: str) -> None:
-    """Terminate a stuck archive_command, which would wait until archive-timeout for its killed asynchronous run."""
+    """Terminate the archive_command and wake the archiver, if it is still stuck on `failed_file`.
+
+    The command would otherwise wait until archive-timeout for its asynchronous archive-push process, which has been killed.
+    """
     if _is_stuck(data_dir, failed_file):
         for pid in find_leftovers(PROGRAM, "archive-push"):
             signal_server_process(pid, data_dir, signal.SIGTERM)
@@ -132,9 +139,10 @@ async def _send_waiting(stanza: Stanza, config: Config, number: int, stored: set
 
 
 async def send(stanza: Stanza, config: Config, number: int, path: Path) -> None:
-    """Archive a file in one repository, while the archiver cannot. Raises ActionError and OSError.
+    """Archive a WAL file in one repository while Postgres's archiver is unable to.
 
-    The sender takes the locks too, in case it outlives the agent. One more lock keeps a later agent from that repository until it ends.
+    Raises ActionError and OSError. The sending process holds the archiver's locks itself, in case it outlives the agent. It also holds a
+    lock for this repository, which keeps a restarted agent from sending to the repository until the process exits.
     """
     directory = Path(config.options("archive-push").get("lock-path", DEFAULT_LOCK_PATH))
     suffixes = (

@@ -64,8 +64,8 @@ class Clone(Copy):
     async def _require_archiving(self) -> None:
         """Raise ActionError unless the upstream archives its WAL.
 
-        In a group created from another group's backup, the member would otherwise get the original's configuration and archive into its
-        stanza.
+        This matters in a group that was created from another group's backup. The member would otherwise copy the original group's
+        configuration, and archive into the original group's stanza.
         """
         async with upstream_connection(
             self.instance, self.upstream, self.instance.replication, UPSTREAM_TIMEOUT_S, replication=True

@@ -17,9 +17,9 @@ DIRECTORY_PREFIX = "quorate-"
 
 
 def alternate_directory(directory: Path, node: str) -> Path:
-    """Return the directory for a new copy of the files in `directory`.
+    """Return the directory in which a new base backup puts the files that are now in `directory`.
 
-    It differs from the one that this member uses now, and from any that another member on this host may use.
+    The result differs from the directory that this member uses now, and from any that another member on this host may use.
     """
     first_name = f"{DIRECTORY_PREFIX}{node}-1"
     second_name = f"{DIRECTORY_PREFIX}{node}-2"
@@ -43,7 +43,10 @@ def has_tablespace_in(data_dir: Path, location: str) -> bool:
 
 
 def tablespace_mapping(data_dir: Path, node: str, locations: Mapping[int, str]) -> dict[str, Path]:
-    """Map each tablespace location of the upstream to its directory in the new copy. `locations` has the upstream's, by OID."""
+    """Map each tablespace location on the upstream to the local directory that a new base backup uses for it.
+
+    `locations` maps tablespace OIDs to their locations on the upstream.
+    """
     local_directories = {oid: link_target(data_dir, f"{TABLESPACES}/{oid}") or Path(location) for oid, location in locations.items()}
     return {location: alternate_directory(local_directories[oid], node) for oid, location in locations.items()}
 

@@ -289,9 +289,10 @@ def unreached_timelines(data_dir: Path, timeline: int, lsn: int) -> tuple[int, .
 
 
 def remove_foreign_history_files(data_dir: Path, trusted: frozenset[int]) -> None:
-    """Remove the history files of later timelines that are not `trusted`. Postgres keeps a copy of each one that it finds in the archive.
+    """Remove the history files of timelines that are later than both the local timeline and all `trusted` timelines.
 
-    A base backup or a rewind has its source's files, and needs them.
+    Postgres keeps a copy of each history file that it finds in the archive. Nothing is removed just after a base backup or a rewind,
+    because the data then has the history files of the source server, and needs them.
     """
     local_timeline = newest_timeline(data_dir)
     foreign = tuple(number for number in known_histories(data_dir) if number > max([local_timeline, *trusted]))

@@ -65,7 +65,10 @@ class StartIsolated(Start):
         return postmaster
 
     async def _must_stop(self) -> bool:
-        """Return whether a running server is not isolated, or will not accept connections. A primary is left for Start to refuse."""
+        """Return whether a running server must be stopped, because it is not isolated or will never accept connections.
+
+        The result is False for a running primary, which the `Start` action rejects later.
+        """
         data_dir = self.instance.data_dir
         if current_postmaster(data_dir) is None or await asyncio.to_thread(is_locked, data_dir):
             return False
@@ -78,7 +81,10 @@ class StartIsolated(Start):
         return not await asyncio.to_thread(is_isolated, data_dir)
 
     def _withdraw_from_archiver(self) -> None:
-        """Mark the existing WAL as archived, except the files that were waiting for the archiver on a member of this group."""
+        """Mark the files in pg_wal as archived, so that the archiver does not send them.
+
+        If quorate last started this server, the files that were already waiting for the archiver keep waiting.
+        """
         data_dir = self.instance.data_dir
         self._to_archive = files.waiting_for_archive(data_dir) if _was_run_by_quorate(self.instance) else frozenset()
         files.mark_archived(data_dir, self._to_archive)
@@ -117,5 +123,8 @@ class StartIsolated(Start):
 
 
 def _was_run_by_quorate(instance: PostgresInstance) -> bool:
-    """Return whether quorate started this data last, so that a recovery target in its configuration is only a leftover."""
+    """Return whether the server was last started by quorate.
+
+    If so, a recovery target in its configuration is only a leftover.
+    """
     return files.start_options(instance.data_dir).issuperset(NO_TARGET)

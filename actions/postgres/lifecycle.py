@@ -146,7 +146,10 @@ class Start(PostgresAction[Process]):
         return f"Postgres is still recovering ({start_error(self.instance) or 'nothing in its log'})"
 
     async def _stay_on_own_timeline(self) -> None:
-        """Keep a member with WAL beyond the fork away from the group's later timelines, which it cannot replay."""
+        """Keep this server on its own timeline if it has WAL past the point at which the group switched to a later timeline.
+
+        Such a server cannot replay the group's later timelines.
+        """
         data_dir = self.instance.data_dir
         if await asyncio.to_thread((data_dir / "backup_label").exists):  # the control file does not describe the data yet
             return

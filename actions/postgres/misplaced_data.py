@@ -26,7 +26,10 @@ def refuse_nested_cluster(data_dir: Path) -> None:
 
 
 def refuse_nearby_cluster(data_dir: Path, configured: Collection[Path]) -> None:
-    """Raise ActionError if there is a cluster below, above or beside `data_dir`. Those beside it are allowed if in `configured`."""
+    """Raise ActionError if a Postgres cluster exists in a subdirectory, a parent or a sibling directory of `data_dir`.
+
+    A cluster in a sibling directory is allowed if it is listed in `configured`.
+    """
     refuse_nested_cluster(data_dir)
     for cluster in filter(is_cluster, data_dir.parents):
         raise _existing_cluster_error(cluster, data_dir)

@@ -263,9 +263,10 @@ class Stanza:
         return f"archive/{self.name}/{repository.archive_id}"
 
     async def create(self) -> None:
-        """Create the stanza in every repository that lacks it. Run this on the primary.
+        """Create the stanza in every repository that lacks it.
 
-        Until then the archiver fails, and holds a lock that this needs during each of its attempts.
+        Run this on the primary. Until the stanza exists, the archiver keeps failing, and each of its attempts holds a lock that
+        stanza-create needs. The command is therefore retried while the lock is taken.
         """
         for attempts_left in reversed(range(CREATE_ATTEMPTS)):
             try:

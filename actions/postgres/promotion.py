@@ -187,7 +187,10 @@ class SetSyncNames(PostgresAction[int]):
         return effective_lsn
 
     async def _shift_priorities(self) -> int:
-        """Block all commits until every WAL sender has loaded the list, and return the LSN at that moment."""
+        """Block all commits until every WAL sender has reloaded synchronous_standby_names, and return the LSN at that moment.
+
+        Commits are blocked by temporarily putting an unused name first in the setting, which also changes each standby's priority.
+        """
         blocking_names = (UNUSED_NAME, *self.sync_names)
         try:
             await self._set_names(blocking_names)
@@ -204,9 +207,9 @@ class SetSyncNames(PostgresAction[int]):
         await change_settings(self.instance, self.session, {"synchronous_standby_names": sync_setting(names)})
 
     async def _have_senders_loaded(self, names: tuple[str, ...]) -> bool:
-        """Return whether every WAL sender has loaded the list.
+        """Return whether every WAL sender has loaded `names` as the value of synchronous_standby_names.
 
-        Each sender then sets its standby's sync_priority to its position in the list, or to 0 if it is not listed.
+        A sender that has loaded it sets its standby's sync_priority to the standby's position in `names`, or to 0 if it is not listed.
         """
         rows = await self.session.rows("SELECT lower(application_name), sync_priority FROM pg_stat_replication")
         priorities = {name.lower(): position for position, name in enumerate(names, start=1)}

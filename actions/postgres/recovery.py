@@ -51,7 +51,10 @@ def write_primary_marker(instance: PostgresInstance) -> None:
 
 
 def was_primary(instance: PostgresInstance) -> bool:
-    """Return whether only this node can have written on the local timeline. In a copy, the marker names the source node instead."""
+    """Return whether the primary marker file shows that only this node can have written WAL on the local timeline.
+
+    In data that was copied from another member, the marker names that member instead.
+    """
     if (instance.data_dir / "backup_label").exists():  # its own backup may have been restored
         return False
     with contextlib.suppress(FileNotFoundError):
@@ -64,9 +67,10 @@ def _marker_content(instance: PostgresInstance) -> bytes:
 
 
 async def needs_single_user_recovery(instance: PostgresInstance, safe_beyond: Mapping[int, int] = MappingProxyType({})) -> bool:
-    """Return whether a standby start would never accept connections, and single-user recovery is safe.
+    """Return whether the server needs crash recovery in single-user mode, and can safely run it.
 
-    Call this before changing the data directory. `safe_beyond` maps each timeline to the LSN that the local WAL has to reach.
+    It needs that if it would never accept connections when started as a standby. Call this before changing the data directory. Unless this
+    node was the primary, the local WAL must reach the LSN that `safe_beyond` gives for its timeline.
     """
     is_primary = await asyncio.to_thread(was_primary, instance)
     timeline = await asyncio.to_thread(newest_timeline, instance.data_dir)
@@ -119,11 +123,12 @@ def unlock(data_dir: Path) -> None:
 
 
 async def recover_single_user(instance: PostgresInstance) -> None:
-    """Run crash recovery and a clean shutdown in single-user mode. The caller must have called `lock`.
+    """Run crash recovery and a clean shutdown in single-user mode.
 
-    standby.signal is restored as soon as Postgres has checked for it. If the caller's deadline passes, replay continues, as with any start,
-    and the next start finds it finished. Fencing kills this server like any other. So may a watchdog without a deadline, in the instant
-    between recovery and shutdown; little is then left to replay.
+    The caller must have called `lock`. standby.signal is removed for the start, and restored as soon as Postgres has checked for it. If the
+    caller's deadline passes, replay continues, as with any start, and the next start finds it finished. Fencing kills this server like any
+    other. A watchdog that has no deadline may also kill it, in the instant between recovery and shutdown; little WAL is then left to
+    replay.
     """
     data_dir = instance.data_dir
     control = data_dir / "global" / "pg_control"

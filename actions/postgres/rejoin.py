@@ -304,9 +304,11 @@ class Copy(_Rejoin):
         return await run(self.instance, "pg_basebackup", *arguments, timeout_s=math.inf, login=self.instance.replication, output=output)
 
     async def _external_directories(self) -> tuple[dict[str, Path], Path | None]:
-        """Return the copy's directories outside the data directory: for tablespaces, by upstream location, and for WAL if it is a link.
+        """Return the directories outside the data directory that the base backup will use for tablespaces and for WAL.
 
-        Raises ActionError if this member has tablespaces and the upstream cannot be queried, or if both use one directory on one host.
+        The first value maps each tablespace location on the upstream to a local directory. The second is the WAL directory, or None unless
+        pg_wal is a link. Raises ActionError if this member has tablespaces and the upstream cannot be queried, or if this member and the
+        upstream share a tablespace directory on one host.
         """
         instance = self.instance
         data_dir = self.instance.data_dir
@@ -353,9 +355,10 @@ class Copy(_Rejoin):
         return True
 
     async def _is_redundant(self) -> bool:
-        """Return whether both the upstream and another streaming member have all the local data, so that one of them may still fail.
+        """Return whether the local data can be deleted, because both the upstream and another streaming member have all of it.
 
-        Only a running standby knows exactly where its WAL ends. A delayed standby keeps an earlier state on purpose.
+        Two copies are required so that one of them may still fail. The local server must be a running standby, because only then is the end
+        of its WAL known exactly. It must not be a delayed standby, which keeps an earlier state on purpose.
         """
         instance = self.instance
         if _is_discarded(instance.data_dir):
@@ -460,7 +463,10 @@ def _escape_mapping(path: str) -> str:
 
 
 def make_staging(data_dir: Path, owner_uid: int, new_directories: Sequence[Path] = ()) -> Path:
-    """Create an empty directory for the copy, private to the server's user. Also removes `new_directories` left by an earlier attempt."""
+    """Create and return an empty staging directory for a base backup, accessible only to the server's user.
+
+    Also removes `new_directories` left by an earlier attempt.
+    """
     for directory in new_directories:
         shutil.rmtree(directory, ignore_errors=True)
     staging = staging_directory(data_dir)

@@ -353,9 +353,10 @@ class Follow(PostgresAction[None]):
         return facts
 
     async def _position(self) -> FinalPosition:
-        """Return the local position. After the first successful check, it is limited to the replayed LSN.
+        """Return this standby's WAL position.
 
-        A receiver may be running by then, and a partial record from before would look like complete WAL.
+        After the first successful check of the upstream, the result is capped at the replayed LSN. A WAL receiver may be running by then,
+        and a record that was only partly received earlier would look like complete WAL.
         """
         local = await final_position(self.instance, self.session, self.extend_deadline)
         if not self._timeline:
@@ -414,10 +415,11 @@ class Follow(PostgresAction[None]):
         return ReceiverState.STREAMING if has_advanced or is_settled else ReceiverState.BUSY
 
     def _has_current_conninfo(self, conninfo: str) -> bool:
-        """Return whether the receiver uses the current settings. An older one keeps streaming until the startup process stops it.
+        """Return whether `conninfo`, as reported by the WAL receiver, matches the wanted primary_conninfo.
 
-        Postgres shows the values without quotes, so they cannot be parsed. Once the receiver has switched timelines within its connection,
-        it shows the setting itself instead. A receiver's database is always "replication".
+        A receiver with old settings keeps streaming until the startup process stops it. Postgres shows the values without quotes, so
+        `conninfo` cannot be parsed. Once the receiver has switched timelines within its connection, Postgres shows the text of
+        primary_conninfo instead. The database name is ignored, because for a receiver it is always "replication".
         """
         expected = self.instance.primary_conninfo(self.upstream)
         parameters = {key: value for key, value in conninfo_to_dict(expected).items() if key != "dbname"}

@@ -18,7 +18,10 @@ MAX_ATTEMPTS = 4
 async def restore_best(
     stage: Stage, search: Search, first: Source, highest_timeline: int, report: Callable[[str], None], *, maps_tablespaces: bool = True
 ) -> StagedCopy:
-    """Restore from `first`, and fall back to other sources, but not to one that would restore less. Raises ActionError."""
+    """Restore from the backup `first`, try other backups or repositories if that fails, and return the staged copy.
+
+    An alternative that would restore less data is never used. Raises ActionError.
+    """
     source = first
     errors: list[str] = []
     while True:

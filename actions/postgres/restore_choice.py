@@ -44,10 +44,10 @@ def highest_timeline(archived: Mapping[str, float]) -> int:
 
 
 def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], histories: Sequence[History]) -> History:
-    """Return the history of a lost group, from the repository alone. `histories` are those of `candidate_timelines`.
+    """Return the timeline history to restore for a lost group, using only the contents of the repository.
 
-    After a failover, the old timeline ends where the new one begins. Any other branch may come from a test restore, so this raises
-    ActionError instead of guessing.
+    `histories` are the histories of the timelines from `candidate_timelines`. After a failover, the old timeline ends where the new one
+    begins. Any other branch may come from a test restore, so this raises ActionError instead of guessing.
     """
     size = segment_bytes_of(backups)
     newest = max(histories, key=lambda history: history.timeline)
@@ -65,7 +65,11 @@ def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], his
 
 
 def candidate_timelines(backups: Sequence[Backup], archived: Mapping[str, float]) -> tuple[int, ...]:
-    """Return the timelines that `choose_history` needs: those from the newest backup's on, and earlier ones that have continued."""
+    """Return the timelines whose histories `choose_history` needs.
+
+    These are the newest backup's timeline, all later timelines, and any earlier timeline that was still archiving WAL after the next
+    timeline had begun.
+    """
     timelines = timelines_in(archived)
     size = segment_bytes_of(backups)
     earlier = (
@@ -77,7 +81,10 @@ def candidate_timelines(backups: Sequence[Backup], archived: Mapping[str, float]
 
 
 def _has_continued(archived: Mapping[str, float], timeline: int, later: int, segment_bytes: int) -> bool:
-    """Return whether new WAL of a timeline arrived after a later one had begun. Two groups have then shared the stanza."""
+    """Return whether new WAL of `timeline` was archived after the timeline `later` had begun.
+
+    If so, two groups have shared the stanza.
+    """
     last = max(name for name in archived if _is_segment_of(name, timeline))
     first = min(name for name in archived if _is_segment_of(name, later))
     began_wall_s = archived.get(history_name(later), archived[first])
@@ -114,7 +121,10 @@ def choose_source(
 
 
 def most_complete(sources: Sequence[tuple[Source, History]]) -> Source:
-    """Return the source whose archive continues all the others, the first among equals. Raises ActionError if there is none."""
+    """Return the restore source whose WAL archive reaches furthest, or the first of several that reach equally far.
+
+    Raises ActionError if the archive of another source ends on a different branch of the timeline history.
+    """
     best, history = max(sources, key=lambda candidate: (candidate[0].last_segment, candidate[1].timeline))
     for source, other in sources:
         last = source.last_segment

@@ -37,9 +37,10 @@ class Search:
 
 
 async def find_source(stanza: Stanza, search: Search | None = None, on_skip: Callable[[str], None] = lambda _: None) -> Source:
-    """Use the first repository that can reach the target or, if its position is unknown, the one whose archive reaches furthest.
+    """Return the repository and backup from which to restore.
 
-    Raises ActionError with the reason for each repository.
+    This is the first repository that can reach the restore target. If the target's position in the WAL is not known in advance, it is the
+    repository whose archive reaches furthest. If no repository is usable, raises ActionError with the reason for each.
     """
     search = search or Search()
     problems: list[str] = []
@@ -100,7 +101,7 @@ async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Sourc
 
 
 def _refuse_earlier_cluster(repository: Repository, search: Search) -> None:
-    """Raise ActionError if the target belongs to the cluster before an upgrade.
+    """Raise ActionError if the restore target lies in the cluster as it was before a major version upgrade.
 
     This includes a time between the upgrade and the first backup after it, which nothing can restore.
     """

@@ -36,7 +36,7 @@ class Target:
 
     @property
     def needs_search(self) -> bool:
-        """Whether only a replay can show that this target follows a given backup."""
+        """Whether WAL must be replayed to find out if this target lies after a given backup, as for a restore point or a transaction ID."""
         return bool(self.restore_point) or self.xid is not None
 
     @property

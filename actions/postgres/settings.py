@@ -122,14 +122,14 @@ async def wait_for_checkpointer_reload(instance: PostgresInstance, session: Post
 
 
 async def wait_for_startup_reload(instance: PostgresInstance, session: PostgresSession) -> None:
-    """Wait until the startup process has reloaded the configuration after this call and no receiver is left.
+    """Wait until the startup process has reloaded the configuration after this call, and no WAL receiver is left.
 
-    It checks for a reload before each record and each sleep, so any of these proves it: it is asleep in a wait that SIGHUP interrupts; it
-    has advanced twice while replaying a backlog; or it has woken twice while paused.
+    The startup process checks for a reload before each WAL record and each sleep. So any of these proves the reload: it is asleep in a wait
+    that SIGHUP interrupts; it has advanced twice while replaying a backlog; or it has woken twice while paused.
 
-    A receiver that outlives GRACE_POLLS, because the startup process is busy, is terminated. So are the sessions that block replay:
-    Postgres would wait for max_standby_streaming_delay, and a failover cannot. Raises ArchiveHangs if the startup process is waiting for a
-    hung restore_command, during which it does not reload.
+    A WAL receiver that is still running after GRACE_POLLS polls, because the startup process is busy, is terminated. So are the sessions
+    that block replay: Postgres would wait for max_standby_streaming_delay, and a failover cannot wait that long. Raises ArchiveHangs if the
+    startup process is waiting for a hung restore_command, during which it does not reload.
     """
     startup, _ = await _pid_and_wait_event(session, "startup")
     signal_server_process(startup, instance.data_dir, signal.SIGHUP)

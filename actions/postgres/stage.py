@@ -279,7 +279,10 @@ class Stage:
 
     @property
     def _listed_stanza(self) -> Stanza:
-        """The stanza after the source was chosen from its listing, which proves the encryption key."""
+        """The stanza, marked as having a correct encryption key.
+
+        The key is known to be correct because the backup to restore was chosen from the repository's listing.
+        """
         return replace(self.stanza, is_key_proven=True)
 
     def _refuse_new_tablespaces(self) -> None:

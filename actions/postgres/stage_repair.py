@@ -42,7 +42,11 @@ class StagedCopy:
 async def restore_readable(
     stage: Stage, source: Source, target: Target, highest_timeline: int, *, maps_tablespaces: bool = True
 ) -> StagedCopy:
-    """Restore a copy and promote it above `highest_timeline`. If a database is then being dropped, stop at the last commit."""
+    """Restore a backup into the stage, promote it to a timeline above `highest_timeline`, and return the staged copy.
+
+    If the target falls in the middle of a DROP DATABASE, which leaves that database unreadable, the restore is repeated and stops at the
+    last commit before the target.
+    """
     replayed = await stage.restore(source, target, maps_tablespaces=maps_tablespaces)
     if not (target.is_latest or target.backup) and await unreadable_databases(stage):
         replayed = await stage.restore_to_commit(source, replayed.last_commit_wall_s, maps_tablespaces=maps_tablespaces)
@@ -65,7 +69,10 @@ async def missing_roles(stage: Stage, logins: Iterable[Login]) -> list[str]:
 
 
 async def set_logins(stage: Stage, logins: Iterable[Login]) -> list[str]:
-    """Let these roles, if they exist, log in to the promoted copy with their present passwords. Returns those that were changed."""
+    """Make the roles in `logins` able to log in to the restored server with their current passwords.
+
+    Roles that do not exist are skipped. Returns the names of the roles that were changed.
+    """
     changed = []
     for login in logins:
         password = login.password

@@ -61,12 +61,12 @@ class UpdateMark:
 
     @classmethod
     def of(cls, leader: Leader) -> UpdateMark:
-        """Return the mark that this leader writes."""
+        """Return the update mark that this leader stores with a route: its group, epoch and node."""
         return cls(leader.group, leader.epoch, leader.node)
 
     @classmethod
     def parse(cls, text: str) -> UpdateMark | None:
-        """Parse a mark. Return None if the text is not a valid one."""
+        """Parse an update mark from its JSON text, or return None if the text is invalid."""
         try:
             raw = json.loads(text)
             return cls(str(raw["group"]), int(raw["epoch"]), str(raw["node"]))
@@ -80,7 +80,11 @@ class UpdateMark:
 
 
 def check_epoch(leader: Leader, mark: UpdateMark | None, label: str) -> None:
-    """Raise Superseded if the mark has a newer epoch, and ActionError if it belongs to another group. `label` names the route."""
+    """Raise an error if the epoch and group stored with a route (`mark`) forbid this leader to update the route.
+
+    The error is Superseded if the stored epoch is newer, and ActionError if the route belongs to another group. `label` names the route in
+    the message.
+    """
     if mark is None:
         return
     if mark.group != leader.group:
@@ -134,7 +138,10 @@ class MarkedFile:
         self._file = AtomicFile(path, timeout_s)
 
     async def read(self) -> tuple[str, UpdateMark | None]:
-        """Return the content and its mark. Raises ActionError if the file cannot be read."""
+        """Return the file's content, and the update mark (group, epoch and node) in its first line, or None if it has no mark.
+
+        Raises ActionError if the file cannot be read.
+        """
         text = await self._file.read()
         first_line = text.partition("\n")[0]
         return text, UpdateMark.parse(first_line.removeprefix(self._mark_prefix)) if first_line.startswith(self._mark_prefix) else None
@@ -144,7 +151,10 @@ class MarkedFile:
         return f"{self._mark_prefix}{UpdateMark.of(leader).text}\n{body}"
 
     async def update(self, leader: Leader, body: str, guard: Guard) -> None:
-        """Write the body with this leader's mark. Raises Superseded, and ActionError if the file is not quorate's or cannot be written."""
+        """Write `body` to the file, after a first line that records this leader's group, epoch and node.
+
+        Raises Superseded if the file records a newer epoch, and ActionError if quorate did not write the file or it cannot be written.
+        """
         content, mark = await self.read()
         check_epoch(leader, mark, str(self.path))
         if content.strip() and mark is None:
@@ -224,9 +234,10 @@ async def poll_with_timeout(poll: Callable[[], Awaitable[T]], is_done: Callable[
 
 
 async def read_all(reads: Iterable[Awaitable[EndpointState]]) -> EndpointState:
-    """Combine the states of several servers. The route is current only if it is on all of them.
+    """Read the route from several servers concurrently, and combine the results into one state.
 
-    An unreachable server counts as not current. Raises ActionError if all are unreachable.
+    The route is current only if it is current on every server. An unreachable server counts as not current. Raises ActionError if all
+    servers are unreachable.
     """
     outcomes = await asyncio.gather(*reads, return_exceptions=True)
     errors = _failures(outcomes)

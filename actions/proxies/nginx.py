@@ -231,7 +231,10 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         return f"{self.name} routes clients to {' and '.join(nodes)}"
 
     async def _read_reports(self) -> Reports:
-        """Return the reports by listen address: none if nginx has not loaded quorate's file, two while old workers are exiting."""
+        """Query each of nginx's listen addresses for the upstream that it has loaded, and return the responses by address.
+
+        The result is empty if nginx has not loaded quorate's file. It can have two entries while old workers are exiting.
+        """
         return {listen: report for listen in self._options.listen if (report := await self._read_report(listen)) is not None}
 
     async def _read_report(self, listen: str) -> LoadedUpstream | None:

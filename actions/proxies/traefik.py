@@ -126,7 +126,10 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
             await self._client.write((kv_operation("cas", self._epoch_key, UpdateMark.of(leader).text, index), *operations))
 
     async def _read(self) -> tuple[int, UpdateMark | None, Mapping[str, str]]:
-        """Return the index and mark of the epoch's key, and the service's keys, from one transaction."""
+        """Read Traefik's keys from Consul in one transaction.
+
+        Return the index of the key that stores the epoch, the update mark in that key, and the values of the service's keys by name.
+        """
         epoch, entries = await self._client.read_keys(self._epoch_key, self._prefix)
         return epoch.index, UpdateMark.parse(epoch.value), {entry.name: entry.value for entry in entries}
 

@@ -17,7 +17,10 @@ class RedisAction(InstanceAction[ResultT]):
         return processes_of(self.instance.data_dir)
 
     def _kill_processes(self, budget_s: float) -> None:
-        """Kill the processes in the data directory, then the recorded one. Its record is read second, because the disk may hang."""
+        """Kill the processes in the data directory, and then the server process that is named in the role file.
+
+        The role file is read only after the first kill, because the disk may hang.
+        """
         super()._kill_processes(budget_s)
         recorded = recorded_process(self.instance.data_dir)
         if recorded is not None and is_alive(recorded):

@@ -42,7 +42,10 @@ def current_aof_file(config_file: Path, data_dir: Path) -> Path | None:
 
 
 def record_position(config_file: Path, data_dir: Path, timeline: int, offset: int, unwritten_bytes: int, *, is_final: bool = False) -> None:
-    """Durably record that the file holds the stream up to `offset` once it has grown by `unwritten_bytes`."""
+    """Durably record which replication offset the append-only file has reached.
+
+    The file contains everything up to `offset` once it has grown by another `unwritten_bytes`.
+    """
     file = current_aof_file(config_file, data_dir)
     if file is None:
         return
@@ -61,7 +64,7 @@ def record_position(config_file: Path, data_dir: Path, timeline: int, offset: in
 
 
 def last_position(config_file: Path, data_dir: Path) -> AofPosition | None:
-    """Return the position that the file has at least reached, or None if no record applies to it."""
+    """Return a lower bound for the replication position of the append-only file, or None if no recorded position applies to the file."""
     try:
         file = current_aof_file(config_file, data_dir)
         status = None if file is None else file.stat()

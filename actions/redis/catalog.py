@@ -34,7 +34,10 @@ class Catalog:
         return next((entry.lineage for entry in reversed(self.entries) if entry.members & members), None)
 
     def lineage_of(self, members: frozenset[str]) -> str | None:
-        """Return the lineage in which this group writes, or None if it may not write. Any group may continue one that names no members."""
+        """Return the lineage under which the group with these members stores snapshots, or None if it may not use this repository.
+
+        A lineage is the series of snapshots of one group. Any group may continue a lineage whose entries name no members.
+        """
         if (lineage := self.lineage_with_members(members)) is not None:
             return lineage
         is_taken = any(entry.members for entry in self.entries if entry.lineage == FIRST_LINEAGE)
@@ -48,9 +51,10 @@ class Catalog:
         }
 
     def restorable(self, lineage: str | None) -> tuple[Entry, ...]:
-        """Return the snapshots that a lineage may restore: its own, inherited ones, and those that name no members.
+        """Return the snapshots that the group with this lineage may restore.
 
-        The last kind was taken by an agent of release 0.2.0, which may have been in any group.
+        These are its own snapshots, those inherited from the groups that it was created from, and those that name no members. The last kind
+        was taken by an agent of release 0.2.0, which may have been in any group.
         """
         if lineage is None:
             return ()
@@ -64,7 +68,10 @@ class Catalog:
         return max(restores, default=-math.inf) + RETENTION_HOLD_S
 
     def expired(self, lineage: str, keep_s: float, now_wall_s: float) -> tuple[Snapshot, ...]:
-        """Return the snapshots to delete now. A parent that is still running deletes its own snapshots."""
+        """Return the snapshots that the group with this lineage should delete now, because their retention has ended.
+
+        Snapshots inherited from a parent group are left out while that group is still running, because it deletes them itself.
+        """
         if now_wall_s < self.held_until_wall_s(lineage):
             return ()
         lineages: set[str | None] = {lineage}
@@ -87,7 +94,11 @@ class Catalog:
         return next((entry for entry in self.snapshots if entry.snapshot.has_content_of(snapshot)), None)
 
     def continuation(self, restored: Entry, members: frozenset[str], new_lineage: str, now_wall_s: float) -> Entry | None:
-        """Return the entry with which these members continue from a restored snapshot, or None in an unrelated group's repository."""
+        """Return the catalog entry to store after the group with these members has restored the snapshot `restored`.
+
+        The entry continues the group's own lineage, or begins `new_lineage` as a child of the snapshot's lineage. Return None if this
+        repository belongs to an unrelated group.
+        """
         local_copy = self.copy_of(restored.snapshot)
         own_lineage = self.lineage_with_members(members)
         parent = self.lineage_of(restored.members) if local_copy is None else local_copy.lineage
@@ -105,7 +116,10 @@ class Catalog:
         return first_entry.parent is not None and all(entry.lineage != first_entry.parent for entry in later)
 
     def _first_entries(self, lineage: str) -> Iterator[Entry]:
-        """Yield the entry with which this lineage began, then that of its parent, and so on."""
+        """Yield the first catalog entry of this lineage, then the first entry of its parent lineage, and so on.
+
+        Only lineages that have a parent are included.
+        """
         unvisited = {entry.lineage: entry for entry in self.entries if entry.parent is not None}
         first_entry = unvisited.pop(lineage, None)
         while first_entry is not None:

@@ -34,7 +34,10 @@ def kept_directory(instance: RedisInstance, job: str) -> Path:
 
 
 async def keep(instance: RedisInstance, kept_dir: Path) -> None:
-    """Save the running server's data into `kept_dir`. A retry updates that copy, unless the server has other data by then."""
+    """Save the running server's data into `kept_dir`.
+
+    A retry updates the saved copy, unless the server's replication ID has changed, which means that it has different data by then.
+    """
     replication_id = (await local_info(instance))["master_replid"]
     if await asyncio.to_thread(lambda: (kept_dir / ID_FILE).exists() and files.read(kept_dir / ID_FILE) != replication_id):
         return
@@ -101,7 +104,10 @@ async def _save_and_stop(instance: RedisInstance) -> None:
 
 
 def _set_aside(instance: RedisInstance, kept_dir: Path) -> None:
-    """Move the data files into `kept_dir`. A retry finds only files written since, and these must not replace the kept ones."""
+    """Move the data files into `kept_dir`.
+
+    On a retry, any file still in the data directory was written after the first attempt, and must not replace a file in `kept_dir`.
+    """
     programs.make_private_directory(instance, kept_dir)
     persistence = read_persistence(instance)
     if (kept_dir / ID_FILE).exists():

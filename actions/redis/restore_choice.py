@@ -39,7 +39,11 @@ class Source:
 
 
 def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Search) -> tuple[Source | None, tuple[str, ...]]:
-    """Return the source, or None, and the problems of the other repositories. Raises ActionError if the operator has to choose."""
+    """Choose the snapshot to restore from the repositories' catalogs.
+
+    Return the snapshot with its repository, or None if there is none, and a message for each repository that has a problem. Raises
+    ActionError if the operator has to choose.
+    """
     sources: list[Source] = []
     problems = []
     for number, catalog in catalogs.items():
@@ -69,7 +73,7 @@ def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Sea
 def _find_by_label(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:
     """Return the snapshot with the requested label, or the reason why it cannot be used.
 
-    A group without a lineage is a copy, or has new addresses. It may name any snapshot.
+    A group that has no lineage in this repository is a copy of another group, or has new addresses. It may restore any snapshot.
     """
     entry = next((item for item in catalog.snapshots if search.label in (item.snapshot.label, item.snapshot.identity)), None)
     if entry is None:

@@ -31,9 +31,10 @@ class KeepalivedVip(ExternalVip):
         self._file = AtomicFile(options.track_file, FILE_TIMEOUT_S)
 
     async def is_assigned(self) -> bool:
-        """Return whether the address is assigned here. Raises ActionError if the track file disagrees.
+        """Return whether the address is assigned to this host.
 
-        After that error, the leader requests the address again, and every other node forbids it again.
+        Raises ActionError if that contradicts the value in keepalived's track file. After that error the agents write their track files
+        again: the leader to request the address, and every other node to forbid it.
         """
         value = (await self._file.read()).strip()
         is_assigned = await self._netlink.is_present()

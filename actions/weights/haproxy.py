@@ -148,7 +148,11 @@ def _enable_commands(server: Server, weight: int) -> Iterator[str]:
 
 
 def _disable_commands(server: Server) -> Iterator[str]:
-    """Yield the commands that disable a server. A drained one whose configured weight is 0 cannot be marked, so it is left as it is."""
+    """Yield the commands that put a server into maintenance.
+
+    Maintenance erases the state `drain`, so a drained server first gets the weight 0 as a reminder. That is impossible if its configured
+    weight is already 0, so such a server is left as it is.
+    """
     if server.admin_state & _SET_TO_MAINT:
         return
     if not _is_drained(server):

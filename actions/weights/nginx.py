@@ -130,7 +130,7 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         raise exit_error(label, result)
 
     def _render(self, weights: Weights) -> tuple[str, str]:
-        """Return the file's text, and the report that nginx gives once it has loaded it."""
+        """Return the text of the nginx configuration file, and the status response that nginx gives once it has loaded that file."""
         options = self._options
         lines = [f"server {name} weight={weight}" for name, weight in server_weights(weights, options.servers).items() if weight]
         lines += [f"{name} {value}".strip() for name, value in options.settings.items()]

@@ -169,7 +169,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         return Reading(sides, (f"{unobserved}, unless they are frequent in a step below 100 %",))
 
     async def _disproportion_reason(self) -> str:
-        """Return why the sides' requests may not be proportional to their weights, or an empty string if they must be."""
+        """Return why the two sides may get requests out of proportion to their weights, or an empty string if there is no such reason."""
         if self._options.sticky:
             return "clients are sticky"
         sides = set(self._services.values())

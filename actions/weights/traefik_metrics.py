@@ -58,7 +58,11 @@ def _counters(samples: list[Sample], slow_s: float | None) -> Counters:
 
 
 def _result(labels: Mapping[str, str]) -> Result:
-    """Traefik records UNKNOWN for a gRPC call whose status is not among the headers, which includes successful calls."""
+    """Classify a request by the HTTP or gRPC status code in the labels of a Traefik metric.
+
+    The gRPC code UNKNOWN gives `Result.UNKNOWN` instead of an error, because Traefik records it for every call whose status is not in the
+    headers, which includes successful calls.
+    """
     code = int(labels["code"])
     if not labels.get("protocol", "").startswith("grpc") or code >= 100:
         return http_result(code)

@@ -21,12 +21,15 @@ class Ledger:
         return next(reversed(self.acknowledged.values()), float("-inf"))
 
     def outage_s(self, after_s: float) -> float:
-        """Return the longest time between two consecutive acknowledgements, the second of which came after `after_s`."""
+        """Return the longest gap between two consecutive acknowledged writes, among the gaps that end at or after `after_s`."""
         gaps = [late - early for early, late in pairwise(self.acknowledged.values()) if late >= after_s]
         return max(gaps, default=float("inf"))
 
     def is_steady(self, from_s: float, to_s: float, longest_gap_s: float) -> bool:
-        """Return whether writes were acknowledged throughout this period, which must not end before the newest of them."""
+        """Return whether writes were acknowledged from `from_s` to `to_s` without a gap longer than `longest_gap_s`.
+
+        `to_s` must not be earlier than the newest acknowledgement.
+        """
         later_s = to_s
         for at_s in reversed(self.acknowledged.values()):
             if later_s - at_s > longest_gap_s:

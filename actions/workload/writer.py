@@ -65,7 +65,10 @@ class Writer:
         self.write_timeout_s = min(max(MIN_TIMEOUT_S, 4 * self._slowest_write_s), TIMEOUT_S)
 
     async def run(self) -> None:
-        """Write until cancelled. Late writes are not made up for."""
+        """Send writes at a fixed interval until cancelled, and reconnect after each error.
+
+        No extra writes are sent to catch up after a delay.
+        """
         while True:
             # A new primary may need longer for a login. A tenth of the outage so far is also the most that this adds to it.
             outage_s = self.now_s() - self.ledger.last_s if self.ledger.acknowledged else 0.0

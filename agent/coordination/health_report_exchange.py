@@ -133,5 +133,8 @@ class HealthReportExchange:
             await asyncio.sleep(min(MAX_READ_GAP_S, READ_GAP_PER_NODE_S * len(self._reports)))
 
     def _peer_incarnations(self) -> set[str]:
-        """Return the incarnations of the other agents. A new one is sent a report at once, because the stored report may be stale."""
+        """Return the IDs of the other agents' current runs (their incarnations), from their health reports.
+
+        When a new ID appears, this node publishes its report at once, because its stored report may be stale.
+        """
         return {received.report.incarnation for received in self.peer_reports().values()}

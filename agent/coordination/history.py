@@ -123,7 +123,10 @@ async def append(coordinator: Coordinator, group: str, entry: HistoryEntry, time
 async def append_predecessor_steps(
     coordinator: Coordinator, group: str, epoch: int, steps: tuple[HistoryStep, ...], timeout_s: float = 5.0
 ) -> None:
-    """Write the steps that the leader before `epoch` took until it released the lease. Each `at_s` is relative to that release."""
+    """Store the failover steps that the previous leader took up to its release of the lease, for the history entry of `epoch`.
+
+    Each step's `at_s` is relative to that release.
+    """
     await coordinator.transact(
         (Operation(Verb.SET, f"{history_key(group, epoch)}{PREDECESSOR_SUFFIX}", value=encode(_PredecessorSteps(steps))),), timeout_s
     )

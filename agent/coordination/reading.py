@@ -57,9 +57,10 @@ class SeenHeartbeat:
         return any(incarnation == value.incarnation and value.beat <= beat for incarnation, beat in self.beats)
 
     def advanced_by(self, index: int, value: MemberValue, seen_at: Instant) -> SeenHeartbeat:
-        """Return the state after a newer heartbeat.
+        """Return this node's tracking data for a member's heartbeats, updated with the newer heartbeat `value`.
 
-        Its incarnation may have seemed to be over, if a delayed heartbeat from an earlier, unknown incarnation arrived in between.
+        The heartbeat may come from an agent run (incarnation) that seemed to have ended. That happens if a delayed heartbeat from an
+        earlier, unknown run arrived in between.
         """
         others = [pair for pair in self.beats if pair[0] != value.incarnation]
         beats = (*others[1 - MAX_INCARNATIONS :], (value.incarnation, value.beat))
@@ -117,9 +118,9 @@ EMPTY_READING = GroupReading(0, LeaseView(), {}, {}, {}, ())
 def read_group(
     group: str, snapshot: Snapshot, previous_times: ObservedTimes, received_at: Instant, last: GroupReading | None = None
 ) -> tuple[GroupReading, ObservedTimes]:
-    """Parse a snapshot, and return the reading with the updated times.
+    """Parse a snapshot of the group's keys, and return the parsed state and the updated times at which changes were first seen.
 
-    `last` is the previous reading, which was returned with `previous_times`. Entries that have not changed since are not parsed again.
+    `last` and `previous_times` are the two results of the previous call. Entries that have not changed since then are not parsed again.
     """
     diff = _SnapshotDiff(group, snapshot, last)
     entry = snapshot.entries.get(lease_key(group))
@@ -151,9 +152,9 @@ def read_group(
 
 
 def _forced_epoch_times(record: LeaseRecord, previous_times: ObservedTimes, received_at: Instant) -> tuple[tuple[int, Instant], ...]:
-    """Return when each forced takeover was first seen.
+    """Return the epoch of each forced takeover in the lease record, with the time at which this agent first saw it.
 
-    One from before this agent started counts as new, which only extends the cooldown.
+    A takeover from before this agent started counts as having just happened, which only extends the cooldown.
     """
     first_seen = dict(previous_times.forced_epochs)
     return tuple((epoch, first_seen.get(epoch, received_at)) for epoch in record.forced_epochs)
@@ -346,7 +347,10 @@ def _confirmation_view(node: str, index: int, value: ConsentValue) -> BootstrapC
 def _parse_entries(
     diff: _SnapshotDiff, key_kind: str, last: Mapping[str, T], value_type: type[V], view_of: Callable[[str, int, V], T]
 ) -> dict[str, T]:
-    """Return the view of each node's entry of one kind. Unchanged entries are copied from `last`."""
+    """Decode all keys of one kind, such as votes, and return the result of `view_of` for each, by node name.
+
+    For unchanged keys, the result is copied from `last`.
+    """
     views: dict[str, T] = {}
     for name, entry, is_unchanged in diff.entries_of(key_kind):
         if is_unchanged and name in last:

@@ -99,7 +99,7 @@ def run_key(name: str, node: str) -> str:
 
 
 def run_to_open(runs: Mapping[tuple[str, str], IndexedRun], run_id: tuple[str, str], new_run: StoredRun) -> tuple[StoredRun, int] | None:
-    """Return the new run to write and the index that its key must have, or None if a run is already open."""
+    """Return the remediation run to store and the index that its key must still have, or None if a run is already open."""
     previous = runs.get(run_id)
     if previous is None:
         return new_run, 0

@@ -89,7 +89,7 @@ class SplitStore:
         return parse_split_keys(self._split, await self._coordinator.read(f"{TRAFFIC_PREFIX}{self._split}/", TIMEOUT_S))
 
     async def write(self, record: TrafficRecord, index: int) -> bool:
-        """Write the record if its key still has `index`, and return whether it was written."""
+        """Write the traffic split's record if its key still has `index`, and return whether it was written."""
         operation = Operation(Verb.CAS, f"{TRAFFIC_PREFIX}{self._split}/wanted", index=index, value=encode(record))
         return isinstance(await self._coordinator.transact((operation,), TIMEOUT_S), Committed)
 

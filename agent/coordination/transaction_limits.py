@@ -48,7 +48,10 @@ def validate_transaction(transaction: Transaction) -> None:
 
 
 def _is_locked_again(key: str, later: Transaction) -> bool:
-    """Return whether a later operation always overwrites the key, so that the empty value that UNLOCK leaves is never visible."""
+    """Return whether one of the `later` operations locks or sets the key.
+
+    If so, the empty value that an UNLOCK leaves in the key is never visible.
+    """
     return any(operation.key == key and operation.verb in (Verb.LOCK, Verb.SET) for operation in later)
 
 

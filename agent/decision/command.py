@@ -57,7 +57,7 @@ class BootstrapGroup(Command, resource=Resource.LEASE, stored_as="FormGroup"):
 
     @property
     def is_first_lease(self) -> bool:
-        """Return whether this is a real bootstrap, as opposed to the leader recreating a deleted key.
+        """Return whether this command writes the group's first lease, instead of recreating a lease key that was deleted.
 
         `confirmations` does not show this, because a single member that adopts its running primary has none.
         """

@@ -69,9 +69,10 @@ def renew_lease(ctx: Context) -> tuple[Command, ...]:
 
 
 def request_promises(ctx: Context) -> tuple[Command, ...]:
-    """Build a failsafe request that carries what no renewal can record now.
+    """Build the command that requests failsafe acknowledgements from the voters.
 
-    That is the primary's position, and the standbys that its commits have waited for beyond sync_timeout.
+    The request also carries two facts that cannot be written to the lease while renewals fail: the primary's WAL position, and the standbys
+    for which commits have waited longer than sync_timeout.
     """
     sync_wait = ctx.sync_wait
     overdue_standbys = sync_wait.standbys if sync_wait is not None and holder_elapsed_s(sync_wait.until, ctx.now) >= 0 else ()
@@ -147,7 +148,7 @@ def fence_to_release_lease(ctx: Context) -> tuple[Command, ...]:
 def has_outdated_data(ctx: Context) -> bool:
     """Return whether the local service has definitely lost data that another member has.
 
-    A stopped server does not show how much data it has, so the fence command carries this result.
+    The result is stored in the fence command, because a server no longer shows how much data it has once it is stopped.
     """
     return ctx.data_loss is not None and not ctx.data_loss.is_inconclusive
 

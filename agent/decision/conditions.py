@@ -61,7 +61,11 @@ FOLLOW_RETRY_S = 2.0
 
 
 def current_epoch(ctx: Context) -> int:
-    """Return the epoch for a command: that of the lease this node holds, else that of the record, else the highest ever seen."""
+    """Return the epoch to put into a command.
+
+    This is the epoch of the lease that this node holds. Without one, it is the epoch of the stored lease record, or else the highest epoch
+    that this node has ever seen.
+    """
     if ctx.held_lease is not None:
         return ctx.held_lease.epoch
     return ctx.view.highest_epoch if ctx.record is None else ctx.record.epoch
@@ -90,7 +94,7 @@ def can_bootstrap(ctx: Context) -> bool:
 
 
 def must_relock(ctx: Context) -> bool:
-    """Return whether the lease key is no longer locked by this node's session, although the record is still this node's."""
+    """Return whether this node must lock the lease key again, because it holds the lease but its current session does not hold the lock."""
     entry = ctx.view.lease.entry
     held_lease = ctx.held_lease
     return (
@@ -117,7 +121,7 @@ def is_renewal_due(ctx: Context) -> bool:
 
 
 def must_let_lease_expire(ctx: Context) -> bool:
-    """Return whether the leader must stop renewing because it is not yet promoted and its site may no longer be the active one.
+    """Return whether a leader that is not yet promoted must stop renewing the lease, because its site may no longer be the active site.
 
     The group may soon be recovered in the other site, so a promotion that is still in progress has to be fenced when the lease ends.
     """
@@ -143,11 +147,11 @@ def is_renewal_late(ctx: Context) -> bool:
 
 
 def is_in_failsafe_mode(ctx: Context) -> bool:
-    """Return whether the lease depends on failsafe acknowledgements, beyond what one late renewal explains.
+    """Return whether the leader is in failsafe mode, in which acknowledgements from the voters extend its lease instead of renewals.
 
-    On a busy host every renewal may be half a period late, so the last round of acknowledgements is almost always newer than the last
-    renewal. That alone is not failsafe mode, and a release would still commit. Failsafe mode begins when a second round has been sent with
-    nothing committed since the first. It ends when a renewal extends the lease further than the acknowledgements do.
+    One late renewal is not enough. On a busy host every renewal may be half a period late, so the last round of acknowledgements is almost
+    always newer than the last renewal, and a release of the lease would still commit. Failsafe mode begins when a second round has been
+    sent and no renewal has committed since the first. It ends when a renewal extends the lease further than the acknowledgements do.
     """
     held_lease = ctx.held_lease
     if held_lease is None or held_lease.extended_at is None or not held_lease.is_extended_by_promises:
@@ -178,17 +182,17 @@ def must_request_promises(ctx: Context) -> bool:
 
 
 def _was_renewal_just_refused(ctx: Context) -> bool:
-    """Return whether the last renewal failed less than BACKOFF_S ago.
+    """Return whether the last lease renewal failed less than BACKOFF_S ago.
 
-    A refused attempt is forgotten, which makes the next one due at once. It is delayed by this fixed time, never by the exponential
-    back-off, which could outlast the lease.
+    A refused renewal is forgotten, so the next renewal would be due at once. The next renewal is delayed by this fixed time, never by the
+    exponential back-off, which could outlast the lease.
     """
     last_renewal = ctx.view.outcomes.get(RenewLease.stored_as)
     return last_renewal is not None and not last_renewal.ok and observer_elapsed_s(last_renewal.ended_at, ctx.now) < BACKOFF_S
 
 
 def can_reacquire_lease(ctx: Context) -> bool:
-    """Return whether this node may start a new epoch over its own record, for which it has no valid deadline.
+    """Return whether this node may take the lease again in a new epoch, when the lease record names it but it has no valid deadline.
 
     This needs no votes: the transaction checks the index of the lease key, so it fails if any other node has written the lease.
     """
@@ -216,10 +220,10 @@ def can_take_lease(ctx: Context) -> bool:
 
 
 def is_writable_without_lease(ctx: Context) -> bool:
-    """Return whether the service is writable, or is being promoted, without a lease whose deadline is known.
+    """Return whether the service is writable, or is being promoted, although this node has no lease with a known deadline.
 
-    A deadline that a running watchdog still holds covers two cases: a restarted agent that has not read the record yet, and an agent that
-    does not yet know that its first record was written. A leader whose lease is paused needs no deadline.
+    A deadline that a running watchdog still holds is accepted instead in two cases: a restarted agent has not read the lease record yet, or
+    an agent does not yet know that its first lease record was written. A leader whose lease is paused needs no deadline.
     """
     is_writable = ctx.state is ServiceState.PRIMARY or ctx.in_flight(PromoteService)
     if not is_writable or ctx.deadline is not None or ctx.has_valid_lease:
@@ -232,7 +236,7 @@ def is_writable_without_lease(ctx: Context) -> bool:
 
 
 def is_restart_covered_by_watchdog(ctx: Context) -> bool:
-    """Return whether a restarted agent has not read the record yet, and the watchdog still holds the previous agent's deadline or pause."""
+    """Return whether a restarted agent has not read the lease yet, but the watchdog still holds the previous agent's deadline or pause."""
     return ctx.is_coordinator_unreachable and ctx.held_lease is None and _is_covered_by_watchdog(ctx)
 
 
@@ -266,18 +270,19 @@ def must_fence_stray_primary(ctx: Context) -> bool:
 def _may_predate_group(ctx: Context) -> bool:
     """Return whether the service may have been running since before the group existed, so that it must not be fenced.
 
-    A node that has never known a lease leaves such a service running until it can read the coordinator. That applies if this agent has read
-    that there was no lease, if the service is not sealed (every primary of a group is), or if killing it would lose unsaved data.
+    A node that has never seen a lease leaves such a service running until it can read the coordinator. The service may be older than the
+    group if this agent has read that there was no lease, or if the service is not sealed (every primary of a group is sealed). A service
+    that would lose unsaved data when killed is treated in the same way.
     """
     looks_older_than_group = ctx.view.coordination.last_read_at is not None or not ctx.view.service.sealed
     return ctx.knows_of_no_lease and (looks_older_than_group or not ctx.engine.survives_a_crash)
 
 
 def must_fence_remaining_processes(ctx: Context) -> bool:
-    """Return whether the service's main process has exited while others remain, which could still commit.
+    """Return whether to fence the service because its main process has exited while other processes remain, which could still commit.
 
-    A start and a rejoin pass through this state and are left alone. So is the leader's service in a pause, which an operator may be
-    restarting.
+    A service that is starting or rejoining passes through this state, and is not fenced. Nor is the leader's service during a pause,
+    because an operator may be restarting it.
     """
     is_starting = ctx.in_flight(StartService) or ctx.in_flight(RejoinService)
     has_crashed = ctx.state is ServiceState.CRASHED and not is_starting and not (is_paused(ctx) and ctx.is_holder_by_record)
@@ -403,9 +408,9 @@ def must_step_down_for_better_member(ctx: Context) -> bool:
 
 
 def must_restart_in_place(ctx: Context) -> bool:
-    """Return whether the leader restarts its fenced service under the same lease, because no failover is wanted or possible.
+    """Return whether the leader should restart its fenced service and keep the lease, because no failover is wanted or possible.
 
-    It never does while a release may still commit, because the next leader would promote without waiting.
+    The result is False while a release of the lease may still commit, because the next leader would promote without waiting.
     """
     is_fenced = ctx.has_valid_lease and ctx.state is ServiceState.DOWN and ctx.is_fenced_since_crash and not is_paused(ctx)
     return (
@@ -443,7 +448,7 @@ def must_step_down_when_voted_out(ctx: Context) -> bool:
 
 
 def is_forced_takeover_suspended(ctx: Context) -> bool:
-    """Return whether a quorum has voted out a leader that still renews, and only the cooldown prevents a forced takeover."""
+    """Return whether only the cooldown prevents a forced takeover from a leader that is voted out but still renews its lease."""
     return ctx.is_voted_out and ctx.active_cooldown is not None and ctx.lease_unchanged_s < ctx.group.terms.ttl_s / 2
 
 
@@ -467,9 +472,9 @@ def may_write_receipt(ctx: Context) -> bool:
 
 
 def is_writable_before_predecessor_fenced(ctx: Context) -> bool:
-    """Return whether the service accepts writes although this node's record still has a pending fencing wait.
+    """Return whether the service accepts writes although this node's lease record says that an earlier leader may not be fenced yet.
 
-    Promotion is allowed only after the record shows that all waits have ended, so this service was never allowed to be writable.
+    Promotion is allowed only after all fencing waits in the lease record have ended, so this service was never allowed to be writable.
     """
     held_lease = ctx.held_lease
     return held_lease is not None and bool(held_lease.record.debts) and ctx.state is ServiceState.PRIMARY
@@ -486,8 +491,8 @@ REMOTE_FENCE_RETRY_S = 10.0
 def must_fence_remotely(ctx: Context) -> bool:
     """Return whether this node must fence a former primary that still accepts writes.
 
-    Only the new leader or the first candidate does so, and only while enough voters are known not to have given the former primary a
-    failsafe acknowledgement. Otherwise its lease could still be valid.
+    Only the new leader or the first failover candidate does so. Enough voters must also be known to have given the former primary no
+    failsafe acknowledgement, because otherwise its lease could still be valid.
     """
     since = ctx.memory.vetoed_since
     if not ctx.group.remote_fence or not ctx.is_vetoed or since is None or is_paused(ctx) or ctx.is_promised_to_holder:
@@ -525,9 +530,10 @@ def must_seal(ctx: Context) -> bool:
 
 
 def is_under_operator_control(ctx: Context) -> bool:
-    """Return whether this leader's pause is in force and no resume is about to end it.
+    """Return whether this node is the leader of a paused group, and no resume request is about to end the pause.
 
-    A service that the operator restarts should then come back as the primary, provided that its engine loses no data in a restart.
+    If the operator then restarts the service, it should come back as the primary. The result is False for an engine that has no data, or
+    that loses data in a restart.
     """
     request = ctx.pause_intent
     is_resuming = request is not None and request.kind is IntentKind.RESUME and not safeguards.resume_refusal(ctx)
@@ -560,9 +566,10 @@ def must_stop_receiving(ctx: Context) -> bool:
 
 
 def may_be_overwritten(ctx: Context) -> bool:
-    """Return whether this Redis replica must drop its upstream, because the other site may be recovered without its last writes.
+    """Return whether this Redis replica must drop its upstream, to protect writes that only the replica may still have.
 
-    Redis would replace those writes with a full sync as soon as it reached its upstream again.
+    The upstream's site may be recovered without its last writes. Redis would then discard those writes on the replica, in a full
+    synchronisation, as soon as the replica reached its upstream again.
     """
     if ctx.view.standby_site is None or ctx.record is None or not ctx.engine.has_data or ctx.engine.survives_a_crash:
         return False
@@ -614,7 +621,7 @@ def _is_obsolete_follow(ctx: Context, command: Command) -> bool:
 
 
 def _has_a_leader(ctx: Context) -> bool:
-    """Return whether another member holds the lease, according to a record that can be trusted."""
+    """Return whether another member holds the lease, according to a coordinator that has not been restored to an earlier state."""
     return ctx.is_led_by_other and ctx.is_member and not ctx.is_lease_free and not ctx.view.coordination.went_back
 
 

@@ -128,7 +128,7 @@ class Context:
 
     @once
     def deadline(self) -> Instant | None:
-        """Return until when this node may act as the leader: its own deadline, or the watchdog's if that is earlier."""
+        """Return the time until which this node may act as the leader: the lease's deadline, or the watchdog's if that is earlier."""
         lease_deadline = None if self.held_lease is None else self.held_lease.deadline
         if (
             self.held_lease is None or lease_deadline is None or self.is_lease_suspended
@@ -186,9 +186,9 @@ class Context:
 
     @property
     def is_promised_to_holder(self) -> bool:
-        """Return whether an acknowledgement forbids this node to vote against the recorded epoch or to take it over.
+        """Return whether a failsafe acknowledgement that this node gave forbids it to vote against the current leader or take its lease.
 
-        A release of that epoch would already have ended the acknowledgement.
+        The acknowledgement would already have ended if that leader had released the lease.
         """
         promise = self.view.promise
         record = self.record
@@ -196,7 +196,10 @@ class Context:
 
     @property
     def is_promised_to_predecessor(self) -> bool:
-        """Return whether an acknowledgement to an earlier leader forbids this node to promote. That leader may still accept writes."""
+        """Return whether this node must not promote, because a failsafe acknowledgement that it gave to an earlier leader still applies.
+
+        That leader may still accept writes.
+        """
         promise = self.view.promise
         held_lease = self.held_lease
         return (
@@ -240,7 +243,10 @@ class Context:
 
     @property
     def is_kernel_fence_armed(self) -> bool:
-        """Return whether the kernel opens the service's port for this node's current epoch, or that layer is neither used nor required."""
+        """Return whether the packet filter holds the service's port open under a deadline of this node's current epoch.
+
+        The result is also True if the kernel fence is neither available nor required.
+        """
         if FenceLayer.KERNEL not in self.group.required_fences | self.view.fences.available:
             return True
         return self.held_lease is not None and self.view.fences.kernel_epoch == self.held_lease.epoch
@@ -265,7 +271,7 @@ class Context:
         return crash_loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
 
     def pending_override(self, record: LeaseRecord) -> Override | None:
-        """Return the operator's override that chose this node, until a promotion is recorded for it."""
+        """Return the operator's `failover` or `recover` that chose this node, or None if there is none or its promotion is recorded."""
         if not record.overrides or not self.engine.has_data:
             return None
         last = record.overrides[-1]
@@ -296,7 +302,7 @@ class Context:
 
     @once
     def is_site_active(self) -> bool:
-        """Return whether a member may take the lease and be promoted, as far as the other site is concerned."""
+        """Return whether this site is known to be the active site, so that a member here may take the lease and be promoted."""
         return sites.is_active(self.view, self.now)
 
     # -------------------------------------------------------------- a free lease
@@ -307,9 +313,9 @@ class Context:
 
     @once
     def is_expired(self) -> bool:
-        """Return whether the leader must have stopped, because the lease has not changed for takeover_wait by both clocks.
+        """Return whether the lease has expired, because it has not changed for takeover_wait by both clocks.
 
-        A paused lease never expires, because its leader's fences are disarmed.
+        The leader must have stopped by then. A paused lease never expires, because its leader's fences are disarmed.
         """
         record = self.record
         return record is not None and not record.paused and not record.is_cleanly_released and self.has_takeover_wait_elapsed
@@ -327,7 +333,10 @@ class Context:
 
     @property
     def is_coordinator_restored(self) -> bool:
-        """Return whether the stored record is older than one that this node or any reachable node has seen. No takeover is then allowed."""
+        """Return whether the stored lease record is older than one that this node or any reachable node has seen.
+
+        The coordinator must then have been restored from a backup, and no takeover is allowed.
+        """
         coordination = self.view.coordination
         record = self.record
         highest_reported = (coordination.highest_reported_epoch, coordination.highest_reported_sequence)
@@ -335,11 +344,11 @@ class Context:
 
     @once
     def has_seen_other_voters(self) -> bool:
-        """Return whether every other voter has sent a heartbeat since the last gap in this node's reads, or has been waited for.
+        """Return whether this node has heard from all other voters since it reconnected to the coordinator, or has waited long enough.
 
-        A restored coordinator shows a lease that does not change, and a voter that knows a later one reports it in its next heartbeat.
-        Unreachable voters are waited for until takeover_wait has elapsed. They must also be too few to extend another node's lease in
-        failsafe mode without this node noticing, unless this node's own record shows that no other member was ever eligible.
+        A restored coordinator shows a lease that does not change, and a voter that knows a later lease reports that in its next heartbeat.
+        This node waits takeover_wait for unreachable voters. They must also be too few to extend another node's lease in failsafe mode
+        without this node noticing, unless this node's own lease record shows that no other member was ever eligible.
         """
         since = self.view.coordination.connected_since
         record = self.record
@@ -357,21 +366,25 @@ class Context:
 
     @property
     def was_only_eligible_member(self) -> bool:
-        """Return whether this node wrote the lease during this boot, and it names no standby that could have been elected since."""
+        """Return whether this node wrote the lease record during this boot, and the record makes no other member eligible for election."""
         names_no_standby = self.record is not None and self.record.sync_set == () and {*self.record.had_all} <= {self.view.node}
         return names_no_standby and self.is_holder_by_record and self.is_record_from_this_boot
 
     @property
     def is_record_from_this_boot(self) -> bool:
-        """Return whether the record was written on this machine during this boot. An incarnation begins with the boot ID."""
+        """Return whether the lease record was written on this machine since its last boot.
+
+        The record names the agent run that wrote it (its incarnation), and that name begins with the boot ID.
+        """
         record = self.record
         return record is not None and record.incarnation.partition("-")[0] == self.view.incarnation.partition("-")[0]
 
     @property
     def may_be_superseded(self) -> bool:
-        """Return whether this node's lease predates a gap in its reads, and not all other voters have been seen since.
+        """Return whether another node may have taken over this node's lease while this node could not read the coordinator.
 
-        A renewal that was in flight commits in a restored coordinator as if nothing had happened, and would revive a lease that has ended.
+        That is possible if the lease was acquired before the interruption, and not all other voters have been seen since. A renewal that
+        was in flight commits in a restored coordinator as if nothing had happened, and would revive a lease that has ended.
         """
         since = self.view.coordination.connected_since
         acquired_at = None if self.held_lease is None else self.held_lease.acquired_at
@@ -396,7 +409,7 @@ class Context:
 
     @once
     def lease_free_since(self) -> Instant | None:
-        """Return since when this node has seen the lease as free."""
+        """Return the time at which this node first saw that the lease was free to take, or None if it has not."""
         observed_lease = self.view.lease.observed_lease
         if observed_lease is None or self.record is None:
             return None
@@ -430,7 +443,10 @@ class Context:
 
     @property
     def forced_takeover_wait_s(self) -> float:
-        """Return how long a leader that is voted out has to step down, and how long its successor waits for it if it does not."""
+        """Return the waiting time for a forced takeover, which is the longest takeover_wait that applies to the lease.
+
+        A leader that is voted out has this long to step down. If it does not, its successor waits this long again before it promotes.
+        """
         observed_lease = self.view.lease.observed_lease
         record = self.record
         waits_s = [self.group.terms.takeover_wait_s]
@@ -453,11 +469,14 @@ class Context:
 
     @once
     def debts(self) -> tuple[Debt, ...]:
-        """Return the record's pending fencing waits that no confirmation has ended, except for the local service, whose state is known."""
+        """Return the lease record's fencing waits for former leaders that have not confirmed that they are fenced.
+
+        A wait for this node is left out, because the state of the local service is known.
+        """
         return () if self.record is None else tuple(d for d in self.record.debts if d.node != self.view.node and not self.has_receipt(d))
 
     def has_receipt(self, debt: Debt) -> bool:
-        """Return whether the node that this wait is for has confirmed that it is fenced."""
+        """Return whether the former leader named in the fencing wait `debt` has confirmed that it is fenced."""
         stored_receipt = self.view.receipts.get(debt.node)
         return stored_receipt is not None and stored_receipt.receipt.ends_wait(debt)
 
@@ -474,15 +493,19 @@ class Context:
         return tuple(d for d in held_lease.record.debts if (d.node, d.epoch) in seen_writing or not self._has_wait_ended(d))
 
     def _has_wait_ended(self, debt: Debt) -> bool:
-        """Return whether a confirmation has ended this wait, or its time has elapsed since this node saw its own takeover commit."""
+        """Return whether the fencing wait `debt` is over.
+
+        It is over if the former leader has confirmed that it is fenced, or if the waiting time has elapsed since this node saw its own
+        takeover commit.
+        """
         acquired_at = None if self.held_lease is None else self.held_lease.acquired_at
         return self.has_receipt(debt) or (acquired_at is not None and observer_elapsed_s(acquired_at, self.now) >= debt.wait_s)
 
     @once
     def vetoes(self) -> tuple[Veto, ...]:
-        """Return the former primaries that a voter sees accept writes although their lease has expired or was taken by force.
+        """Return a veto for each former primary that still accepts writes, according to a voter.
 
-        The local service is never included.
+        A primary counts as former if its lease has expired or was taken by force. The local service is never included.
         """
         record = self.record if self.held_lease is None else self.held_lease.record
         has_expired = self.held_lease is None and self.is_expired
@@ -505,14 +528,18 @@ class Context:
 
     @property
     def may_use_failsafe(self) -> bool:
-        """Return whether the leader may be extending its lease in failsafe mode, because too few voters are known not to support it."""
+        """Return whether the leader may be extending its lease in failsafe mode.
+
+        This is assumed unless enough voters report that they have given it no failsafe acknowledgement.
+        """
         return self.record is not None and quorum.may_lease_be_extended(self.record, self.view, self.now)
 
     @once
     def debts_to_confirm(self) -> tuple[Debt, ...]:
-        """Return the record's fencing waits for this node that it has not confirmed yet. They exist if its lease was taken by force.
+        """Return the fencing waits in the lease record for which this node still has to confirm that it is fenced.
 
-        Waits from another boot are left out. That service ended with its boot, and a confirmation from this one would prove nothing.
+        They exist if this node's lease was taken by force. Waits from an earlier boot are left out: the service ended with that boot, and a
+        confirmation from the current boot would prove nothing.
         """
         record = self.record
         if (
@@ -530,7 +557,11 @@ class Context:
 
     @property
     def is_proven_fenced(self) -> bool:
-        """Return whether a fence has succeeded since the record was first seen to wait for this node, and nothing was started since."""
+        """Return whether the local service is proven to be fenced, so that this node may confirm that to the new leader.
+
+        A fence must have succeeded after this node first saw a fencing wait for itself in the lease record, and nothing may have been
+        started since.
+        """
         since = self.memory.confirmation_due_since
         outcome = self.view.outcomes.get(FenceService.stored_as)
         is_fenced = since is not None and outcome is not None and outcome.ok and observer_elapsed_s(since, outcome.ended_at) >= 0
@@ -557,7 +588,7 @@ class Context:
 
     @property
     def members_before_fence(self) -> Mapping[str, MemberView]:
-        """Return the members, with the position that the local service had when it was fenced for having outdated data."""
+        """Return the members' views, with this node's position set to what it was before its service was fenced for outdated data."""
         members = self.view.members
         if self.state is not ServiceState.DOWN or self.view.service.position is not None or not self.is_fenced_since_crash:
             return members
@@ -576,7 +607,7 @@ class Context:
 
     @property
     def leader(self) -> MemberView | None:
-        """Return the last heartbeat of the record's holder."""
+        """Return the last heartbeat of the node that the lease record names as the leader, or None if there is none."""
         return None if self.record is None else self.view.members.get(self.record.holder)
 
     @once
@@ -591,7 +622,8 @@ class Context:
     def sync_plan(self) -> SyncPlan:
         """Return the leader's next change to synchronous replication.
 
-        It is based on the record that is known to have committed, because the one that was read last may be older.
+        The change is based on the last lease record that this node knows to have committed, because the record that it last read may be
+        older.
         """
         assert self.held_lease is not None
         reachable_members = (m for m in self.view.members.values() if quorum.is_fresh(m, self.group.renew_s, self.now))
@@ -608,7 +640,10 @@ class Context:
 
     @once
     def target_awaiting_sync(self) -> str | None:
-        """Return the target of a switchover if it is streaming and only needs to join the sync set. It is then added to the set first."""
+        """Return the target of a requested switchover if it is streaming but not yet in the sync set, and otherwise None.
+
+        The leader adds this standby to the sync set before it switches over.
+        """
         intent = self.intent(IntentKind.SWITCHOVER)
         record = self.record
         if intent is None or intent.node is None or record is None or intent.epoch != record.epoch or record.paused:

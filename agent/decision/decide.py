@@ -49,9 +49,10 @@ class Decision:
 
     @property
     def reason(self) -> str:
-        """Return one message that explains the decision: that of the first rule that acts, or else that of the state.
+        """Return one message that explains the decision.
 
-        Commits that are blocked by an unresponsive standby take precedence over any rule.
+        It is the message of the first rule that acts or, if none does, the description of this node's state. If commits are blocked by an
+        unresponsive standby, that is reported instead.
         """
         if self.situation is Situation.WAITING and self.sync_wait is not None:
             return self.sync_wait.sentence

@@ -38,7 +38,10 @@ def _is_stepping_down(ctx: Context) -> bool:
 
 
 def _has_crashed(ctx: Context) -> bool:
-    """Return whether the leader's service has crashed. One that the agent stopped for a switchover or a shutdown has not."""
+    """Return whether the leader's service has crashed.
+
+    A service that the agent stopped for a switchover or a shutdown does not count as crashed.
+    """
     if not _is_leader(ctx) or ctx.state not in (ServiceState.DOWN, ServiceState.CRASHED):
         return False
     last_stop = ctx.view.outcomes.get(StopService.stored_as)

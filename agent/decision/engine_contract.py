@@ -56,7 +56,8 @@ class Engine(Protocol):
         """Return a message that explains how this member's history has diverged from the group's, or an empty string if it has not."""
 
     def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
-        """Return the data that `others` have and the leader's read-only service has lost, or None. A loss forbids its promotion.
+        """Return the data loss if the leader's read-only service lacks data that the members in `others` have, or else None.
 
-        For an unreachable member, `others` has its last heartbeat with the state unknown, or None if it has never sent one.
+        A loss forbids promoting the service. For an unreachable member, `others` has its last heartbeat with the state unknown, or None if
+        it has never sent one.
         """

@@ -105,7 +105,7 @@ class Promise:
 
     @property
     def stored_form(self) -> StoredPromise | None:
-        """Return the part that must be stored on disk, or None if the epoch is unknown."""
+        """Return the part of this failsafe acknowledgement that is saved to disk, or None if its epoch is unknown."""
         return None if self.epoch is None else StoredPromise(self.epoch, self.holder, self.wait_s)
 
 
@@ -134,10 +134,10 @@ class VoterState:
 
 
 def refusal_reason(request: PromiseRequest, voter: VoterState, now: Instant) -> str:
-    """Return why this voter must refuse the request, or an empty string if it may acknowledge.
+    """Return why this voter must refuse a request for a failsafe acknowledgement, or an empty string if it may acknowledge.
 
-    The checks ensure that an acknowledgement and a takeover cannot both take effect. The last two keep failsafe mode from preserving a
-    primary that clients cannot use.
+    The checks ensure that an acknowledgement and a takeover cannot both take effect. The last two checks keep failsafe mode from preserving
+    a primary that clients cannot use.
     """
     record = None if voter.went_back else voter.record
     names_other_leader = record is not None and record.epoch == request.epoch and record.holder != request.holder
@@ -171,9 +171,10 @@ def _is_released(record: LeaseRecord, epoch: int) -> bool:
 
 
 def new_promise(request: PromiseRequest, previous: Promise | None, local_terms: Terms, record: LeaseRecord | None, now: Instant) -> Promise:
-    """Return the acknowledgement that a reply at `now` gives.
+    """Return the failsafe acknowledgement by which this voter is bound if it accepts `request` at `now`.
 
-    It is never shorter than a previous one that is still in force, because a deadline based on that one may still be armed.
+    Its duration is never shorter than that of a `previous` acknowledgement that is still in force, because the leader may still have a
+    deadline that is based on the previous one.
     """
     waits_s = [request.wait_s, local_terms.takeover_wait_s]
     if record is not None:
@@ -184,12 +185,15 @@ def new_promise(request: PromiseRequest, previous: Promise | None, local_terms: 
 
 
 def is_in_force(promise: Promise, local_terms: Terms, record: LeaseRecord | None, now: Instant) -> bool:
-    """Return whether the acknowledgement is still binding: the longest wait that any node may apply has not elapsed by both clocks."""
+    """Return whether the failsafe acknowledgement still binds this voter.
+
+    It does until the longest takeover_wait that any node may apply has elapsed by both clocks.
+    """
     return observer_elapsed_s(promise.since, now) < binding_period_s(promise, local_terms, record)
 
 
 def binding_period_s(promise: Promise, local_terms: Terms, record: LeaseRecord | None) -> float:
-    """Return for how long after `since` the acknowledgement is binding."""
+    """Return how long a failsafe acknowledgement binds its voter, counted from `promise.since`."""
     return max(promise.wait_s, local_terms.takeover_wait_s, 0.0 if record is None else record.longest_wait_s)
 
 
@@ -199,10 +203,14 @@ def covers_epoch(promise: Promise, epoch: int) -> bool:
 
 
 def is_ended_by(promise: Promise, record: LeaseRecord, node: str, receipts: Mapping[str, Receipt] = NO_RECEIPTS) -> bool:
-    """Return whether the acknowledgement ends early: its epoch was released, its leader confirmed fencing, or a recovery replaced it.
+    """Return whether the lease record or a fencing confirmation ends this failsafe acknowledgement early.
 
-    If this node has lost its state, the epoch is unknown. Acknowledgements to the leaders of older epochs are void, because each of those
-    epochs was taken over with votes. One to the current leader is void if that leader is this node, or has released the lease.
+    It ends if the lease of its epoch was released, if its leader has confirmed that it is fenced, or if a recovery has replaced that
+    leader.
+
+    If this node has lost its state directory, the acknowledgement's epoch is unknown. An acknowledgement to the leader of an older epoch is
+    then void, because each older epoch was taken over with votes. An acknowledgement to the current leader is void if that leader is this
+    node, or has released the lease.
     """
     if promise.epoch is None:
         return record.state is LeaseState.VACATED or record.holder == node
@@ -221,12 +229,18 @@ VoterSet = tuple[frozenset[str], int]
 
 
 def promises_needed(voters: int, votes_needed: int) -> int:
-    """Return how many acknowledgements leave too few voters for a takeover: n - k + 1, and at least the leader's own."""
+    """Return how many failsafe acknowledgements a leader needs, so that too few voters remain for a takeover.
+
+    This is `voters - votes_needed + 1`, and at least one, which is the leader's own.
+    """
     return max(1, voters - votes_needed + 1)
 
 
 def voter_sets(held_lease: HeldLease) -> tuple[VoterSet, ...]:
-    """Return the voters and k of every record that a takeover could be based on: the last confirmed one and all that were sent since."""
+    """Return the voters and the number of votes needed, for each lease record on which a takeover could be based.
+
+    These records are the last confirmed one and all that were sent after it.
+    """
     records = (held_lease.record, *(a.record for a in held_lease.attempts))
     return tuple(dict.fromkeys((frozenset(r.voters), r.votes_needed) for r in records))
 
@@ -237,11 +251,11 @@ def voters_to_contact(held_lease: HeldLease) -> tuple[str, ...]:
 
 
 def extension_start(promises: Mapping[str, Instant], sets: Iterable[VoterSet]) -> Instant | None:
-    """Return the time from which the acknowledgements extend the lease, or None if there are too few for any of the voter sets.
+    """Return the time from which failsafe acknowledgements extend the lease, or None if any of the voter `sets` has too few.
 
-    `promises` has, for each voter, when the newest request that it acknowledged was sent. The result is the oldest of the newest
-    acknowledgements that suffice for every set. Several rounds may be combined, but each acknowledgement is dated by its own request, so
-    that a new request does not make an old acknowledgement last longer.
+    `promises` maps each voter to the send time of the newest request that it acknowledged. From each voter set, the required number of
+    acknowledgements is taken, newest first. The result is the oldest send time among those taken. Several rounds may be combined, but each
+    acknowledgement is dated by its own request, so that a new request does not make an old acknowledgement last longer.
     """
     counted: list[Instant] = []
     for voters, votes_needed in sets:
@@ -267,7 +281,10 @@ def _oldest(moments: list[Instant]) -> Instant | None:
 
 
 def promise_count(held_lease: HeldLease) -> tuple[int, int]:
-    """Return how many acknowledgements support the latest extension and how many are needed, in the weakest voter set. For display."""
+    """Return, for display, how many failsafe acknowledgements support the latest extension of the lease, and how many are needed.
+
+    If the voters are being changed, the numbers are for the set of voters with the smallest surplus.
+    """
     since = held_lease.extended_at
 
     def count_in(voters: frozenset[str]) -> int:
@@ -280,7 +297,10 @@ def promise_count(held_lease: HeldLease) -> tuple[int, int]:
 
 
 def with_round(held_lease: HeldLease, requested_at: Instant) -> HeldLease:
-    """Return the held lease after a round of requests is sent. The leader's own acknowledgement counts from then, and may suffice."""
+    """Return the held lease, updated for a round of failsafe requests that was sent at `requested_at`.
+
+    The leader's own acknowledgement counts from that time, and may be enough to extend the lease.
+    """
     return with_promise(replace(held_lease, last_round_at=requested_at), held_lease.record.holder, requested_at)
 
 
@@ -304,7 +324,7 @@ def with_promise(held_lease: HeldLease, voter: str, requested_at: Instant) -> He
 def build_request(
     held_lease: HeldLease, nonce: str, wrote_to: Position | None = None, awaited_standbys: tuple[str, ...] = ()
 ) -> PromiseRequest:
-    """Return the request for one round."""
+    """Build the request that the leader sends to the voters in one round of failsafe acknowledgements."""
     record = held_lease.record
     waits_s = (record.longest_wait_s, *(a.record.longest_wait_s for a in held_lease.attempts))
     return PromiseRequest(record.group, record.epoch, nonce, record.holder, max(waits_s), wrote_to, awaited_standbys, knows_conditions=True)
@@ -314,7 +334,10 @@ def build_request(
 
 
 def failsafe_fields(record: LeaseRecord) -> tuple[object, ...]:
-    """Return the fields that a restarted agent needs to request acknowledgements. A renewal that changes none needs no disk write."""
+    """Return the fields of a lease record that a restarted agent needs in order to request failsafe acknowledgements.
+
+    A renewal that changes none of these fields does not have to be saved to disk.
+    """
     return (record.epoch, record.voters, record.votes_needed, record.terms, record.prior_wait_s, record.paused, record.state)
 
 
@@ -331,20 +354,25 @@ def with_failsafe_fields_of(record: LeaseRecord, stored: LeaseRecord) -> LeaseRe
 
 
 def guaranteed_fields(record: LeaseRecord) -> tuple[object, ...]:
-    """Return the fields that other nodes rely on while the record is current: the sync set, the voters and the timeouts."""
+    """Return the fields of a lease record that other nodes rely on while it is current: the sync set, the voters and the timeouts."""
     return (record.sync_set, *failsafe_fields(record))
 
 
 def records_to_store_before(stored_records: tuple[LeaseRecord, ...], record: LeaseRecord) -> tuple[LeaseRecord, ...]:
-    """Return the records to store before `record` is sent: those of its epoch that may be in force, and `record` if it differs."""
+    """Return the lease records to keep on disk before `record` is sent to the coordinator.
+
+    These are the stored records of the same epoch, any of which may be in force. `record` is added unless one of them already has the same
+    `failsafe_fields`.
+    """
     of_epoch = tuple(r for r in stored_records if r.epoch == record.epoch)
     return of_epoch if any(failsafe_fields(r) == failsafe_fields(record) for r in of_epoch) else (*of_epoch, record)
 
 
 def records_to_store_after(stored_records: tuple[LeaseRecord, ...], held_lease: HeldLease) -> tuple[LeaseRecord, ...]:
-    """Return the records to store once the held lease's record is confirmed: that record and those that were sent since.
+    """Return the lease records to keep on disk after a renewal is confirmed.
 
-    It returns `stored_records` itself if no field that matters differs.
+    These are the confirmed record, and any later record that may still commit. If they have the same `failsafe_fields` as `stored_records`,
+    that same object is returned.
     """
     records: tuple[LeaseRecord, ...] = (held_lease.record,)
     for attempt in held_lease.attempts:
@@ -353,10 +381,10 @@ def records_to_store_after(stored_records: tuple[LeaseRecord, ...], held_lease: 
 
 
 def restored_attempts(stored_records: tuple[LeaseRecord, ...], record: LeaseRecord, deadline: Instant) -> tuple[Attempt, ...]:
-    """Return the writes that the previous agent sent after `record` and that may still commit, for an agent that adopts `deadline`.
+    """Return the lease writes that may still commit after an agent restart, which are the stored records later than `record`.
 
-    Each may shorten the deadline by its own ttl. Their send times are not stored, but cannot be earlier than that of the renewal on which
-    the deadline is based.
+    `deadline` is the deadline that the restarted agent adopts from the watchdog. Each of the writes may shorten it, if the write has a
+    shorter ttl. Their send times are not stored, but cannot be earlier than the send time of the renewal that set the deadline.
     """
     sent = deadline.after(-record.terms.ttl_s)
     later = (r for r in stored_records if r.epoch == record.epoch and r.sequence > record.sequence and r.state is LeaseState.HELD)
@@ -366,7 +394,8 @@ def restored_attempts(stored_records: tuple[LeaseRecord, ...], record: LeaseReco
 def restored_lease(stored_records: tuple[LeaseRecord, ...], node: str, deadline: Instant, acquired_at: Instant) -> HeldLease | None:
     """Return the lease that a restarted agent holds according to its disk and the watchdog's deadline, or None if it holds none.
 
-    The index is unknown, so the agent may request acknowledgements, but cannot renew before it has read the lease.
+    The index of the lease key is unknown, so the agent may request failsafe acknowledgements, but cannot renew before it has read the
+    lease.
     """
     if not stored_records or any(
         r.holder != node or r.epoch != stored_records[0].epoch or r.paused or r.state is not LeaseState.HELD for r in stored_records

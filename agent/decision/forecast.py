@@ -96,7 +96,10 @@ def failover_forecast(ctx: Context) -> FailoverForecast:
 
 
 def _ranking(ctx: Context, record: LeaseRecord) -> Ranking:
-    """Return the ranking that the rules use: the election ranking for a released or expired lease, and otherwise the forecast."""
+    """Return the ranking of the failover candidates that the decision rules currently use.
+
+    This is the election ranking if the lease was released or has expired, and otherwise the forecast ranking.
+    """
     return ctx.ranking if record.is_cleanly_released or ctx.is_expired else ctx.forecast_ranking
 
 
@@ -117,7 +120,7 @@ def _no_lease_text(ctx: Context) -> str:
 
 
 def _no_candidate_text(ranking: Ranking) -> Reason:
-    """Return the reason for a group without a candidate, which quotes the objections to the first few members."""
+    """Return the reason to report when the group has no failover candidate, with the objections to the first few members."""
     members = sorted(name for name, objection in ranking.objections.items() if objection.kind is not ObjectionKind.LEADS)
     quoted = tuple(members[:MAX_LISTED_CAUSES])
     causes = ", ".join(f"{name} ({ranking.objections[name].sentence})" for name in quoted)
@@ -163,7 +166,10 @@ def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) 
 
 
 def _member_reasons(ranking: Ranking, candidates: tuple[str, ...]) -> Iterator[Reason]:
-    """Yield the objections to members that have their own blocker name. They prevent a failover only if there is no candidate."""
+    """Yield a reason for each ineligible member whose kind of objection is listed in BLOCKER_BY_OBJECTION.
+
+    These reasons prevent a failover only if there is no other candidate.
+    """
     for name, objection in sorted(ranking.objections.items()):
         if objection.kind in BLOCKER_BY_OBJECTION:
             yield Reason(

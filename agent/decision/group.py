@@ -74,7 +74,7 @@ class Candidacy:
 
     @property
     def may_be_synchronous(self) -> bool:
-        """Return whether it may be chosen as the synchronous standby, which is also the failover candidate."""
+        """Return whether this member may be chosen as the synchronous standby, which is also the failover candidate."""
         return self.may_lead and not self.nosync
 
 
@@ -147,7 +147,7 @@ class GroupSpec:
         return len({self.site_of(node), self.site_of(other)} - {None}) > 1
 
     def with_active_site(self, site: str | None) -> GroupSpec:
-        """Return the group as it is while its lease is in this site's coordinator."""
+        """Return the group's specification with `site` as the active site, whose coordinator stores the lease."""
         if self.sites is None or site is None:
             return self
         members = {name: replace(candidacy, is_in_standby_site=self.site_of(name) != site) for name, candidacy in self.members.items()}

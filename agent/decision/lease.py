@@ -109,7 +109,10 @@ def intent_key(group: str, identity: str) -> str:
 
 
 def order_key(group: str, slot: str) -> str:
-    """Return the key of the latest order in one slot (see `order.slot_of`)."""
+    """Return the key that stores the latest operator order in this slot.
+
+    Orders that exclude each other share a slot (see `order.slot_of`).
+    """
     return f"{group}/orders/{slot}"
 
 
@@ -161,7 +164,10 @@ class HeldLease:
 
     @property
     def deadline(self) -> Instant | None:
-        """Return until when the leader may act, by its last renewal or by failsafe acknowledgements, or None if it may not act yet."""
+        """Return the time until which the leader may act, or None if it may not act yet.
+
+        This is the later of the deadlines from its last renewal and from failsafe acknowledgements.
+        """
         renewal_deadline = (
             self._effective_adopted_deadline() if self.confirmed_sent_at is None else self._deadline_from(self.confirmed_sent_at)
         )
@@ -171,10 +177,10 @@ class HeldLease:
         return failsafe_deadline if renewal_deadline is None or renewal_deadline.boot_ns < failsafe_deadline.boot_ns else renewal_deadline
 
     def _deadline_from(self, since: Instant) -> Instant:
-        """Return the time one ttl after `since`.
+        """Return the deadline of a lease that counts from `since`, which is normally one ttl later.
 
-        A pending write with a shorter ttl may bring it forward. That ttl counts from when the write was sent, because no other node can
-        have seen it earlier.
+        An unconfirmed lease write with a shorter ttl may make the deadline earlier. The shorter ttl counts from when that write was sent,
+        because no other node can have seen it earlier.
         """
         end = since.after(self.record.terms.ttl_s)
         for attempt in self.attempts:
@@ -190,9 +196,10 @@ class HeldLease:
         )
 
     def _effective_adopted_deadline(self) -> Instant | None:
-        """Return the adopted deadline, brought forward by any pending write whose ttl ends earlier.
+        """Return the deadline that was adopted from the watchdog, or an earlier one if the ttl of an unconfirmed lease write ends sooner.
 
-        It is not known when the renewal behind that deadline was sent, but each later write is binding from when it was sent.
+        The send time of the renewal that set the adopted deadline is unknown, but the ttl of each later write applies from when that write
+        was sent.
         """
         deadline = self.adopted_deadline
         for attempt in self.attempts:
@@ -225,7 +232,10 @@ MAX_ATTEMPTS = 64
 
 
 def with_attempt(held_lease: HeldLease, attempt: Attempt) -> HeldLease:
-    """Return the held lease with `attempt` added. Call this before the request is sent, because it may commit at any time after."""
+    """Return the held lease with `attempt` added to its unconfirmed writes.
+
+    Call this before the write is sent, because it may commit at any time afterwards.
+    """
     if len(held_lease.attempts) >= MAX_ATTEMPTS:
         raise ValueError("too many lease writes with an unknown outcome; read the lease first")
     if attempt.record.state is LeaseState.VACATED:
@@ -234,10 +244,11 @@ def with_attempt(held_lease: HeldLease, attempt: Attempt) -> HeldLease:
 
 
 def reconcile(held_lease: HeldLease, record: LeaseRecord, index: int) -> HeldLease | None:
-    """Return the held lease after a reliable read of the stored record, or None if the lease is no longer this node's.
+    """Return the held lease, updated from a reliable read of the lease record, or None if this node no longer holds the lease.
 
-    The deadline counts from the attempt whose nonce is in the record. That attempt and all earlier ones are resolved. Later ones are kept,
-    because they may still commit if they were based on this record. An error reply does not prove that a write has failed.
+    The nonce in `record` shows which of this node's writes has committed, and the deadline counts from when that write was sent. That write
+    and all earlier ones are resolved. Later writes stay unconfirmed, because they may still commit if they were based on this record. An
+    error reply does not prove that a write has failed.
     """
     if record.holder != held_lease.record.holder or record.epoch != held_lease.epoch:
         return None
@@ -282,12 +293,12 @@ class ObservedLease:
 
 
 def observe(observed_lease: ObservedLease | None, record: LeaseRecord, index: int, seen_at: Instant) -> ObservedLease:
-    """Return the observed lease after reading `record`. `seen_at` is when the response arrived.
+    """Return this node's observation of the lease, including when the lease last changed, updated after reading `record`.
 
-    The wait restarts on the first read, on a change, and when the index has gone back. The nonce identifies each write of the leader. A
-    different nonce is a change even with the same epoch and sequence, because a recreated key may repeat those. The same nonce means that
-    the leader has not renewed, however long this node was unable to read. So a leader election in the coordinator does not restart the
-    wait.
+    `seen_at` is when the response arrived. The wait for the lease to expire restarts on the first read, on a change, and when the index has
+    gone back. The nonce identifies each write of the leader. A different nonce is a change even with the same epoch and sequence, because a
+    recreated key may repeat those. The same nonce means that the leader has not renewed, however long this node was unable to read. So a
+    leader election in the coordinator does not restart the wait.
     """
     wait_s = record.longest_wait_s
     if observed_lease is None:
@@ -333,7 +344,7 @@ def bootstrap_transaction(record: LeaseRecord, session: str, confirmations: tupl
 
 
 def renewal_transaction(record: LeaseRecord, session: str, index: int) -> Transaction:
-    """Return the transaction that renews or changes the record, provided that this session locks the key and `index` is unchanged."""
+    """Return the transaction that writes `record` to the lease key, provided that `session` locks the key and it still has `index`."""
     key = lease_key(record.group)
     return (
         Operation(Verb.CHECK_SESSION, key, session=session),
@@ -342,7 +353,7 @@ def renewal_transaction(record: LeaseRecord, session: str, index: int) -> Transa
 
 
 def relock_transaction(record: LeaseRecord, session: str, entry: Entry) -> Transaction:
-    """Return the transaction that renews the lease under a new session, provided that the record is still the leader's last write."""
+    """Return the transaction that renews the lease under a new session, provided that the key is unchanged since `entry` was read."""
     return (*_check_and_unlock(record.group, entry), _lock(record, session))
 
 
@@ -357,7 +368,7 @@ def release_transaction(record: LeaseRecord, session: str, index: int) -> Transa
 
 
 def takeover_transaction(record: LeaseRecord, session: str, entry: Entry, votes: tuple[CountedVote, ...]) -> Transaction:
-    """Return the transaction that takes over the lease as last read, with the counted votes.
+    """Return the transaction that takes over the lease, provided that the lease key (`entry`) and the counted `votes` are unchanged.
 
     A late renewal, a withdrawn vote or a competing candidate makes it fail.
     """
@@ -366,7 +377,10 @@ def takeover_transaction(record: LeaseRecord, session: str, entry: Entry, votes:
 
 
 def recovery_transaction(record: LeaseRecord, session: str, entry: Entry | None) -> Transaction:
-    """Return the transaction with which a recovery writes the lease over whatever was last read: a record, an invalid value or no key."""
+    """Return the transaction with which an operator's recovery writes a new lease record.
+
+    It replaces what was last read (`entry`), whether that was a lease record, an invalid value or a missing key.
+    """
     if entry is None:
         return (Operation(Verb.CHECK_NOT_EXISTS, lease_key(record.group)), _lock(record, session))
     return relock_transaction(record, session, entry)

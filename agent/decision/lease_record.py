@@ -137,11 +137,12 @@ class Receipt:
     nonces: tuple[str, ...]
 
     def ends_wait(self, debt: Debt) -> bool:
-        """Return whether this confirmation ends exactly this fencing wait.
+        """Return whether this fencing confirmation ends the fencing wait `debt`.
 
-        It must come from the same boot, because a clone or a copied file may use the same node name; after a reboot, the wait ends by time.
-        It must also name the write that was taken over. The epoch alone is not enough, because a group that is bootstrapped again counts
-        its epochs from the start, and an old confirmation may still exist.
+        The confirmation must come from the same boot as the replaced leader, because a cloned host or a copied configuration file may use
+        the same node name; after a reboot, the wait ends only by time. It must also name the lease write that was taken over. The epoch
+        alone is not enough, because a group that is bootstrapped again counts its epochs from the start, and an old confirmation may still
+        exist.
         """
         names_same_write = bool(debt.nonce) and debt.nonce in self.nonces and self.epoch >= debt.epoch
         return names_same_write and is_same_boot(self.incarnation, debt.incarnation)
@@ -215,12 +216,18 @@ class LeaseRecord:
 
     @property
     def fence_detail(self) -> str | None:
-        """Return the rest of `cause` after KILLED, or None unless the leader fenced a running service."""
+        """Return why the leader fenced its running service, or None if it did not.
+
+        This is the text of `cause` after the prefix CAUSE_KILLED.
+        """
         return self.cause.removeprefix(CAUSE_KILLED) if self.cause.startswith(CAUSE_KILLED) else None
 
     @property
     def longest_wait_s(self) -> float:
-        """Return the takeover_wait that this record requires: that of its own timeouts, or of longer previous ones."""
+        """Return how long other nodes must wait before they treat this lease as expired.
+
+        This is the takeover_wait of the record's own timeouts, or that of earlier, longer timeouts while they still apply.
+        """
         return max(self.terms.takeover_wait_s, self.prior_wait_s)
 
 

@@ -21,10 +21,10 @@ MIN_RECENT_PROMOTIONS = 12
 
 
 def first_record(ctx: Context) -> LeaseRecord:
-    """Return the first record of a group that never had one, or whose members have forgotten it.
+    """Return the first lease record for a group that never had a lease, or whose members have forgotten it.
 
-    Its epoch is higher than any of which a trace remains: in a witness, or in the votes, fencing confirmations and last heartbeats of nodes
-    that are down.
+    Its epoch is higher than every epoch that is still known: to a witness, or from the votes, fencing confirmations and last heartbeats of
+    nodes that are down.
     """
     votes = ctx.view.votes.values()
     receipts = ctx.view.receipts.values()
@@ -56,7 +56,11 @@ def first_record(ctx: Context) -> LeaseRecord:
 
 
 def _first_promotions(ctx: Context, epoch: int) -> tuple[Promotion, ...]:
-    """Return a reservation for the coming promotion or, if the service is already the primary, its last promotion, if any."""
+    """Return the promotions to put into the group's first lease record.
+
+    Normally this is a timeline reservation for the coming promotion. If the service is already the primary, it is the service's last
+    promotion, if it had one.
+    """
     position = ctx.view.service.position
     history = ctx.view.service.history
     if ctx.state is not ServiceState.PRIMARY or position is None:
@@ -65,7 +69,7 @@ def _first_promotions(ctx: Context, epoch: int) -> tuple[Promotion, ...]:
 
 
 def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
-    """Return the record of a new epoch that replaces the record last read."""
+    """Return the lease record with which this node takes over the lease and begins a new epoch."""
     assert ctx.record is not None
     epoch = max(ctx.record.epoch, ctx.view.highest_epoch) + 1
     voters = _voters(ctx, ctx.record)
@@ -105,9 +109,9 @@ def _inherited_sync_set(ctx: Context) -> tuple[str, ...] | None:
 
 
 def _members_with_all_writes(ctx: Context) -> tuple[str, ...]:
-    """Return the members that could have been elected instead of this node.
+    """Return the members that have every acknowledged write, and so could have been elected instead of this node.
 
-    A leader that reacquires its own lease, and was never promoted under it, carries over the members that had every write before.
+    If a leader reacquires its own lease and was never promoted under it, the list from its previous epoch is kept.
     """
     assert ctx.record is not None
     record = candidate.record_for_release(ctx.record, ctx.view.node, ctx.view.service)
@@ -146,7 +150,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
 
 
 def renewed_record(ctx: Context) -> LeaseRecord:
-    """Return the record that a renewal writes: the last confirmed one, with all changes that are due."""
+    """Return the lease record for the next renewal: the last confirmed record, with all changes that are due."""
     assert ctx.held_lease is not None
     return replace(
         wanted_record(ctx),
@@ -165,7 +169,7 @@ def _wrote_to(ctx: Context) -> Position | None:
 
 
 def wanted_record(ctx: Context) -> LeaseRecord:
-    """Return the confirmed record with the changes that this node wants, or the same object if there are none."""
+    """Return the last confirmed lease record with the changes that this node wants to make, or the same object if there are none."""
     assert ctx.held_lease is not None
     record = ctx.held_lease.record
     voters = _voters(ctx, record)
@@ -193,7 +197,10 @@ def _replace_if_changed(record: LeaseRecord, **wanted_values: object) -> LeaseRe
 
 
 def _forced_epochs(ctx: Context, record: LeaseRecord) -> tuple[int, ...]:
-    """Return the forced epochs that still count. An operator's resume clears them, once the group is not paused."""
+    """Return the epochs of the forced takeovers that still count towards the cooldown and the limit.
+
+    An operator's resume clears them, once the group is not paused.
+    """
     request = ctx.pause_intent
     if request is not None and request.kind is IntentKind.RESUME and not record.paused:
         return ()
@@ -216,11 +223,11 @@ def _voters(ctx: Context, record: LeaseRecord) -> tuple[str, ...]:
 
 
 def _shared_settings(ctx: Context, record: LeaseRecord) -> str:
-    """Return the summary of shared settings to record.
+    """Return the summary of the shared settings (engine, durability and voters) to write into the lease record.
 
-    It is this node's own once every member with a heartbeat has it. Until then it is whichever most members have, among the recorded one
-    and this node's current and earlier ones. So a change that is reloaded on one node after another makes no member ineligible, whichever
-    node is first and whichever leads meanwhile.
+    Once every member with a heartbeat reports this node's current settings, their summary is used. Until then, the choice is between the
+    summary already in the lease record and this node's current and previous summaries, and the one that most members report wins. So
+    reloading a change on one node after another makes no member ineligible, whichever node is first and whichever leads meanwhile.
     """
     local_member = ctx.view.members.get(ctx.view.node)
     local_summaries = (ctx.group.shared_settings, *(() if local_member is None else local_member.shared_settings))
@@ -231,12 +238,12 @@ def _shared_settings(ctx: Context, record: LeaseRecord) -> str:
 
 
 def _prior_wait_s(ctx: Context, record: LeaseRecord) -> float:
-    """Return the longer takeover_wait that the record must keep after the timeouts were shortened, or 0 once it is not needed.
+    """Return the earlier, longer takeover_wait that the lease record must keep after the timeouts were shortened, or 0 if not needed.
 
-    It is needed while a deadline based on the longer ttl may be armed, because the watchdog's deadline never moves back. If the agent fails
-    just after sending the shorter ttl, the service runs until the longer one ends, and an observer that has just started has seen only the
-    shorter one. A restarted agent uses the watchdog's deadline as its own until one of its renewals is confirmed, so comparing the two
-    proves nothing until then.
+    It is needed while the watchdog may have a deadline based on the longer ttl, because that deadline never moves back. If the agent fails
+    just after sending the shorter ttl, the service runs until the longer ttl ends, while an observer that has just started has seen only
+    the shorter ttl. A restarted agent uses the watchdog's deadline as its own until one of its renewals is confirmed, so until then,
+    comparing the two deadlines proves nothing.
     """
     longest_s = record.longest_wait_s
     if longest_s <= ctx.group.terms.takeover_wait_s:
@@ -289,12 +296,18 @@ def wanted_sync_names(ctx: Context) -> tuple[str, ...] | None:
 
 
 def _may_have_unknown_sync_set(ctx: Context) -> bool:
-    """Return whether a renewal from before an agent restart may still commit with an unknown sync set. It may until a new one commits."""
+    """Return whether a lease renewal from before an agent restart may still commit, with a sync set that this agent does not know.
+
+    That is possible until a renewal by the restarted agent has committed.
+    """
     return ctx.held_lease is not None and ctx.held_lease.confirmed_sent_at is None
 
 
 def guaranteed_standbys(ctx: Context) -> frozenset[str]:
-    """Return the members of the sync set of every record of this epoch that was read, confirmed or sent, or is being sent."""
+    """Return the standbys that are in the sync set of any lease record that may be in force in this epoch.
+
+    This covers the record last read, the confirmed record, and all records that were sent or are being sent.
+    """
     held_lease = ctx.held_lease
     last_read = ctx.record if ctx.record is not None and (held_lease is None or ctx.record.epoch == held_lease.epoch) else None
     records = [last_read, *([] if held_lease is None else [held_lease.record, *(a.record for a in held_lease.attempts)])]
@@ -305,9 +318,11 @@ def guaranteed_standbys(ctx: Context) -> frozenset[str]:
 
 
 def _promotions(ctx: Context, record: LeaseRecord) -> tuple[Promotion, ...]:
-    """Return the promotions to record. A completed one replaces its reservation, and a leader reserves a timeline before promoting.
+    """Return the list of promotions for the next lease record.
 
-    During a promotion the server shows the new timeline before it leaves recovery. Reserving another number then would leave a gap.
+    A leader adds a timeline reservation before it promotes, and replaces the reservation once the promotion is complete. During a promotion
+    the server shows the new timeline before it leaves recovery. No further timeline is reserved then, because that would leave a gap in the
+    numbers.
     """
     service = ctx.view.service
     is_ready = service.state is ServiceState.STANDBY and not service.receiving and service.upstream is None
@@ -326,7 +341,10 @@ def _promotions(ctx: Context, record: LeaseRecord) -> tuple[Promotion, ...]:
 
 
 def _with_reservation(ctx: Context, epoch: int, promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
-    """Return `promotions` with a reservation for this node and epoch, of a timeline above all that were ever used or reserved."""
+    """Return `promotions` with an added timeline reservation for this node and epoch.
+
+    The reserved timeline is higher than any that was ever used or reserved.
+    """
     position = ctx.view.service.position
     if position is None:
         return promotions
@@ -346,7 +364,7 @@ def _trimmed(promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
 
 
 def _with_known_forks(ctx: Context, promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
-    """Return `promotions` with those reservations completed that the local history has gone through.
+    """Return `promotions` with each reservation marked as completed if its timeline is in the local data's history.
 
     Their leaders failed before recording the promotion, but the local history shows where each timeline branched off.
     """

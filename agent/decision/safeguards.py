@@ -64,7 +64,7 @@ def promotion_blockers(ctx: Context) -> tuple[str, ...]:
 
 
 def reserved_timeline(ctx: Context) -> int | None:
-    """Return the unused timeline that the confirmed record reserves for this node's next promotion, or None.
+    """Return the timeline that the confirmed lease record reserves for this node's next promotion, or None if there is no unused one.
 
     A leader can fail between its promotion and the renewal that records it. Without a reservation, its successor would use the same number
     again, perhaps at the same LSN, and the two histories could not be distinguished.
@@ -92,8 +92,8 @@ def lease_remaining_s(ctx: Context) -> float:
 def takeover_blockers(ctx: Context) -> tuple[str, ...]:
     """Return every reason why this node must not try to take over the recorded lease.
 
-    Its view of the lease must be current and trustworthy, no acknowledgement or veto may protect the old leader, and the local service must
-    be read-only and possible to fence.
+    Its view of the lease must be current and trustworthy. No failsafe acknowledgement or veto may protect the old leader. The local service
+    must be read-only, and the required fencing must be available.
     """
     record = ctx.record
     if record is None:
@@ -147,7 +147,10 @@ def resume_refusal(ctx: Context) -> str:
 
 
 def switchover_target(ctx: Context) -> str | None:
-    """Return the member to hand over to, for a switchover requested in this epoch or after a stop for a shutdown, or None."""
+    """Return the member to which this leader should hand over, or None if there is none.
+
+    A handover happens for a switchover that was requested in this epoch, or after the primary was stopped for a host shutdown.
+    """
     intent = ctx.intent(IntentKind.SWITCHOVER)
     if ctx.record is None or ctx.record.paused or (intent is None and not ctx.is_shutting_down):
         return None
@@ -207,7 +210,7 @@ def would_leave_the_site(ctx: Context) -> bool:
 
 
 def step_down_cause(ctx: Context) -> str:
-    """Return why an eligible member should lead instead, or an empty string.
+    """Return why this leader should step down in favour of another eligible member, or an empty string if it should not.
 
     Either the local service is unhealthy, or a member with a higher priority has been eligible for long enough.
     """
@@ -232,7 +235,10 @@ def must_yield_to_votes(ctx: Context) -> bool:
 
 
 def _has_read_current_epoch(ctx: Context) -> bool:
-    """Return whether the last read shows this leader's epoch. Just after reacquiring its lease, it still sees the old epoch's votes."""
+    """Return whether the lease record that was last read has this leader's current epoch.
+
+    Just after reacquiring its lease, the leader still sees the old epoch, and the votes against it.
+    """
     return ctx.is_holder_by_record and ctx.record is not None and ctx.held_lease is not None and ctx.record.epoch == ctx.held_lease.epoch
 
 
@@ -305,7 +311,10 @@ def min_promotion_time_s(ctx: Context) -> float:
 
 
 def is_restart_timeout_suspended(ctx: Context) -> bool:
-    """Return whether restart_timeout does not run, because the leader has a fencing wait or keeps an expired lease for its site."""
+    """Return whether the restart_timeout timer is suspended.
+
+    It is suspended while the leader has a pending fencing wait and, in a group with sites, while the leader's own lease has expired.
+    """
     return ctx.held_lease is not None and (bool(ctx.held_lease.record.debts) or _keeps_an_expired_lease(ctx))
 
 

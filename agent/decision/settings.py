@@ -29,7 +29,10 @@ def with_settings(inventory: Inventory, settings: Mapping[str, str]) -> Inventor
 
 
 def for_heartbeat(inventory: Inventory | None, members: Iterable[MemberView]) -> Inventory | None:
-    """Return the inventory without its settings and users, unless one of the other `members` needs them to name a difference."""
+    """Return the inventory to publish in a heartbeat, leaving out the full lists of settings and Redis users where possible.
+
+    A list is included only if another member reports a different digest, so that the difference can be named.
+    """
     if inventory is None:
         return None
     others = [member.inventory for member in members if member.inventory is not None]

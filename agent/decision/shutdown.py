@@ -33,7 +33,10 @@ def must_stop(ctx: Context) -> bool:
 
 
 def must_stay_down(ctx: Context) -> bool:
-    """Return whether the rules that start, promote or reconfigure the service are off. A primary that still serves keeps its seal."""
+    """Return whether a host shutdown suspends the rules that start, promote or reconfigure the service.
+
+    They stay active while the service is still the primary, so that it is kept sealed.
+    """
     return ctx.is_shutting_down and ctx.state is not ServiceState.PRIMARY
 
 

@@ -22,7 +22,10 @@ MAX_TAKEOVER_WAIT_S = 20.0
 
 
 def is_move(group: GroupSpec, request: OrderRequest) -> bool:
-    """Return whether the order moves the group, and therefore belongs in the standby site's coordinator."""
+    """Return whether the operator's request moves the group to the standby site.
+
+    Such an order is stored in the standby site's coordinator.
+    """
     return request.kind is OrderKind.RECOVER and group.active_site is not None and request.node in {*group.nodes} - {*group.voters}
 
 
@@ -61,7 +64,8 @@ def is_superseded(view: View) -> bool:
 def must_move(view: View, now: Instant) -> bool:
     """Return whether this node must switch to the other site's coordinator.
 
-    A site with a recent primary does not yield to one without. That site may have been recovered by mistake, and have been down since.
+    It switches if that coordinator has a newer lease. But if this site has recently had a primary, it switches only if the other site has
+    one too, because the other site may have been recovered by mistake and have been down since.
     """
     if view.standby_site is None or view.recovery is not None:
         return False
@@ -71,9 +75,9 @@ def must_move(view: View, now: Instant) -> bool:
 
 
 def first_move_has_failed(view: View, now: Instant) -> bool:
-    """Return whether this node left the first site for a recovery that wrote no lease.
+    """Return whether this node must switch back to the group's initial site, because a move before the bootstrap wrote no lease.
 
-    Before the bootstrap there is no lease to follow back, so the node has to return by this rule.
+    Normally a node switches to the site with the newer lease. Before the bootstrap neither site has a lease, so this rule is needed.
     """
     site = view.standby_site
     sites = view.group.sites
@@ -83,7 +87,10 @@ def first_move_has_failed(view: View, now: Instant) -> bool:
 
 
 def _had_a_primary(view: View, now: Instant) -> bool:
-    """Return whether this site has recently had a primary. One that was seen before a move to which this node consented does not count."""
+    """Return whether this site has recently had a primary.
+
+    A primary does not count if this node has consented to a move to the other site since it saw that primary.
+    """
     return view.move_epoch <= view.highest_epoch and is_recent(view, view.active_at, now)
 
 
@@ -118,9 +125,10 @@ def is_other_site_on_standby(view: View) -> bool:
 
 
 def evidence_lifetime_s(view: View) -> float:
-    """Return for how long evidence that this site is active remains valid.
+    """Return how long an observation that this site is the active one remains valid.
 
-    Any promotion that the evidence allows has then ended, or been fenced, before the other site can assume this one down.
+    The time is short enough that any promotion based on the observation has finished, or been fenced, before an operator in the other site
+    may assume that this site is down.
     """
     recorded_s = 0.0 if view.lease.record is None else view.lease.record.longest_wait_s
     return ASSUME_DOWN_AFTER_S - CLOCK_MARGIN_S - max(view.group.terms.takeover_wait_s, recorded_s)
@@ -139,7 +147,10 @@ def is_active(view: View, now: Instant) -> bool:
 
 
 def with_all_heartbeats(view: View, now: Instant) -> View:
-    """Return the view in which a node that is unreachable in the active site has its heartbeat from the other site, if that is newer."""
+    """Return the view with the heartbeats from both sites' coordinators merged.
+
+    For a node that is unreachable in the active site, the heartbeat from the other site is used if it is newer.
+    """
     if view.standby_site is None:
         return view
     return replace(view, members=_merged(view.members, view.standby_site.members, view.group.renew_s, now))
@@ -154,7 +165,10 @@ def _merged(first: Mapping[str, MemberView], second: Mapping[str, MemberView], r
 
 
 def view_for_order(view: View, request: OrderRequest, now: Instant) -> View:
-    """Return the view from the coordinator in which the order belongs, with the newer of the two lease records."""
+    """Return the view of the group as seen through the coordinator that stores this operator request.
+
+    Of the two sites' lease records, the view has the newer one.
+    """
     site = view.standby_site
     active = view.group.active_site
     if site is None or active is None or request.kind is not OrderKind.RECOVER:
@@ -179,10 +193,11 @@ def view_for_order(view: View, request: OrderRequest, now: Instant) -> View:
 
 
 def view_for_decision(view: View, now: Instant) -> View:
-    """Return the view on which the rules decide. It differs from the node's own only during a recovery with two sites.
+    """Return the view of the group that the decision rules use.
 
-    A leader keeps its own view, in order to renew until it has stopped. The other nodes use that of the order. A record that comes from
-    another coordinator than the lease entry is marked as untrusted, so that only the rules of the recovery act.
+    It differs from `view` only during a recovery with two sites. A leader keeps its own site's view, so that it renews the lease until its
+    service has stopped. The other nodes use the result of `view_for_order`. If the lease record in that view comes from a different
+    coordinator than the lease key, it is marked as untrusted, so that only the recovery rules act.
     """
     if view.standby_site is None or view.recovery is None:
         return view

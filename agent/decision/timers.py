@@ -123,7 +123,10 @@ def _lease_limits(ctx: Context) -> list[TimeLimit]:
 
 
 def _freshness_limits(ctx: Context) -> list[TimeLimit]:
-    """Return the limits after which reads, heartbeats and probe results become stale, or `patience` elapses."""
+    """Return the time limits at which a read, heartbeat or probe result becomes stale, or `patience` elapses.
+
+    Each limit is a start time and a duration.
+    """
     observation = ctx.view.observation
     renew_s = ctx.group.renew_s
     patience_s = ctx.group.patience_s

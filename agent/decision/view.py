@@ -272,7 +272,7 @@ class VipView:
 
     @property
     def state(self) -> VipState:
-        """Return the state that summarises `present` and any conflict."""
+        """Return the VIP's state: in conflict if another host answers for it, and otherwise present, absent or unknown."""
         if self.conflicting_mac:
             return VipState.CONFLICT
         return {True: VipState.PRESENT, False: VipState.ABSENT, None: VipState.UNKNOWN}[self.present]
@@ -585,9 +585,9 @@ class View:
 
     @property
     def recovery(self) -> OpenOrder | None:
-        """Return the open recovery that this node takes part in, if any.
+        """Return the open recovery order that this node takes part in, or None if there is none.
 
-        A recovery is obsolete once its epoch has begun. If there is one in each site, the later wins.
+        A recovery is obsolete once its epoch has begun. If each site has an open recovery, the one with the higher epoch is returned.
         """
         if not self.orders:
             return None

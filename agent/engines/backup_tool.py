@@ -88,7 +88,10 @@ class BackupTool(ABC):
         return None
 
     async def archive_now(self) -> None:  # noqa: B027 - optional
-        """Archive the writes that the previous leader had not, without waiting for the usual interval. Called on a new leader."""
+        """Archive at once the writes that the previous leader left unarchived, without waiting for the usual interval.
+
+        Called on a new leader.
+        """
 
     async def keep_archiving(self) -> None:  # noqa: B027 - optional
         """Keep the other repositories up to date while one of them fails. Runs on the leader until it is cancelled, and never raises."""
@@ -98,7 +101,10 @@ class BackupTool(ABC):
         return Repair()
 
     async def supply(self, wanted: tuple[str, ...]) -> int:  # noqa: ARG002 - for subclasses
-        """Archive those of the `wanted` files that this member has, and return how many. The leader lacks these files."""
+        """Archive the files in `wanted` that exist on this member, and return their number.
+
+        `wanted` are files that are missing from the archive, and that the leader does not have.
+        """
         return 0
 
 

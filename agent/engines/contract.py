@@ -71,9 +71,10 @@ class SupportsIsolatedStart(Protocol):
     """Optional: a service whose ordinary start may apply changes from elsewhere, such as a WAL archive or the leader."""
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
-        """Start the service read-only and sealed, with all the data in its own files and no other.
+        """Start the service read-only and sealed, using only its own files and no data from an upstream or an archive.
 
-        With `finish_recovery`, it must come up even if it has to write to do so. No other member can continue from it after that.
+        With `finish_recovery`, the service must come up even if it has to write to do so. No other member can continue from its data after
+        that.
         """
         ...
 
@@ -102,7 +103,7 @@ class HasOwnTarget(Protocol):
 
     @property
     def target(self) -> Target | None:
-        """Where its processes are found. None if that is unknown."""
+        """The description by which the watchdog finds the service's processes, or None if it is unknown."""
         ...
 
 
@@ -111,7 +112,10 @@ class Service(Protocol):
 
     @property
     def data_dir(self) -> Path | None:
-        """The working directory or cgroup (see `guarded_as`) that identifies its processes. None if fencing does not kill them."""
+        """The working directory or cgroup (see `guarded_as`) that identifies the service's processes.
+
+        It is None if fencing does not kill the processes.
+        """
         ...
 
     @property
@@ -190,7 +194,7 @@ class SupportsBackups(Protocol):
     """A service with a continuous archive."""
 
     def use_backups(self, newest_timeline: int | None) -> None:
-        """Declare that the backup check maintains the archive, and that the next promotion must go above `newest_timeline`.
+        """Tell the service that the backup check maintains its archive, and pass it the newest timeline in the backups.
 
-        None means that there is no backup check.
+        The next promotion must use a timeline above `newest_timeline`. None means that there is no backup check.
         """

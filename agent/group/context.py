@@ -171,7 +171,7 @@ class ExecutorContext:
         return held_lease.deadline.earlier(fences.armed_deadline)
 
     def refuse_if_promised(self, epoch: int) -> None:
-        """Raise `CoordinationRefused` while this node's promise forbids a vote against `epoch` or a takeover of it."""
+        """Raise `CoordinationRefused` while this node's failsafe acknowledgement forbids a vote against `epoch` or a takeover of it."""
         promise = self.runtime_state.promise
         reading = self.runtime_state.reading
         record = None if reading is None else reading.lease.record

@@ -33,7 +33,10 @@ class FailsafeVoter:
         self._clock = clock
 
     async def handle_request(self, request: PromiseRequest) -> PromiseReply:
-        """Give the promise, or reply with the reason for refusing. On return, a promise is in force and on disk, so it survives a crash."""
+        """Give a failsafe acknowledgement, or reply with the reason for refusing.
+
+        An acknowledgement is in force and saved to disk before this returns, so it survives a crash.
+        """
         runtime_state = self._runtime_state
         now = self._clock.now()
         runtime_state.note_failsafe_request(request, now)
@@ -68,7 +71,10 @@ class FailsafeVoter:
             await self._persistent_state.note_seen(epoch, 0)
 
     def _confirm(self, promise: Promise) -> str:
-        """Start the saved promise's period now, at the time of the reply. Return "", or a reason if its epoch ended during the write."""
+        """Start the binding period of the saved failsafe acknowledgement now, as the reply is about to be sent.
+
+        Return "", or a reason for refusing if its epoch ended while it was being saved.
+        """
         current = self._runtime_state.promise
         if current is None or current.epoch != promise.epoch:
             return "the epoch ended while the acknowledgement was being saved"
@@ -80,7 +86,7 @@ class FailsafeVoter:
 
 
 def voter_state(runtime_state: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:
-    """Return the current facts about this node that could forbid a promise in `epoch`."""
+    """Return the current facts about this node that could forbid a failsafe acknowledgement in `epoch`."""
     last_read_at = runtime_state.observed_times.last_read_at
     return VoterState(
         node=runtime_state.node,
@@ -105,7 +111,11 @@ def _current_record(runtime_state: GroupRuntimeState) -> LeaseRecord | None:
 
 
 def restore_saved_state(runtime_state: GroupRuntimeState, state: GroupState, now: Instant) -> None:
-    """Initialise the runtime state from disk. A saved promise is binding again in full, because the previous process's times are lost."""
+    """Initialise the runtime state from the state that was saved on disk.
+
+    A saved failsafe acknowledgement is binding for its full duration again, because the time at which the previous process gave it is not
+    known.
+    """
     runtime_state.own_vote = state.vote
     runtime_state.joined_epoch = state.joined_epoch or state.highest.epoch
     runtime_state.undecided_takeover_index = None if state.takeover is None else state.takeover.over_index
@@ -122,7 +132,10 @@ def restore_saved_state(runtime_state: GroupRuntimeState, state: GroupState, now
 
 
 async def save_settled_vote(runtime_state: GroupRuntimeState, persistent_state: PersistentGroupState) -> None:
-    """Save this node's vote as it was read back, once that shows the outcome of the last one sent. If saving fails, it stays uncertain."""
+    """Save this node's vote as read back from the coordinator, once that read shows the outcome of the last vote sent.
+
+    If saving fails, the outcome stays marked as uncertain on disk.
+    """
     sent = persistent_state.state.vote
     read = runtime_state.own_vote
     if sent is None or sent.settled or read is None or not read.settled or read.over_index <= sent.over_index:
@@ -132,7 +145,10 @@ async def save_settled_vote(runtime_state: GroupRuntimeState, persistent_state: 
 
 
 async def clear_lost_mark_if_safe(runtime_state: GroupRuntimeState, persistent_state: PersistentGroupState, now: Instant) -> None:
-    """Clear the mark of a lost state directory once no promise, vote or takeover from before the loss can count any more."""
+    """Clear the flag for a lost state directory, once nothing that this node did before the loss can count any more.
+
+    That covers its failsafe acknowledgements, votes and takeovers.
+    """
     if runtime_state.can_clear_lost_mark(now):
         await persistent_state.clear_lost_mark()
         runtime_state.lost_since = None

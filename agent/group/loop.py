@@ -119,7 +119,10 @@ class GroupLoop:
         return asyncio.create_task(loop, name=f"{self._runtime_state.group.name} {getattr(loop, '__name__', '')}")
 
     def _connect(self) -> None:
-        """Start the tasks that use the coordinators. After a move, the earlier ones may be waiting for a site that is lost."""
+        """Start the tasks that use the coordinators, and cancel any earlier ones.
+
+        After a move to another site, the earlier tasks may be waiting for a site that is lost.
+        """
         for task in self._coordinator_tasks:
             task.cancel()
             self._tasks.remove(task)
@@ -316,7 +319,7 @@ class GroupLoop:
         await self._read(wait=False)
 
     async def _read(self, *, wait: bool) -> None:
-        """Read the group's keys once, and date the reading by the arrival of the response."""
+        """Read the group's keys once, and use the arrival time of the response as the time of the read."""
         runtime_state = self._runtime_state
         count_at_request = self._reading_count
         connection_number = self._connection_number
@@ -342,12 +345,18 @@ class GroupLoop:
             self.wake()
 
     def _is_superseded(self, snapshot: Snapshot, count_at_request: int) -> bool:
-        """Return whether a newer reading was applied during this request. The snapshot is then merely old, and no sign of a restore."""
+        """Return whether a newer read of the group's keys was applied while the request for `snapshot` was in flight.
+
+        The snapshot is then merely out of date, and its lower index does not mean that the coordinator was restored.
+        """
         reading = self._runtime_state.reading
         return self._reading_count != count_at_request and reading is not None and snapshot.index < reading.index
 
     async def _after_reading(self, previous_lease: HeldLease | None) -> None:
-        """Act on a new reading: adopt this node's lease after a restart, arm a newly confirmed deadline, and save the high-water mark."""
+        """Act on a new read of the group's keys.
+
+        This adopts this node's lease after a restart, arms a newly confirmed deadline, and saves the highest epoch and sequence seen.
+        """
         runtime_state = self._runtime_state
         await adopt_recovered_store(self.context)
         self._adopt_lease()
@@ -661,10 +670,10 @@ def armed_fences(context: ExecutorContext) -> FenceView:
 
 
 def should_release_watchdog(runtime_state: GroupRuntimeState) -> bool:
-    """Return whether the watchdog is still armed although this node has no lease. It would then kill the new standby.
+    """Return whether to disarm the watchdog, because it still has a deadline although this node has no lease.
 
-    The last renewal may arm it after the service was stopped for another leader. The watchdog itself verifies that the service does not
-    accept writes before it disarms.
+    At that deadline it would kill the service, which is now a standby. This can happen if the last renewal arms it after the service was
+    stopped for another leader. The watchdog itself verifies that the service does not accept writes before it disarms.
     """
     if runtime_state.held_lease is not None or runtime_state.reading is None or runtime_state.fences.armed_epoch is None:
         return False

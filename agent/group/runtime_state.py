@@ -176,7 +176,7 @@ class GroupRuntimeState:
 
     @property
     def _gap_s(self) -> float:
-        """The gap between readings after which other nodes may have treated this one as unreachable."""
+        """The longest time between two reads of the coordinator before other nodes may have treated this node as unreachable."""
         return min(self.group.terms.ttl_s / 2, FRESH_PERIODS * self.group.renew_s)
 
     def _reads_since(
@@ -199,13 +199,19 @@ class GroupRuntimeState:
             self.consent = ""
 
     def _note_reported_epochs(self, reading: GroupReading, received_at: Instant) -> None:
-        """Remember the highest mark that a live node reports. A node that was offline has no other way to detect a restore."""
+        """Remember the highest lease epoch and sequence that any live node reports in its heartbeat.
+
+        A node that was offline has no other way to detect that the coordinator was restored.
+        """
         for member in reading.members.values():
             if is_fresh(member, self.group.renew_s, received_at):
                 self.highest_reported = max(self.highest_reported, HighWaterMark(member.highest_epoch, member.highest_sequence))
 
     def _settle_attempts(self, lease: LeaseView) -> None:
-        """Resolve this node's lease writes against the reading. An unreadable or missing key resolves nothing; the deadline applies."""
+        """Use the lease that was just read to determine which of this node's unconfirmed lease writes have committed.
+
+        If the key is missing or unreadable, they stay unconfirmed and the current deadline still applies.
+        """
         if self.held_lease is None or lease.record is None or lease.entry is None or self.went_back:
             return
         self.held_lease = reconcile(self.held_lease, lease.record, lease.entry.index)
@@ -213,13 +219,16 @@ class GroupRuntimeState:
             self.held_lease = None
 
     def _settle_takeover(self, lease: LeaseView) -> None:
-        """Clear a pending takeover once the lease has a newer index than it expected. It has then committed, or it never will."""
+        """Forget this node's pending takeover once the lease key has a newer index than the takeover expected.
+
+        The takeover has then either committed or never will.
+        """
         expected_index = self.undecided_takeover_index
         if expected_index is not None and lease.entry is not None and lease.entry.index > expected_index and not self.went_back:
             self.undecided_takeover_index = None
 
     def _settle_votes_and_promise(self, reading: GroupReading, received_at: Instant) -> None:
-        """Update this node's vote, its promise, and whether a quorum votes against the leader, from the reading."""
+        """Update three facts from a new read: the local vote, the local failsafe acknowledgement, and whether the leader is voted out."""
         lease = reading.lease
         read_vote = reading.votes.get(self.node)
         sent_vote = self.own_vote
@@ -246,7 +255,10 @@ class GroupRuntimeState:
 
     @property
     def election_state(self) -> tuple[object, ...]:
-        """This node's lease, vote, promise, pending takeover and trust in the store, any of which a reading may change."""
+        """The election state that a read of the coordinator may change.
+
+        It consists of this node's lease, vote, failsafe acknowledgement and pending takeover, and whether it trusts the coordinator.
+        """
         return self.held_lease, self.own_vote, self.promise, self.undecided_takeover_index, self.went_back
 
     def is_vote_outstanding(self, epoch: int) -> bool:
@@ -256,11 +268,14 @@ class GroupRuntimeState:
 
     @property
     def vote_is_uncertain(self) -> bool:
-        """Whether this node's stored vote is unknown until another of its writes commits."""
+        """Whether this node does not know which of its votes is stored in the coordinator.
+
+        The uncertainty lasts until another of its writes commits.
+        """
         return self.lost_since is not None if self.own_vote is None else not self.own_vote.settled
 
     def can_clear_lost_mark(self, now: Instant) -> bool:
-        """Return whether no promise, vote or takeover from before the loss of the state directory can count any more."""
+        """Return whether no failsafe acknowledgement, vote or takeover from before the loss of the state directory can count any more."""
         if (
             self.lost_since is None
             or not self.has_read_lease_since_loss
@@ -373,9 +388,10 @@ class GroupRuntimeState:
         return reading is not None and any(pending.order.identity == self.closed_order for pending in reading.orders)
 
     def _detect_reopened_order(self, reading: GroupReading) -> bool:
-        """If a restore has brought back the order that this node closed, count it as open, so that it is closed again, and return True.
+        """Return whether a restore of the coordinator has reopened the operator's order that this node last closed.
 
-        The caller treats the restore as a gap in reading, which keeps the order from being carried out a second time.
+        If so, the order counts as open from now on, so that it is closed again. The caller treats the restore like a loss of contact with
+        the coordinator, which keeps the order from being carried out a second time.
         """
         is_reopened = self._shows_closed_order(reading)
         if is_reopened:
@@ -394,7 +410,11 @@ class GroupRuntimeState:
         return close_operation(self.group.name, pending.order, pending.index, outcome, sentence)
 
     def _valid_consent(self) -> str:
-        """Return this node's consent, or "" if it no longer holds. A late reply or a restarted watchdog may have restored its lease."""
+        """Return the ID of the recovery to which this node has consented, or "" if there is none or the consent no longer holds.
+
+        A late reply or a restarted watchdog may have given this node its lease back, which voids the consent unless the recovery keeps the
+        primary.
+        """
         if not self.consent or self.held_lease is None:
             return self.consent
         return self.consent if any(pending.order.keeps_primary for pending in self.orders) else ""
@@ -539,9 +559,10 @@ class GroupRuntimeState:
         return frozenset((sighting.node, sighting.epoch) for sighting in self._primary_sightings(now))
 
     def _primary_sightings(self, now: Instant) -> tuple[PrimarySighting, ...]:
-        """Return the recent sightings of writable services, among the leader and the former leaders with a pending fencing wait.
+        """Return the leader and the former leaders whose services this node has recently seen accept writes.
 
-        Other nodes are seen by probes. The local service counts if it is a primary without a lease.
+        Only former leaders with a pending fencing wait are considered. Other nodes are observed by probes. The local service counts if it
+        is a primary without a lease.
         """
         record = self.reading.lease.record if self.reading is not None else None
         if record is None:
@@ -553,14 +574,17 @@ class GroupRuntimeState:
         )
 
     def _last_seen_writable(self, node: str) -> Instant | None:
-        """Return when this node last saw that node's service accept writes, or None if the last probe or poll did not show that."""
+        """Return when the service on `node` was last seen to accept writes, or None if the latest probe or poll did not show that."""
         if node == self.node:
             return self.service.polled_at if self.held_lease is None and self.service.state is ServiceState.PRIMARY else None
         probes = (self.observation, self.former_leader_probes.get(node))
         return next((probe.probed_at for probe in probes if probe is not None and probe.node == node and probe.writable is True), None)
 
     def _promised_epoch(self, now: Instant) -> int | None:
-        """Return the epoch of the promise that is in force, or None. One that may predate a state loss applies to the current epoch."""
+        """Return the epoch for which this node's failsafe acknowledgement is in force, or None if there is none.
+
+        After a loss of the state directory the epoch is unknown, so the current epoch is assumed.
+        """
         record = self.reading.lease.record if self.reading is not None else None
         if self.promise is None or not failsafe.is_in_force(self.promise, self.group.terms, record, now):
             return None
@@ -582,7 +606,7 @@ class GroupRuntimeState:
 
     @property
     def trusted_record(self) -> LeaseRecord | None:
-        """The record as last read, unless the coordinator went back in time."""
+        """The lease record as last read, or None if there is none or the coordinator was restored to an earlier state."""
         return None if self.reading is None or self.went_back else self.reading.lease.record
 
     @property

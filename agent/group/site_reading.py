@@ -27,7 +27,10 @@ class SiteReading:
         self.update_contact_time()
 
     def update_contact_time(self) -> None:
-        """Date the contact by the last heartbeat once a reading includes it. Any order that is stored later then follows a sign of life."""
+        """Set `contact` to the send time of this node's last heartbeat, once a read of this site's coordinator includes that heartbeat.
+
+        Any operator's order that is stored later then comes after a sign of life from this node.
+        """
         if self.reading is not None and self.heartbeat is not None and self.reading.index >= self.heartbeat[0]:
             self.contact = self.heartbeat[1]
 

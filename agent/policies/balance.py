@@ -22,9 +22,10 @@ class SideState:
 def balanced_weights(
     sides: Mapping[str, SideState], previous: Mapping[str, int], recovering: frozenset[str], hold_s: float
 ) -> tuple[Mapping[str, int], frozenset[str]]:
-    """Return the new weights, and the sides that were unhealthy and do not have their full share again yet.
+    """Return the new weights of the sides, and the set of sides that are still recovering.
 
-    Such a side gets a third of its capacity for each `hold_s` that it has been healthy, so one that flaps stays at 0.
+    A side is recovering from when it is unhealthy until it has its full share again. It regains a third of its capacity for each `hold_s`
+    that it has been healthy, so a side that flaps stays at 0.
     """
     steps = {name: _steps(side, hold_s, is_recovering=name in recovering) for name, side in sides.items()}
     still_recovering = frozenset(

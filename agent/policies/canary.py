@@ -118,7 +118,7 @@ def suggests_more_client_errors(counts: Comparison, margins: Margins) -> bool:
 
 
 def is_below_share(new: int, old: int, share: float) -> bool:
-    """Return whether the new side has fewer requests than its share predicts from the old side's."""
+    """Return whether the new side's request count is clearly lower than expected, given its traffic `share` and the old side's count."""
     return 0 < share < 1 and new < (1 - MAX_SHORTFALL) * old * share / (1 - share)
 
 
@@ -127,7 +127,7 @@ def is_significantly_below_share(new: int, old: int, share: float) -> bool:
 
 
 def regression(counts: Comparison, margins: Margins) -> str:
-    """Return what the new side has significantly more of, such as "errors", or an empty string."""
+    """Return the name of a measure, such as "errors", in which the new side is significantly worse, or an empty string if there is none."""
     for name, (new, old, margin) in (_tests(counts, margins) | _client_error_test(counts, margins)).items():
         if new.bad >= MIN_BAD_REQUESTS and old.total and new.rate - old.rate > margin:
             bad = round(new.rate * new.total)

@@ -136,7 +136,10 @@ def components_of(requirement: Requirement) -> tuple[Component, ...]:
 
 
 def _state_since(previous: GateDecision | None, state: GateState, now: Instant, duration_s: float) -> Instant:
-    """Return when the gate entered `state`. The first decision takes that from the reported durations."""
+    """Return the time at which the gate entered `state`.
+
+    If there is no `previous` decision, the time is derived from `duration_s`, the duration that the checks report.
+    """
     if previous is None:
         return now.after(-duration_s)
     return previous.since if previous.state is state else now
@@ -149,7 +152,10 @@ def _evaluate(item: Component | Requirement, components: Mapping[str, ComponentH
 
 
 def _blocking(item: Component | Requirement, components: Mapping[str, ComponentHealth]) -> tuple[str, ...]:
-    """Return the components that are not healthy, except alternatives that are not needed."""
+    """Return the names of the components that keep `item` from being healthy.
+
+    An unhealthy component is left out if enough of its alternatives are healthy.
+    """
     if _evaluate(item, components).is_healthy:
         return ()
     return (item.name,) if isinstance(item, Component) else tuple(name for child in item.items for name in _blocking(child, components))

@@ -168,7 +168,10 @@ class RemediationInput:
         return tuple(check for check in self.spec.only_while if check not in self.evidence.healthy)
 
     def recent_runs(self, budget: Budget, *, only_this: bool) -> tuple[PastRun, ...]:
-        """Return the past runs within the budget's period: all of them, or with `only_this` those of this remediation on this node."""
+        """Return the past remediation runs that began within the budget's period.
+
+        With `only_this`, return only the runs of this remediation on this node.
+        """
         return tuple(
             past
             for past in self.evidence.past_runs
@@ -272,7 +275,7 @@ ROWS: tuple[Row, ...] = (
 
 
 def evaluate(case: RemediationInput) -> tuple[Verdict, str]:
-    """Return the verdict on the run, and its reason."""
+    """Return what to do next in a remediation run, and a message that gives the reason."""
     row = next((row for row in ROWS if row.matches(case)), None)
     return (Verdict.BEGIN, _justification(case)) if row is None else (row.verdict, row.sentence(case))
 

@@ -101,7 +101,10 @@ def evaluate_step(rules: StepRules, view: StepView) -> StepVerdict:
 
 
 def evaluate_drain(rules: StepRules, view: StepView, drain_s: float) -> StepVerdict:
-    """Evaluate the wait for the old side's open requests. It needs no further requests, but never passes while the new side fails."""
+    """Return whether a rollout may finish, must wait for the old side's open requests, or must roll back.
+
+    Unlike a normal step, this needs no further requests to the new side, but it never passes while the new side is failing.
+    """
     if view.fallen_back or _failure(rules, view):
         return evaluate_step(rules, view)
     if view.unconfirmed or view.is_new_healthy is None:
@@ -125,7 +128,7 @@ def _failure(rules: StepRules, view: StepView) -> str:
 
 
 def _shortfall(rules: StepRules, view: StepView) -> Comparison | None:
-    """Return the counts that show that the new side completes fewer responses than it gets requests, if any.
+    """Return the request counts if the new side completes significantly fewer requests than its weight predicts, or else None.
 
     Long requests that began before the step end on the old side, so a shortfall only at the start of a step means nothing.
     """

@@ -99,12 +99,15 @@ class CoordinatorState:
 
 
 def stored_record(spec: SplitSpec, shared: CoordinatorState) -> TrafficRecord:
-    """Return the coordinator's record. Until the first rollout there is none, and a default with `start` as the active side is used."""
+    """Return the traffic split's record from the coordinator.
+
+    Until the first rollout there is none, and a default with `spec.start` as the active side is returned.
+    """
     return shared.record or TrafficRecord(0, spec.start, spec.all_to(spec.start) if spec.balance_hold_s is None else {})
 
 
 def record_problem(spec: SplitSpec, state: SplitState, shared: CoordinatorState) -> str:
-    """Return why the coordinator's record cannot be used, or an empty string if it can."""
+    """Return why the traffic split's record in the coordinator cannot be used, or an empty string if it can."""
     record = stored_record(spec, shared)
     is_balanced = spec.balance_hold_s is not None
     if is_balanced and not record.weights and (state.record is None or not state.record.weights):
@@ -133,9 +136,9 @@ def _is_valid(spec: SplitSpec, record: TrafficRecord) -> bool:
 def next_state(
     spec: SplitSpec, state: SplitState, shared: CoordinatorState | None, sides: Mapping[str, SideState], silent_s: float
 ) -> SplitState:
-    """Return the node's new state of the split.
+    """Return this node's new state of the traffic split, including the weights to apply.
 
-    `shared` is None until the coordinator has responded. `silent_s` is the time since the record last changed or the agent started.
+    `shared` is None until the coordinator has responded. `silent_s` is the time since the split's record last changed or the agent started.
     """
     if shared is not None and not record_problem(spec, state, shared):
         state = replace(state, record=replace(stored_record(spec, shared), beat=0))
@@ -156,9 +159,9 @@ def next_state(
 
 
 def routable_weights(wanted: Weights, actual: Weights, missing: Collection[str]) -> Weights:
-    """Return the weights for a proxy that does not know the `missing` sides, or an empty mapping if it should be left as it is.
+    """Return the weights to apply to a proxy that has no servers for the `missing` sides, or an empty mapping to leave it unchanged.
 
-    A side that should have no traffic only keeps what it has, and only if the other side is missing.
+    A side that should get no traffic keeps its current traffic only if the other side is missing. It is never given new traffic.
     """
     if not any(wanted.get(side) for side in missing):
         return wanted

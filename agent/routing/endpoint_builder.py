@@ -23,7 +23,10 @@ EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53"}
 
 
 def build_endpoints(name: str, group: Group, site: str | None = None) -> tuple[AnyEndpoint, ...]:
-    """Return the endpoints of a leader in `site`, in configuration order. One whose package is missing reports that on every use."""
+    """Return the DNS records and proxies that must point to a leader in `site`, in configuration order.
+
+    An endpoint whose Python package is not installed is still returned, and reports the missing package on every use.
+    """
     entries = enumerate(group.follows_leader)
     return tuple(
         endpoint for number, entry in entries for endpoint in _endpoints_of_entry(f"groups.{name}.follows_leader[{number}]", entry, site)

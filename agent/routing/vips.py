@@ -46,27 +46,36 @@ class VipDriver(Protocol):
         ...
 
     async def is_present(self) -> bool:
-        """Return whether it is fully or partly assigned to this host. Read-only."""
+        """Return whether the VIP or route is fully or partly assigned to this host, without changing anything."""
         ...
 
     async def probe_conflict(self) -> str | None:
-        """Probe for an address conflict. Returns the other host, or None if there is none or none is possible."""
+        """Probe for an address conflict, and return the other host that has the address.
+
+        Returns None if there is no conflict, or if none is possible.
+        """
         ...
 
     async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
-        """Assign it to this host. The caller has just probed for conflicts."""
+        """Assign the VIP or route to this host.
+
+        The caller has just probed for conflicts.
+        """
         ...
 
     async def renew(self, lifetime: Lifetime) -> bool:
-        """Extend its lifetime. Returns False and changes nothing if it is not assigned to this host."""
+        """Extend the lifetime of the VIP or route.
+
+        Returns False and changes nothing if it is not assigned to this host.
+        """
         ...
 
     async def remove(self) -> None:
-        """Remove it from this host."""
+        """Remove the VIP or route from this host."""
         ...
 
     async def announce(self) -> None:
-        """Announce it to the network again."""
+        """Announce the VIP to the network again."""
         ...
 
 
@@ -99,7 +108,10 @@ class Vips:
                     self._set_presence(driver, present=None, sentence=str(error))
 
     def _expire_conflict(self, name: str) -> None:
-        """Forget an old address conflict. A leader probes repeatedly, so only the result of a former leader becomes this stale."""
+        """Forget an address conflict that was found more than CONFLICT_TTL_S ago.
+
+        A leader probes repeatedly, so a result becomes this old only on a node that is no longer the leader.
+        """
         view = self._views[name]
         if view.conflicting_mac and view.probed_at is not None and observer_elapsed_s(view.probed_at, self._clock.now()) > CONFLICT_TTL_S:
             self._set_view(replace(view, conflicting_mac="", sentence=""))

@@ -224,7 +224,10 @@ class Consul:
         self._replicate(leader, server, request)
 
     def _apply_interception(self, interception: Interception, leader: str, server: str, request: Request) -> None:
-        """Delay or drop the request, or drop its response, as a directed schedule demands. No other interceptor sees it."""
+        """Delay or drop the request, or drop its response, as `interception` specifies.
+
+        No other interceptor sees the request.
+        """
         self._world.log_event(request.host.name, "GATE", f"{interception}")
         if interception.drops_response:
             request.respond = lambda _: None

@@ -91,7 +91,10 @@ class EverywhereService(DatalessService):
         return self.state is ServiceState.STANDBY
 
     def probe(self) -> tuple[bool, str] | None:
-        """Return what its agent reports, because the service itself does not know whether it is on the leader."""
+        """Return whether this host's agent reports that it is the leader, and a message, or None if the agent is not running.
+
+        The agent is probed because the service itself does not know whether it runs on the leader.
+        """
         agent = self.host.agent
         if agent is None or not agent.is_running:
             return None

@@ -77,7 +77,7 @@ INJECTORS: dict[str, faults.Injector] = {disaster.__name__: disaster for disaste
 
 
 def with_disaster(plan: Plan) -> Plan:
-    """Add a disaster and one or two operators to the plan, for a share of the seeds."""
+    """Return the simulation plan, for some seeds with an added disaster and one or two operators who respond to it."""
     rng = Random(f"disaster {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
     if rng.random() >= DISASTER_SHARE:
         return plan

@@ -59,7 +59,10 @@ def engine_parts(plan: Plan) -> EngineParts:
 
 
 def with_engine(plan: Plan, engine: EngineName) -> Plan:
-    """Convert a plan to another engine. It keeps the same faults at the same times, and draws that engine's own settings."""
+    """Return the simulation plan converted to another engine.
+
+    The faults and their times are unchanged. The settings that are specific to the engine are chosen at random.
+    """
     if engine is EngineName.POSTGRES:
         return plan
     rng = Random(f"{engine.value} {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret

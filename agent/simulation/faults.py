@@ -308,7 +308,8 @@ def lose_state(world: World, host: Host, fault: FaultEvent) -> None:
 def restore_disk(world: World, host: Host, fault: FaultEvent) -> None:
     """Restore a member's volume from a snapshot, which includes the state directory in half of the cases.
 
-    The snapshot is older than the last renewal, because a newer one is detected only while a standby with more data is up.
+    The snapshot is older than the last lease renewal. A restore of a newer snapshot can be detected only while a standby with more data is
+    up.
     """
     record = world.invariants.lease_in(world.consul.store.snapshot())
     if record is None or record.acknowledged is None:

@@ -190,16 +190,19 @@ class Invariants:
                 self.fail("no-acknowledged-loss", f"{database.host.name} acknowledged a commit without a standby in strict mode")
 
     def on_full_resync(self, host: Host, source: Host, *, source_restarted_empty: bool) -> None:
-        """Check a member that discards its data for a full copy of `source`.
+        """Check the invariants when `host` discards its data for a full copy from `source`.
 
-        `source_restarted_empty` means that the source's data began on an empty server, later than the member's own.
+        `source_restarted_empty` means that `source` began again from an empty data set, later than the data on `host` began.
         """
         self.losses.on_overwrite(host, source.database)
         if source_restarted_empty and host.name not in self.losses.may_discard:
             self.fail("no-acknowledged-loss", f"{host.name} replaced its data with that of {source.name}, which came back empty")
 
     def has_complete_candidate(self) -> bool:
-        """Return whether a member that the lease makes eligible still has the recorded position, and every acknowledged write."""
+        """Return whether any member that the lease record makes eligible still has every acknowledged write.
+
+        The member must also have reached the acknowledged position in the lease record.
+        """
         record = self.lease_in(self._world.consul.store.snapshot())
         if record is None or record.sync_set is None or record.acknowledged is None:
             return True
@@ -312,9 +315,9 @@ class Invariants:
                 self._check_quorum(commit, previous, record)
 
     def _highest_saved_epoch(self) -> int:
-        """Return the highest epoch on any node's disk.
+        """Return the highest epoch that any voter has saved on its disk.
 
-        Once the key is gone, the group cannot stay above an epoch that no node has saved.
+        Once the lease key is gone, the group can be expected to continue only above this epoch, not above one that no node has saved.
         """
         disks = [host.disk for host in self._world.voters]
         return max(max(disk.high_water.epoch, 0 if disk.state is None else disk.state.highest.epoch) for disk in disks)

@@ -38,7 +38,7 @@ class Losses:
             self._world.invariants.end_pause_guarantee()
 
     def on_override(self, commit: Commit, override: Override, acknowledged: set[int]) -> set[int]:
-        """Check a newly committed override against its order, and return the acknowledged writes that it gives up."""
+        """Check a newly committed forced failover or recovery against the operator's order, and return the acknowledged writes it loses."""
         if override in self._seen_overrides:
             return set()
         self._seen_overrides.add(override)
@@ -63,7 +63,10 @@ class Losses:
         return missing
 
     def _check_bounds(self, loss: DataLoss, missing: set[int]) -> None:
-        """Check that the lost writes lie in the period that the plan stated. Plans assume that the hosts' clocks are set correctly."""
+        """Check that the lost writes lie in the period that was shown to the operator.
+
+        That period is calculated on the assumption that the hosts' clocks are set correctly.
+        """
         world = self._world
         if not missing or loss.since_wall_s is None or self.has_wrong_clock:
             return
@@ -78,8 +81,8 @@ class Losses:
     def on_overwrite(self, host: Host, source: Database) -> None:
         """Check that replacing the data of `host` with that of `source` discards no write that must be kept until `reinit`.
 
-        A restarted Redis is exempt, because only a lower bound of its position is known. A rewind is checked when it begins to write. If it
-        is interrupted, the directory holds no readable writes any more.
+        A restarted Redis is exempt, because only a lower bound of its position is known. A rewind is checked as soon as it begins to write,
+        because even an interrupted rewind leaves the data unreadable.
         """
         if not host.database.initialised:
             return

@@ -60,7 +60,10 @@ class Operator:
         return all(is_down(world.hosts[name]) for name in request.assume_down)
 
     def switch_site(self, host: Host, *, cancel_after_s: float | None = None) -> None:
-        """Run `switchover --site` on this host, to move to the standby site. A plan that may lose data is not confirmed."""
+        """Run `switchover --site` on this host, to move the group to the standby site.
+
+        The simulated operator does not confirm a move that may lose data.
+        """
         agent = host.agent
         if agent is None or not agent.is_running or agent.group.decision is None or agent.runtime_state.standby_site is None:
             return
@@ -95,7 +98,7 @@ class Operator:
         check_status()
 
     def _repair_damaged_files(self) -> None:
-        """Repair one damaged append-only file if no command can help, as `status` advises.
+        """Repair one damaged append-only file manually, as `status` advises when no quorate command can help.
 
         That is the case if every member's file is damaged, or if any is damaged before the bootstrap.
         """

@@ -153,7 +153,10 @@ def draw_faults(rng: Random, kinds: tuple[str, ...], lengths_s: tuple[float, flo
 
 
 def draw(seed: int, kinds: tuple[str, ...], drift: float = RATE_ERROR) -> Plan:
-    """Return the plan of one seed. `drift` is the largest error of a clock's rate; more than RATE_ERROR is not supported."""
+    """Generate the random simulation plan for a seed: the group, the network conditions, and faults of the given `kinds`.
+
+    `drift` is the largest error of a clock's rate; more than RATE_ERROR is not supported.
+    """
     rng = Random(seed)  # noqa: S311 - a simulation is seeded, not secret
     available_kinds = [kind for kind in kinds if kind not in RARE_KINDS or rng.random() < RARE_SHARE]
     if "restore_snapshot" in available_kinds:

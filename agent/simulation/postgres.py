@@ -105,35 +105,38 @@ class Database:
 
     @property
     def is_writable(self) -> bool:
-        """Whether it accepts writes from any client that reaches it."""
+        """Whether the server accepts writes from any client that reaches it."""
         return self.state is ServiceState.PRIMARY
 
     @property
     def is_serving(self) -> bool:
-        """Whether it responds as the primary to a client that reaches it."""
+        """Whether the server responds as the primary to a client that reaches it."""
         return self.state is ServiceState.PRIMARY and not self.is_frozen
 
     @property
     def seems_active(self) -> bool | None:
-        """Whether the watchdog sees it as active, or None if the watchdog cannot tell."""
+        """Whether the watchdog sees the server as active, or None if the watchdog cannot tell."""
         return self.state is ServiceState.PRIMARY
 
     @property
     def is_blank(self) -> bool:
-        """Whether it has no data that the group recognises."""
+        """Whether the server has no data that the group recognises."""
         return False
 
     def is_standby_of(self, leader: str) -> bool:
-        """Return whether it is a healthy standby of this leader."""
+        """Return whether the server is a healthy standby of this leader."""
         return self.state is ServiceState.STANDBY and self.receiving and self.upstream == leader
 
     def describe(self) -> str:
-        """Describe its upstream and its data, for the trace."""
+        """Describe the server's upstream and its data, for the trace."""
         source = f" from {self.upstream}{'' if self.receiving else ' (not receiving)'}" if self.upstream else ""
         return f"{source}, timeline {self.timeline}, {self.lsn} writes"
 
     def probe(self) -> tuple[bool, str] | None:
-        """Return whether it accepts writes, and a message, as a probe sees it. Return None if it does not respond."""
+        """Return the result of a probe: whether the server accepts writes, and a message.
+
+        Return None if the server does not respond.
+        """
         if self.is_frozen:
             return None
         if not self.is_running:
@@ -147,7 +150,7 @@ class Database:
         self.checkpoint = self.lsn
 
     def kill(self) -> None:
-        """Kill all its processes."""
+        """Kill all of the server's processes."""
         self.state = ServiceState.DOWN
         self.receiving = False
         self.promoting = None
@@ -158,11 +161,14 @@ class Database:
         self.generation += 1
 
     def lose_power(self) -> None:
-        """Stop it because its host has lost power."""
+        """Stop the server because its host has lost power."""
         self.kill()
 
     def start(self) -> None:
-        """Start it, whatever the caller: read-only if it is sealed, and otherwise in its previous role."""
+        """Start the server, read-only if it is sealed and otherwise in its previous role.
+
+        This is the same whether the agent or something else starts it.
+        """
         if self.is_running or not self.initialised:
             return
         self.generation += 1
@@ -186,13 +192,19 @@ class Database:
         self.acknowledged_lsn = self.checkpoint = self.lsn
 
     def end_promotion(self, timeline: int, *, is_requester_running: bool) -> str:
-        """Finish a promotion, and return a message for the trace. It is sealed again only if the requesting agent is running."""
+        """Finish a promotion, and return a message for the trace.
+
+        The server is sealed again only if the agent that requested the promotion is still running.
+        """
         self.become_primary(timeline)
         self.sealed = is_requester_running
         return f"to timeline {timeline}"
 
     def set_up_as_existing_cluster(self, primary: str) -> None:
-        """Set it up as part of a cluster that predates the agents: a primary that was promoted once, or one of its standbys."""
+        """Set the server up as part of a cluster that existed before the agents were installed.
+
+        On the host named `primary` it becomes a primary that was promoted once. On any other host it becomes a standby of that primary.
+        """
         self.timeline = 2
         self.history = (Branch(1, 1),)
         self.log = [0, 0]
@@ -207,7 +219,7 @@ class Database:
 
     @property
     def can_send_wal(self) -> bool:
-        """Whether a standby can stream from it."""
+        """Whether a standby can stream from this server."""
         return self.is_running and not self.is_frozen
 
     def is_prefix_of(self, other: Database) -> bool:
@@ -224,7 +236,7 @@ class Database:
         return any(branch.timeline == standby.timeline and standby.lsn <= branch.switch_lsn for branch in self.history)
 
     def copy_from(self, source: Database) -> None:
-        """Replace its data with a full copy of the source's."""
+        """Replace this server's data with a full copy of the data of `source`."""
         self.log = list(source.log)
         self.timeline = source.timeline
         self.history = source.history
@@ -232,13 +244,16 @@ class Database:
         self.checkpoint = self.lsn
 
     def receive_from(self, source: Database) -> None:
-        """Receive everything that the source has."""
+        """Receive all the WAL that the server `source` has."""
         self.log = list(source.log)
         self.timeline = source.timeline
         self.history = source.history
 
     def replicas(self) -> Iterator[Replica]:
-        """Yield its standbys as pg_stat_replication shows them. A standby that is gone may still be listed."""
+        """Yield this server's standbys as pg_stat_replication shows them.
+
+        A standby that is gone may still be listed.
+        """
         for name, sender in self.senders.items():
             is_sync = name in self.sync_names
             yield Replica(

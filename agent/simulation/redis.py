@@ -73,7 +73,7 @@ class RedisServer(Database):
 
     @property
     def seems_active(self) -> bool | None:
-        """Whether the recorded role is primary, or None if no role was recorded for this process."""
+        """Whether the role that was recorded for the watchdog is primary, or None if no role was recorded for this process."""
         if not self.is_running:
             return False
         return None if self.recorded_role is None else self.recorded_role is ServiceState.PRIMARY
@@ -84,7 +84,10 @@ class RedisServer(Database):
 
     @property
     def recorded_position(self) -> Position | None:
-        """A lower bound of a reloaded server's position, or None if it was not reloaded or the position is unknown."""
+        """A lower bound for the position of a server that has loaded its append-only file.
+
+        It is None if the server loaded no such file, or the position is unknown.
+        """
         positions = (position for position in reversed(self.recorded_positions) if position.lsn <= self.lsn)
         return next(positions, None) if self.is_reloaded and not self.is_unloadable else None
 
@@ -100,7 +103,7 @@ class RedisServer(Database):
 
     @property
     def role_in_file(self) -> ServiceState:
-        """The role in which it starts, whatever starts it."""
+        """The role in Redis's configuration file, in which the server starts regardless of what starts it."""
         return ServiceState.STANDBY
 
     # ------------------------------------------------------------------ processes
@@ -132,7 +135,7 @@ class RedisServer(Database):
             del self.log[max(1, self.lsn - self.host.world.rng.randint(0, MAX_UNSYNCED_WRITES)) :]
 
     def discard_data(self) -> None:
-        """Discard the data that it could not load, and start again from an empty data set."""
+        """Discard the data that the server could not load, and start again from an empty data set."""
         self._load(self._empty_data_set())
         self.recorded_positions.clear()
         self.is_reloaded = self.is_unloadable = False
@@ -181,7 +184,10 @@ class RedisServer(Database):
 
     @property
     def can_send_wal(self) -> bool:
-        """Whether a replica can stream from it. A replica that has no link to its own primary sends nothing."""
+        """Whether a replica can stream from this server.
+
+        If this server is itself a replica, it sends nothing while its link to the primary is down.
+        """
         return not self.is_frozen and (self.state is ServiceState.PRIMARY or (self.is_running and self.receiving))
 
     def accepts_standby(self, standby: Database) -> bool:

@@ -64,14 +64,18 @@ def _ignore_unraisable(_: object) -> None:
 
 
 def draw(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Plan:
-    """Return the plan of a seed, drawn from all kinds of fault. `drift` is the largest error of a clock's rate, as a fraction."""
+    """Generate the random simulation plan for a seed, choosing from all kinds of fault.
+
+    `drift` is the largest error of a clock's rate, as a fraction.
+    """
     return with_engine(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift))), engine)
 
 
 def run_world(world: World, *, heals: bool = True) -> RunResult:
-    """Run the world; without `heals`, only until the faults end. Call it inside `quiet`.
+    """Run the simulation, and return its result.
 
-    An exception from the agent's code is returned as a result too.
+    Without `heals`, stop when the faults end instead of waiting for the group to recover. An exception from the agent's code is also
+    returned as a result. Call it inside `quiet`.
     """
     try:
         return world.run(heals=heals)

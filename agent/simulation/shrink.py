@@ -71,7 +71,10 @@ class _Search:
         return self.tries >= self._max_tries or time.monotonic() >= self._deadline_s
 
     def plan_size(self) -> int:
-        """Return the size of the plan: its number of faults, and then the simplifications that still apply."""
+        """Return a number that measures how complex the simulation plan is.
+
+        It depends mainly on the number of faults, and then on the number of simplifications that could still be applied.
+        """
         return len(self.plan.faults) * 1000 + sum(simplify(self.plan) != self.plan for simplify in SIMPLIFICATIONS)
 
     def keep_if_failing(self, plan: Plan) -> bool:

@@ -47,7 +47,10 @@ def in_two_sites(plan: Plan, west_member_count: int) -> Plan:
 
 
 def _with_placement(plan: Plan, spec: GroupSpec, site_of: dict[str, str], clusters: tuple[tuple[str, ...], ...]) -> Plan:
-    """Return the plan with these sites. The additional hosts reuse the clock rates of the first ones."""
+    """Return the simulation plan with its hosts and Consul clusters placed in the given sites.
+
+    Hosts that are added reuse the clock rates of the plan's first hosts.
+    """
     rates = {**dict(zip((*WEST_MEMBERS, WEST_CONSUL), plan.rates.values(), strict=False)), **plan.rates}
     runs_before = plan.runs_before if plan.runs_before in spec.members else None
     return replace(plan, spec=spec, site_of=site_of, clusters=clusters, rates=rates, runs_before=runs_before)
@@ -111,7 +114,10 @@ INJECTORS: dict[str, faults.Injector] = {injector.__name__: injector for injecto
 
 
 def with_sites(plan: Plan) -> Plan:
-    """Spread the plan over two or three sites, for some seeds. Site faults replace some of the others, and a site may be lost."""
+    """Return the simulation plan, for some seeds with its hosts spread over two or three sites.
+
+    In that case, some of its faults are replaced by faults that affect a whole site, and a site may be lost.
+    """
     rng = Random(f"sites {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
     digit = plan.seed % 10
     if digit in ONE_CONSUL_DIGITS:

@@ -74,7 +74,7 @@ def meaning_of(invariant: str) -> str:
 
 
 def tone(line: TraceLine) -> Tone:
-    """Return the emphasis of a trace line."""
+    """Return the style in which a trace line is highlighted, which depends on its event type."""
     event_type = EVENTS.get(line.event.split(" ", maxsplit=1)[0])
     return Tone.PLAIN if event_type is None else event_type.tone
 

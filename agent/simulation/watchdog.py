@@ -63,7 +63,7 @@ class HostWatchdog:
         self._notify_agent()
 
     def _notify_agent(self) -> None:
-        """Let the agent find the watchdog at its next connection attempt."""
+        """Notify the agent that the watchdog has started, after a random delay that simulates its next connection attempt."""
         agent = self._host.agent
         if agent is not None:
             self._world.after(self._world.rng.uniform(0.0, MAX_RECONNECT_DELAY_S), lambda: agent.deliver(agent.on_watchdog_started))

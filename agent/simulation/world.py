@@ -207,9 +207,9 @@ class World:
         return self._result(None, healed_s)
 
     def _wait_until_healthy(self, allowed: tuple[OrderKind, ...]) -> None:
-        """Wait for the group to become healthy, while an operator runs only the allowed commands.
+        """Run the simulation until the group is healthy, with an operator who may run only the `allowed` kinds of command.
 
-        An operator who could always override would hide rules that fail to make progress.
+        An operator who could always force a failover or recovery would hide rules that fail to make progress.
         """
         self.operator.follow_advice(HEALED_WITHIN_S, kinds=allowed)
         self.run_until(self.now_s + HEALED_WITHIN_S, self.is_healthy)
@@ -330,7 +330,11 @@ class World:
         return self.needs_operator
 
     def _is_only_beyond_the_fork(self) -> bool:
-        """Return whether the last primary lost its data before any replica had it, and the others are past the point of its promotion."""
+        """Return whether every member that still has data has diverged from the last primary's timeline.
+
+        This happens if that primary lost its data before any replica had copied it, and the other members have writes past the point at
+        which it was promoted.
+        """
         record = Invariants.lease_in(self.consul.store.snapshot())
         last = None if record is None else newest_promotion(record)
         with_data = [host.database for host in self.members if not host.database.is_blank]

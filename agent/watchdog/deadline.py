@@ -121,12 +121,18 @@ def must_hold(state: GroupState, now: Moment) -> bool:
 
 
 def expire(state: GroupState, now: Moment) -> GroupState:
-    """Latch a deadline that has passed, and return any other state unchanged."""
+    """Return the state marked as latched if its deadline has passed, and otherwise unchanged.
+
+    A latched state accepts no new deadline until the service is proven fenced.
+    """
     return state._replace(latched=True) if is_due(state, now) else state
 
 
 def begin_fence(state: GroupState) -> GroupState:
-    """Latch the state, because the agent requested a fence or an unarmed service was found writable. This ends a pause."""
+    """Return the state for a service that is about to be fenced: latched, with no deadline and no pause.
+
+    This is used when the agent requests a fence, or a service without a deadline is found writable.
+    """
     return state._replace(deadline=None, latched=True, suspended=False)
 
 
@@ -136,14 +142,18 @@ def mark_fenced(state: GroupState) -> GroupState:
 
 
 def needs_proof(state: GroupState, epoch: int) -> bool:
-    """Return whether a deadline for this epoch needs a service that is proven not writable, as all do except in the armed epoch."""
+    """Return whether a deadline for this epoch may be accepted only if the service is proven not writable.
+
+    That is so unless a deadline of the same epoch is already armed.
+    """
     return state.deadline is None or state.deadline.epoch != epoch
 
 
 def hand_over(state: GroupState, new: Deadline, now: Moment, *, proven_not_writable: bool) -> GroupState | Refusal:
-    """Accept a deadline from the agent, which extends the current one, ends a pause or arms an epoch, or return why it is refused.
+    """Return the state with a new deadline from the agent, or the reason for refusing that deadline.
 
-    A deadline that has expired is never extended, because another node may already be taking over.
+    The new deadline extends the current one, ends a pause or arms an epoch. A deadline that has expired is never extended, because another
+    node may already be taking over.
     """
     if state.latched:
         return Refusal.LATCHED
@@ -159,7 +169,10 @@ def hand_over(state: GroupState, new: Deadline, now: Moment, *, proven_not_writa
 
 
 def arm(state: GroupState, new: Deadline, *, proven_not_writable: bool) -> GroupState | Refusal:
-    """Arm an epoch, or arm it again. It must not be older than any armed before, and the service must be proven not writable."""
+    """Return the state with the deadline `new` armed for its epoch, or the reason for refusing it.
+
+    The epoch must not be older than any that was armed before, and the service must be proven not writable.
+    """
     if new.epoch < state.highest_epoch:
         return Refusal.OLDER_EPOCH
     if not proven_not_writable:
@@ -195,7 +208,10 @@ def extend(state: GroupState, new: Deadline) -> GroupState | Refusal:
 
 
 def suspend(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
-    """Suspend this epoch's deadline for a pause that is committed in the lease. Nothing is fenced until it is armed again."""
+    """Return the state with this epoch's deadline suspended for a pause, or the reason for refusing.
+
+    The pause must already be committed in the lease. Nothing is fenced until a deadline is armed again.
+    """
     if state.latched:
         return Refusal.LATCHED
     if is_due(state, now):
@@ -211,7 +227,10 @@ def restore_pause(state: GroupState, stored: Deadline) -> GroupState:
 
 
 def disarm(state: GroupState, now: Moment, *, proven_not_writable: bool) -> GroupState | Refusal:
-    """Drop a deadline or a pause early, only for a service that is proven not writable. The service is held from then on."""
+    """Return the state without its deadline or pause, or the reason for refusing.
+
+    The service must be proven not writable. From then on, it is fenced whenever it is found writable.
+    """
     if state.latched:
         return Refusal.LATCHED
     if is_due(state, now):

@@ -70,7 +70,10 @@ class Guard:
     # ------------------------------------------------------------------ requests from the agent
 
     def restore(self, groups: dict[str, Target], pauses: dict[str, Deadline]) -> None:
-        """Hold the groups that an earlier watchdog process had registered. Those that were paused stay paused."""
+        """Resume guarding the groups that an earlier watchdog process had registered.
+
+        Groups that were paused stay paused. The service of any other group is fenced if it is found writable.
+        """
         self._watches = {group: GuardedGroup(target) for group, target in groups.items()}
         self._saved_pauses = dict(pauses)
         for group, watch in self._watches.items():
@@ -189,9 +192,10 @@ class Guard:
         return self._apply_transition(request.group, watch, lambda: rules.suspend(watch.state, request.epoch, read_clocks()))
 
     def release(self, request: Release) -> Reply:
-        """Disarm a service that is proven not writable; it is held from now on.
+        """Remove the deadline of a service that is proven not writable.
 
-        An adopted primary whose first lease was refused is unregistered instead, and keeps running as before.
+        From then on, the service is fenced whenever it is found writable. An adopted primary whose first lease was refused is unregistered
+        instead, and keeps running as before.
         """
         watch = self._watches.get(request.group)
         if watch is None:
@@ -335,7 +339,10 @@ class Guard:
             watch.address_problem = problem
 
     def _poll_held_service(self, watch: GuardedGroup, now: Moment) -> None:
-        """Fence a held service if it is writable. A standby is never fenced here."""
+        """Fence a service that has no valid deadline if it is writable.
+
+        A standby is never fenced here.
+        """
         if now.raw_ns < watch.next_poll_ns:
             return
         watch.next_poll_ns = (now.raw_ns // POLL_INTERVAL_NS + 1) * POLL_INTERVAL_NS  # aligned, so that one wake-up serves all groups
@@ -358,9 +365,9 @@ class Guard:
             watch.next_poll_ns = now.raw_ns + SLOW_POLL_INTERVAL_NS
 
     def _poll_other_target(self, watch: GuardedGroup, now: Moment) -> None:
-        """Fence a held service other than Postgres if it is active.
+        """Fence a service other than Postgres that has no valid deadline, if it is active.
 
-        A directory target needs a scan of /proc, so it is polled less often.
+        A service that is identified by its directory needs a scan of /proc, so it is polled less often.
         """
         if watch.state.target.kind in {TargetKind.FOLDER, TargetKind.NOTED}:
             watch.next_poll_ns = now.raw_ns + SLOW_POLL_INTERVAL_NS
@@ -390,7 +397,10 @@ class Guard:
         return max([0, *(rules.remaining_ns(deadline.at, now) for deadline in deadlines if deadline is not None)])
 
     def keepalive_objection(self, now: Moment, timeout_ns: int) -> str:
-        """Return why a device with this timeout should get no keepalive and reset the host, or an empty string if it should get one."""
+        """Return why the hardware watchdog should get no keepalive and so reset the host, or an empty string if it should get one.
+
+        `timeout_ns` is the device's timeout.
+        """
         reasons = (keepalive_objection(group, watch, now, timeout_ns) for group, watch in self._watches.items())
         return next(filter(None, reasons), "")
 

@@ -47,15 +47,15 @@ class GuardedGroup:
 
 
 def longest_lease_and_budget_ns(watch: GuardedGroup) -> int:
-    """Return the longest time in this epoch from a hand-over until the end of the lease plus fence_budget."""
+    """Return fence_budget plus the longest remaining lease time that the agent has sent to the watchdog in this epoch."""
     return watch.longest_lease_ns + _budget_ns(watch)
 
 
 def keepalive_objection(group: str, watch: GuardedGroup, now: Moment, timeout_ns: int) -> str:
-    """Return why a device with this timeout must get no keepalive now, or an empty string if it should get one.
+    """Return why the hardware watchdog must get no keepalive now because of this group, or an empty string if it should get one.
 
-    A keepalive postpones the reset until now + timeout, which must be before the lease and fence_budget have ended. A device whose timeout
-    is too long for any lease of this epoch cannot guarantee that, so it gets keepalives until a fence fails.
+    A keepalive postpones the reset of the host until `now + timeout_ns`, which must be before the lease and fence_budget have ended. A
+    device whose timeout is too long for every lease of this epoch cannot guarantee that, so it gets keepalives until a fence fails.
     """
     if watch.fence is not None and now.raw_ns - watch.fence.began.raw_ns > _budget_ns(watch):
         return f"fencing of {group} has exceeded fence_budget"

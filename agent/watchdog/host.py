@@ -87,7 +87,10 @@ def _avoid_oom_killer() -> str:
 
 
 def fill_standard_streams() -> None:
-    """Open /dev/null on any closed descriptor among 0, 1 and 2. Otherwise the next file opened would get that number, and log lines."""
+    """Open /dev/null on each of the file descriptors 0, 1 and 2 that is closed.
+
+    Otherwise the next file to be opened would get that descriptor, and log lines could be written into it.
+    """
     for fd in range(3):
         try:
             os.fstat(fd)

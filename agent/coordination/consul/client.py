@@ -107,7 +107,8 @@ class Addresses:
     def next_after(self, tried: list[str], *, was_denied: bool = False) -> str | None:
         """Return the address to try after those in `tried` have failed, or None if no other is worth trying.
 
-        An unresponsive address is tried only if all tried addresses are unresponsive too, or if the last one denied access.
+        An address that is marked as unresponsive is returned only if all addresses in `tried` are also marked so, or if the last address
+        denied access (`was_denied`).
         """
         untried = next((url for url in self.in_order if url not in tried), None)
         should_skip = untried in self.unresponsive and not was_denied and not self.unresponsive.issuperset(tried)

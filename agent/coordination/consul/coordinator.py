@@ -124,7 +124,8 @@ class ConsulCoordinator:
     async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:
         """Return all entries under `key_prefix`.
 
-        An empty prefix has the index of the latest change to any key, so unrelated writes can end a wait on it.
+        For a prefix that has no keys, Consul reports the index of the latest change to any key. Unrelated writes can therefore end a `wait`
+        on such a prefix.
         """
         deadline = self._clock.now().after(timeout_s)
         snapshot = await self._client.send(list_keys(self._config.prefix, key_prefix), timeout_s)

@@ -109,9 +109,10 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
 
 
 def pending_reload_objection(member: MemberView, eligible: list[MemberView], best_lsn: int, record: LeaseRecord) -> Objection | None:
-    """Return an objection if this member, or one with more WAL, is excluded only by a lower max_lag in its own configuration.
+    """Return an objection to `member` if the election should wait until a raised max_lag has been reloaded, or else None.
 
-    This applies only in `async`. Without it, when max_lag is raised during an outage, the first host to reload would win.
+    That is the case if this member, or a member with more WAL, is excluded only by a lower max_lag in its own configuration. It applies
+    only in `async` mode. Without this check, raising max_lag during an outage would elect the first host to reload.
     """
     for other in eligible if record.sync_set is None else ():
         exceeds_its_max_lag = other.max_lag_bytes is not None and best_lsn - _position(other).lsn > other.max_lag_bytes
@@ -182,12 +183,12 @@ def with_only_candidate(group: GroupSpec, name: str | None) -> GroupSpec:
 
 
 def record_for_release(record: LeaseRecord, node: str, service: ServiceView) -> LeaseRecord:
-    """Return the record with the sync set that applies if `node`, which runs `service`, releases the lease.
+    """Return the lease record with the sync set that should apply if `node`, which runs `service`, releases the lease.
 
-    In `sync`, only members of that set may take the lease. A leader that was never promoted in this epoch has acknowledged nothing, so the
-    members that had every write when it took the lease still do, and they become the set. Its data proves that it was never promoted,
-    because a promotion begins by switching to the reserved timeline. Data that has gone back in time proves nothing. In every other case,
-    including another node's lease, the record is returned unchanged.
+    In `sync` mode, only members of the sync set may take the lease. A leader that was never promoted in this epoch has acknowledged no
+    writes. The members that had every write when it took the lease therefore still do, and they become the sync set. The leader's data
+    proves that it was never promoted, because a promotion begins by switching to the reserved timeline. Data that was restored to an
+    earlier state proves nothing. In every other case, including another node's lease, the record is returned unchanged.
     """
     if record.holder != node or record.sync_set is None or not record.had_all:
         return record
@@ -243,7 +244,7 @@ def _objection(
 
 
 def exclusion_by_settings(name: str, group: GroupSpec, record: LeaseRecord | None, member: MemberView | None) -> str:
-    """Return the setting that keeps this member from being elected in any state, or an empty string if there is none.
+    """Return a message about the setting that excludes this member from every election, or an empty string if there is none.
 
     A replay delay does not count against the last leader, which has only its own WAL to replay and may have the only complete copy.
     """
@@ -262,9 +263,9 @@ def exclusion_by_settings(name: str, group: GroupSpec, record: LeaseRecord | Non
 def forced_failover_objection(
     name: str, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
 ) -> str:
-    """Return the objection to this member that even a forced failover does not waive, or an empty string if there is none.
+    """Return why this member cannot be promoted even by a forced failover, or an empty string if it can.
 
-    Data of unknown age is waived, but a diverged history is not.
+    A forced failover accepts data of unknown age, but not a diverged history.
     """
     member = replace(members[name], problem="", is_delayed=False)
     has_unknown_age = member.position is not None and member.position.timeline == 0
@@ -275,7 +276,10 @@ def forced_failover_objection(
 
 
 def shared_settings_mismatch(record: LeaseRecord, member: MemberView) -> str:
-    """Return what to do if neither the current nor the previous group settings of a member match the record, or an empty string."""
+    """Return an error message if a member's engine, durability or voters differ from those in the lease record, or else an empty string.
+
+    It is enough for either the member's current or its previous configuration to match.
+    """
     if not record.shared or record.shared in member.shared_settings:
         return ""
     if not member.shared_settings:
@@ -324,12 +328,12 @@ def _lag_objection(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseRecor
 def last_leader_position(
     group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
 ) -> Position:
-    """Return the furthest position that the last leader is known to have written. Data loss is measured against it.
+    """Return the furthest position that the last leader is known to have written, against which data loss is measured.
 
-    If its service is down or unresponsive, its own host may know less than the record does, or than the voters learned in failsafe mode.
-    The position of a former primary is trusted once it runs as a standby and has reported its final position, because it has then replayed
-    all its WAL; before that, a rebooted server may still be replaying. A restored disk does not lower the acknowledged position. If a crash
-    loses unsaved data (Redis), only data that may still exist counts.
+    If the leader's service is down or unresponsive, its heartbeat may show less than the lease record does, or than the voters learned in
+    failsafe mode. A former primary's own report is trusted once it runs as a standby and has reported its final position, because it has
+    then replayed all its WAL; before that, a rebooted server may still be replaying. A disk that was restored to an earlier state does not
+    lower the acknowledged position. If a crash loses unsaved data (Redis), only data that may still exist counts.
     """
     failsafe_positions = (member.leader_wrote_to or EMPTY_POSITION for member in members.values() if is_fresh(member, group.renew_s, now))
     recorded = max([record.wrote_to or EMPTY_POSITION, *failsafe_positions])

@@ -33,7 +33,10 @@ def within_window(forced: ForcedEpochs, now: Instant) -> ForcedEpochs:
 
 
 def is_limit_reached(group: GroupSpec, forced: ForcedEpochs) -> bool:
-    """Return whether the limit of forced takeovers was reached within any one hour, however long ago. An operator must then intervene."""
+    """Return whether the number of forced takeovers reached its limit within any one-hour window, however long ago.
+
+    An operator must then intervene.
+    """
     limit = group.forced_takeovers
     times = sorted((moment for _, moment in forced), key=lambda moment: moment.boot_ns)
     return any(observer_elapsed_s(times[i], times[i + limit - 1]) < WINDOW_S for i in range(len(times) - limit + 1))
@@ -69,7 +72,10 @@ def active_cooldown(group: GroupSpec, forced: ForcedEpochs, now: Instant) -> Coo
 
 
 def epochs_to_keep(group: GroupSpec, epochs: tuple[int, ...], forced: ForcedEpochs, now: Instant) -> tuple[int, ...]:
-    """Return the forced epochs that the record must keep: all of them once the limit is reached, otherwise those of the last hour."""
+    """Return the epochs of the forced takeovers that must stay in the lease record.
+
+    Once the limit of forced takeovers is reached, these are all of `epochs`. Otherwise they are those of the last hour.
+    """
     if not epochs or is_limit_reached(group, forced):
         return epochs
     old = {epoch for epoch, _ in forced} - {epoch for epoch, _ in within_window(forced, now)}

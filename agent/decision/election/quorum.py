@@ -13,7 +13,10 @@ FRESH_PERIODS = 3
 
 
 def votes_needed(voters: int) -> int:
-    """Return how many votes (k) a takeover needs: a majority, or one of two, since a majority of two would include the failed leader."""
+    """Return how many votes (k) a takeover needs in a group with this number of voters.
+
+    It needs a majority. With two voters one vote is enough, because a majority of two would have to include the failed leader.
+    """
     return 1 if voters <= 2 else voters // 2 + 1
 
 
@@ -31,15 +34,19 @@ def is_fresh(member: MemberView | None, renew_s: float, now: Instant) -> bool:
 
 
 def has_heartbeat_since(member: MemberView | None, since: Instant | None) -> bool:
-    """Return whether the member's heartbeat has changed after `since`, the end of the last gap in reading (None while it lasts)."""
+    """Return whether the member's heartbeat has changed after the time `since`.
+
+    `since` is when this node last reconnected to the coordinator. It is None while this node is disconnected, and the result is then False.
+    """
     return since is not None and member is not None and observer_elapsed_s(since, member.heartbeat_at) > 0
 
 
 def counted_votes(record: LeaseRecord, view: View, now: Instant) -> tuple[CountedVote, ...]:
-    """Return the `down` votes for the record's epoch from those of its voters that are reachable, sorted by name.
+    """Return the `down` votes that count against the leader in this lease record, sorted by voter name.
 
-    A voter's heartbeat must also have changed since the last gap in this node's reads. One that merely looks new after a gap may be as old
-    as the gap, and the voter may have failed meanwhile.
+    A vote counts if it is for the record's epoch, and comes from a reachable voter that the record lists. The voter's heartbeat must also
+    have changed since this node last reconnected to the coordinator. A heartbeat that merely looks new after an interruption may be as old
+    as the interruption, and the voter may have failed meanwhile.
     """
     down_vote_indexes = {voter: vote.index for voter, vote in view.votes.items() if vote.down and vote.epoch == record.epoch}
     if not down_vote_indexes:
@@ -57,7 +64,7 @@ def counted_votes(record: LeaseRecord, view: View, now: Instant) -> tuple[Counte
 def may_lease_be_extended(record: LeaseRecord, view: View, now: Instant) -> bool:
     """Return whether the leader may be extending its lease in failsafe mode.
 
-    That is ruled out only if at least k reachable voters report that they have not acknowledged it.
+    That is ruled out only if enough reachable voters for a takeover (k) report that they have given it no failsafe acknowledgement.
     """
     if record.state is not LeaseState.HELD:
         return False

@@ -44,9 +44,10 @@ def can_adopt_running_primary(ctx: Context) -> bool:
 
 
 def is_best_for_bootstrap(ctx: Context) -> bool:
-    """Return whether every configured member has confirmed, all belong to one cluster, and this node has the best data.
+    """Return whether this node should take the group's first lease, because it has the best data.
 
-    Only confirmations from the agents that are running now count. A restarted agent has forgotten what it confirmed before.
+    Every configured member must have written its bootstrap confirmation, and all must belong to one database cluster. Only confirmations
+    from the agent processes that are running now count, because a restarted agent has forgotten what it confirmed before.
     """
     confirmations = _all_confirmations(ctx)
     if not confirmations or ctx.view.node not in confirmations:
@@ -60,7 +61,10 @@ def is_best_for_bootstrap(ctx: Context) -> bool:
 
 
 def is_ruled_out_for_bootstrap(ctx: Context) -> bool:
-    """Return whether all members have confirmed, and another one has newer data or the newest cannot be determined."""
+    """Return whether all members have confirmed the bootstrap, but this node is not the one to take the first lease.
+
+    Either another member has newer data, or the member with the newest data cannot be determined.
+    """
     return bool(_all_confirmations(ctx)) and not is_best_for_bootstrap(ctx)
 
 
@@ -104,9 +108,9 @@ def unreachable_members(ctx: Context) -> tuple[str, ...]:
 
 
 def _contenders(confirmations: Mapping[str, BootstrapConfirmation]) -> Mapping[str, BootstrapConfirmation]:
-    """Return the confirmations of the members that may have the newest data.
+    """Return the bootstrap confirmations of the members that may have the newest data.
 
-    If positions cannot be compared, those are the servers that clients wrote to, provided that they still have that data.
+    If positions cannot be compared, these are the members that were primaries before the bootstrap and still have that data.
     """
     return {
         name: confirmation
@@ -116,10 +120,11 @@ def _contenders(confirmations: Mapping[str, BootstrapConfirmation]) -> Mapping[s
 
 
 def _all_confirmations(ctx: Context) -> Mapping[str, BootstrapConfirmation]:
-    """Return the bootstrap confirmations of all members, or none at all while any is missing.
+    """Return the bootstrap confirmations of all members by name, or an empty mapping if any is missing.
 
-    A running primary that is adopted needs no stored one, because its current state is used. A streaming standby has nothing newer than
-    that primary, although its confirmation may be more recent than the last poll of the primary.
+    A running primary that the group adopts needs no stored confirmation, because its current state is used. The position of a streaming
+    standby is capped at that primary's. The standby cannot have newer data, but its confirmation may be more recent than the last poll of
+    the primary.
     """
     confirmations = {
         name: confirmation
@@ -159,10 +164,11 @@ def is_takeover_due(ctx: Context) -> bool:
 
 
 def takeover_due_at(ctx: Context) -> Instant | None:
-    """Return when this node may take the free lease: at once for the first candidate, and later for each lower rank.
+    """Return when this node may take the free lease, or None if the lease is not free or this node is not a candidate.
 
-    A switchover target has takeover_wait to itself. After a power failure of all Redis hosts, the last leader comes first, because its file
-    has the most data. It has restart_timeout to reacquire or release its lease.
+    The first candidate may take it at once, and each lower rank waits longer. After a switchover, only the target may take it during the
+    first takeover_wait. After a power failure of all Redis hosts, the last leader comes first, because its file has the most data. The
+    other members give it restart_timeout to reacquire or release its lease.
     """
     free_since = ctx.lease_free_since
     record = ctx.record
@@ -183,9 +189,10 @@ def takeover_due_at(ctx: Context) -> Instant | None:
 
 
 def site_delay_s(ctx: Context, node: str) -> float:
-    """Return how long a member in another site leaves a free lease to the last leader's site.
+    """Return how long `node` must wait before taking a free lease, so that members in the last leader's site can take it first.
 
-    An expired lease may mean a short partition, whereas a released one shows that the site is reachable.
+    The result is 0 for a node in that site. The delay depends on how the lease became free: an expired lease may mean a short partition,
+    whereas a released lease shows that the site is reachable.
     """
     group = ctx.group
     record = ctx.record

@@ -26,7 +26,10 @@ class Veto:
 
 
 def primaries_to_watch(record: LeaseRecord) -> tuple[tuple[str, int], ...]:
-    """Return the (node, epoch) of the lease holder, unless it has released the lease, and of each pending fencing wait."""
+    """Return the (node, epoch) of each node that may still run a primary.
+
+    These are the lease holder, unless it has released the lease, and each former leader that has a pending fencing wait.
+    """
     holder = ((record.holder, record.epoch),) if record.state is LeaseState.HELD else ()
     return (*holder, *((debt.node, debt.epoch) for debt in record.debts))
 
@@ -34,7 +37,7 @@ def primaries_to_watch(record: LeaseRecord) -> tuple[tuple[str, int], ...]:
 def vetoes(
     record: LeaseRecord, watched: tuple[tuple[str, int], ...], members: Mapping[str, MemberView], renew_s: float, now: Instant
 ) -> tuple[Veto, ...]:
-    """Return a veto for each of the `watched` primaries that a voter of the record has recently seen accept writes."""
+    """Return a veto for each of the `watched` primaries that has recently accepted writes, according to a voter in the lease record."""
     reports = ((node, epoch, tuple(_voters_seeing_writes(node, epoch, record, members, renew_s, now))) for node, epoch in watched)
     return tuple(Veto(node, epoch, seen_by) for node, epoch, seen_by in reports if seen_by)
 

@@ -30,10 +30,11 @@ def _failed_probe(ctx: Context) -> Observation | None:
 
 
 def _is_leader_down(ctx: Context) -> bool:
-    """Return whether the probe fails, and either the lease has not changed for half its ttl or the failure has lasted for `patience`.
+    """Return whether this voter considers the leader to be down.
 
-    Without these delays, a voter with a brief network fault would vote against a healthy primary. `patience` counts only from when the
-    leader was allowed to promote, not while it had a pending fencing wait.
+    Its probe of the leader must fail. In addition, the lease must have been unchanged for half its ttl, or the probe must have failed for
+    `patience`. Without these delays, a voter with a brief network fault would vote against a healthy primary. `patience` counts only from
+    when the leader was allowed to promote, not while it had a pending fencing wait.
     """
     observation = _failed_probe(ctx)
     debts_seen_at = ctx.memory.debts_seen_at
@@ -60,10 +61,11 @@ def _may_vote(ctx: Context) -> bool:
 
 
 def should_vote_down(ctx: Context) -> bool:
-    """Return whether to send a `down` vote now. A vote is written only when it changes.
+    """Return whether to send a `down` vote now.
 
-    A node never votes against a leader to which its failsafe acknowledgement is in force. Nor does it vote on a record that is older than
-    one that a reachable node has seen, because a candidate that counts the vote may not know of the later record.
+    A vote is written only when it changes. A node never votes against a leader while its failsafe acknowledgement to that leader is in
+    force. Nor does it vote if a reachable node has seen a later lease record than the stored one, because a candidate that counts the vote
+    may not know of that later record.
     """
     return (
         _may_vote(ctx)

@@ -162,5 +162,8 @@ class Divergence:
 
 
 def slot_of(request: OrderRequest) -> str:
-    """Return the name of an order's key. Orders that exclude each other share one."""
+    """Return the last part of the key under which an operator's order is stored.
+
+    Orders that exclude each other get the same key.
+    """
     return f"reinit-{request.node}" if request.kind is OrderKind.REINIT else "leader"

@@ -32,7 +32,10 @@ class Advice:
 
 
 def advice(ctx: Context, wall_s: float) -> Advice | None:
-    """Return the command to suggest, or None while the group is healthy or recovering by itself, or an order is open."""
+    """Return the command that the operator should run to repair the group, or None if there is nothing to suggest.
+
+    Nothing is suggested while the group is healthy or recovering by itself, or while an operator's order is open.
+    """
     if ctx.view.standby_site is not None and ctx.is_coordinator_unreachable:
         ctx = _from_the_other_site(ctx)
     since = ctx.view.coordination.connected_since
@@ -65,7 +68,7 @@ def best_in_site(ctx: Context, site: str) -> str | None:
 
 
 def _is_excluded(ctx: Context, name: str) -> bool:
-    """Return whether its settings would keep the member from being elected even if its site were the active one."""
+    """Return whether the member's settings exclude it from elections, apart from its being in the standby site."""
     members = {name: replace(ctx.group.members[name], is_in_standby_site=False)}
     return bool(exclusion_by_settings(name, replace(ctx.group, members=members), None, ctx.view.members.get(name)))
 
@@ -80,7 +83,10 @@ def _unreachable_nodes(ctx: Context) -> tuple[str, ...]:
 
 
 def _for_the_standby_site(ctx: Context) -> tuple[str, OrderRequest] | None:
-    """Suggest a recovery in the standby site, for when the active site's coordinator does not respond."""
+    """Return advice to recover the group in the standby site, as a message and an order request, or None if that is not advisable.
+
+    This is used when the active site's coordinator does not respond.
+    """
     assert ctx.view.standby_site is not None
     lost_site = ctx.view.standby_site
     unreachable = _unreachable_nodes(ctx)
@@ -142,7 +148,11 @@ def _bootstraps_by_itself(ctx: Context) -> bool:
 
 
 def _best_for_the_group(ctx: Context) -> str | None:
-    """Return the best member of the active site, unless that site may have lost data that the standby site still has."""
+    """Return the member that an operator should promote, or None if there is none.
+
+    This is the best member of the active site. If that site may have lost data that the standby site still has, it is the best member of
+    both sites.
+    """
     holder = None if ctx.record is None else reachable_nodes(ctx).get(ctx.record.holder)
     may_have_lost = ctx.engine.has_data and (not ctx.engine.survives_a_crash or (holder is not None and bool(holder.problem)))
     local = {name: candidacy for name, candidacy in ctx.group.members.items() if not candidacy.is_in_standby_site}
@@ -169,9 +179,10 @@ def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:
 
 
 def _best_member(ctx: Context, candidacies: Mapping[str, Candidacy]) -> str | None:
-    """Return the last primary if it has all its data, else the member that an election would choose, else the one with the most data.
+    """Return the best member to promote among `candidacies`, or None if there is none.
 
-    A delayed standby comes last, because a promotion destroys the earlier state that it is kept for.
+    The first choice is the last primary, if it has all its data. Next is the member that an election would choose, and then the member with
+    the most data. A delayed standby comes last, because a promotion destroys the earlier state that it is kept for.
     """
     present = (member for name, member in reachable_nodes(ctx).items() if name in candidacies and not member.pending_restore)
     members = [member for member in present if member.epoch_state is None or not member.epoch_state.is_empty]
@@ -193,14 +204,15 @@ def _best_member(ctx: Context, candidacies: Mapping[str, Candidacy]) -> str | No
 
 
 def _has_the_newest_file(ctx: Context, member: MemberView) -> bool:
-    """Return whether it was the last primary, and has an append-only file that it has not loaded yet."""
+    """Return whether the member was the last primary, and has an append-only file that it has not loaded yet."""
     return member.is_append_only and member.position is None and was_last_primary(ctx, member)
 
 
 def _restored_member(ctx: Context, record: LeaseRecord) -> str | None:
-    """Return a member that is on a later timeline than the group ever used, or that has the result of pg_upgrade.
+    """Return a member whose data an operator has restored or upgraded, or None if there is none.
 
-    It returns None if there is a running primary, which needs only `resume`.
+    Such a member is on a later timeline than the group ever used, or has the result of pg_upgrade. The result is None if there is a running
+    primary, which needs only `resume`.
     """
     if record.acknowledged is None or order_checks.running_primary(ctx) is not None:
         return None

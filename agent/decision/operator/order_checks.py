@@ -47,7 +47,7 @@ def highest_timeline(ctx: Context) -> int:
 
 
 def is_untrusted(ctx: Context) -> bool:
-    """Return whether the coordinator lacks a lease that all nodes accept."""
+    """Return whether the stored lease record is missing, or any node reports that the coordinator has gone back to an earlier state."""
     return ctx.record is None or ctx.is_coordinator_restored or any(epoch_state.went_back for epoch_state in epoch_states(ctx))
 
 

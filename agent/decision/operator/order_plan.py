@@ -47,9 +47,9 @@ class OrderPlan:
 
 
 def plan(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
-    """Return the plan for a request, or the reason for refusing it.
+    """Return what an operator's `failover`, `recover` or `reinit` request would do, or the reason for refusing it.
 
-    `wall_s` is used to date the loss for the operator and to rank recoveries. No wait depends on it.
+    `wall_s` is used to date the loss for the operator and to rank recoveries. No waiting period depends on it.
     """
     request = replace(request, assume_down=tuple(sorted({node for name in request.assume_down for node in _expand_site_name(ctx, name)})))
     ctx = context_for_order(ctx, request)
@@ -69,7 +69,10 @@ def _expand_site_name(ctx: Context, name: str) -> tuple[str, ...]:
 
 
 def _token(ctx: Context, order: Order) -> str:
-    """Return a digest of the facts that the operator confirms. The size of a loss counts only while no primary makes it grow."""
+    """Return a digest of the facts that the operator confirms in the plan for an order.
+
+    The size of the data loss is included only if no primary is running, because a running primary makes it grow.
+    """
     if order.loss is None:
         size = None
     elif running_primary(ctx):
@@ -96,7 +99,10 @@ def _plan_failover(ctx: Context, request: OrderRequest, wall_s: float) -> OrderP
 
 
 def _replayed_position(member: MemberView) -> Position | None:
-    """Return the position that the member has replayed. Its final position can be below the received one, which may end inside a record."""
+    """Return the position up to which the member has replayed WAL, or None if it is unknown.
+
+    The received position is not used, because it may end inside a WAL record, and the member's final position can then be lower.
+    """
     return None if member.position is None else replace(member.position, lsn=member.position.lsn - (member.replay_lag_bytes or 0))
 
 
@@ -139,12 +145,18 @@ def _strict_warning(ctx: Context, order: Order) -> Iterator[str]:
 
 
 def _other_members(ctx: Context, nodes: Mapping[str, MemberView], target: MemberView) -> list[MemberView]:
-    """Return the other members whose data counts. A diverged member's extra writes were abandoned earlier, and remain on it."""
+    """Return the members other than `target` whose data is compared with the target's to estimate a loss.
+
+    Diverged members are left out, because their extra writes were abandoned earlier and remain on those members.
+    """
     return [member for name, member in nodes.items() if name != target.name and name in ctx.group.members and member.diverged is None]
 
 
 def _missing_bytes(ctx: Context, target: MemberView, *, restored: bool = False) -> int:
-    """Return the most data that any member, reachable or not, or the last leader is known to have had beyond the target."""
+    """Return how many bytes `target` is known to lack, compared with the member that is furthest ahead of it.
+
+    The comparison includes unreachable members, and the last recorded position of the last leader.
+    """
     epoch = order_checks.highest_epoch(ctx)
     recorded = [epoch_state.wrote_to for epoch_state in order_checks.epoch_states(ctx) if epoch_state.epoch == epoch]
     recorded += [member.leader_wrote_to for member in reachable_nodes(ctx).values()]
@@ -185,10 +197,11 @@ def _estimate_loss(ctx: Context, target: MemberView, wall_s: float, *, restored:
 
 
 def complete_until_wall_s(ctx: Context, target: MemberView, wall_s: float) -> float | None:
-    """Return the time up to which the member has every write, or None if that is unknown.
+    """Return the wall-clock time up to which `target` has every write, or None if that is unknown.
 
-    Postgres reports the time of a commit. Redis reports only when it last received something, which may have been written long before. That
-    time counts only if the replica has the position recorded by a renewal whose age is known.
+    Postgres reports the time of a commit. Redis reports only when it last received data, which may have been written long before. So the
+    time from Redis is used only if the replica has reached the position in the last lease renewal, and this node knows when that renewal
+    happened.
     """
     since = target.last_write_wall_s
     if since is None or ctx.engine.survives_a_crash:
@@ -207,10 +220,11 @@ def complete_until_wall_s(ctx: Context, target: MemberView, wall_s: float) -> fl
 
 
 def longest_loss_s(ctx: Context, age_s: float) -> float | None:
-    """Return an upper bound for the period of lost writes, or None if the loss may still grow or the clocks disagree.
+    """Return an upper bound, in seconds, for the period whose writes are lost.
 
-    `age_s` is the age of the member's data. The period does not end with the last renewal, because a primary outlives that in failsafe
-    mode, in a pause, and when only the link between sites fails.
+    Return None if the loss may still grow, or the clocks disagree. `age_s` is the age of the member's data. The period does not end with
+    the last lease renewal, because a primary keeps accepting writes after that in failsafe mode, in a pause, and when only the link between
+    sites fails.
     """
     record = ctx.record
     has_leader = record is not None and record.state is LeaseState.HELD and record.holder in reachable_nodes(ctx)
@@ -294,10 +308,10 @@ def _plan_recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderP
 
 
 def _recovery_epoch(ctx: Context, request: OrderRequest, wall_s: float) -> int:
-    """Return the epoch that a recovery begins.
+    """Return the number of the epoch that a recovery begins.
 
-    It is based on the Unix time if another recovery may happen independently, so that the later one wins. With two sites it is even in one
-    and odd in the other, so that they never choose the same number.
+    If another recovery may happen independently, the number is based on the Unix time, so that the later recovery wins. With two sites, one
+    site uses even numbers and the other odd numbers, so that they never choose the same epoch.
     """
     group = ctx.group
     highest = order_checks.highest_epoch(ctx)

@@ -57,7 +57,10 @@ def _with_override(ctx: Context, record: LeaseRecord, order: Order) -> LeaseReco
 
 
 def position_shortfall(ctx: Context, order: Order) -> str:
-    """Return a message if the local service has less data than the plan showed, as after a Redis restart, or else an empty string."""
+    """Return a message if the local service has less data than when the operator confirmed the order, or else an empty string.
+
+    This can happen after a Redis restart.
+    """
     if order.position is None or (ctx.view.service.position or EMPTY_POSITION) >= order.position:
         return ""
     return f"{ctx.view.node} has less data than the plan showed"
@@ -133,7 +136,10 @@ def _must_stop(ctx: Context) -> bool:
 
 
 def _last_start(ctx: Context) -> Outcome | None:
-    """Return the outcome of the last start for this order. Ordinary starts do not count: a stuck member has a history of failed ones."""
+    """Return the outcome of the last attempt to start the service for the open recovery, or None if there was none.
+
+    Starts from before the recovery do not count, because a member that needs a recovery has often failed to start already.
+    """
     assert ctx.recovery is not None
     last = ctx.view.outcomes.get(StartService.stored_as)
     if last is None or last.command.epoch != ctx.recovery.order.epoch:
@@ -143,9 +149,10 @@ def _last_start(ctx: Context) -> Outcome | None:
 
 
 def prepare_service(ctx: Context) -> tuple[Command, ...]:
-    """Return the next step towards a read-only service whose position is final.
+    """Return the next command that prepares the local service for a recovery, if any.
 
-    The commands carry the order's epoch, which is never stale.
+    The goal is a read-only service that has stopped replicating, so that its position is final. The commands carry the recovery's epoch, so
+    they are never rejected as stale.
     """
     order = _recovery_order(ctx)
     service = ctx.view.service
@@ -181,7 +188,10 @@ def consent(ctx: Context) -> tuple[Command, ...]:
 
 
 def other_nodes_obstacle(ctx: Context) -> str:
-    """Return which other node has not yet consented or reported its final position, as a message, or an empty string."""
+    """Return a message that names another node for which the recovery is waiting, or an empty string if there is none.
+
+    The recovery waits for the nodes to consent, and to report their final positions.
+    """
     order = _recovery_order(ctx)
     nodes = order_checks.reachable_nodes(ctx)
     for name in order.nodes:
@@ -196,7 +206,7 @@ def other_nodes_obstacle(ctx: Context) -> str:
 
 
 def _recovery_obstacle(ctx: Context) -> str:
-    """Return what the named member is still waiting for, or an empty string."""
+    """Return what this node, as the member to be promoted, is still waiting for in the recovery, or an empty string."""
     order = _recovery_order(ctx)
     node = ctx.view.node
     if obstacle := other_nodes_obstacle(ctx):
@@ -212,7 +222,7 @@ def _recovery_obstacle(ctx: Context) -> str:
 
 
 def _recovery_failure(ctx: Context, open_order: OpenOrder) -> str:
-    """Return why the named member must abandon the recovery at once, or an empty string."""
+    """Return why this node, as the member to be promoted, must abandon the recovery at once, or an empty string."""
     order = open_order.order
     if refusal := order_checks.recovery_refusal(ctx, order.request):
         return refusal.sentence
@@ -232,7 +242,10 @@ def _recovery_failure(ctx: Context, open_order: OpenOrder) -> str:
 
 
 def unplanned_loss(ctx: Context, order: Order) -> str:
-    """Return a message if another member has data that this one lacks although the plan showed no loss, or else an empty string."""
+    """Return a message if another member has data that this node lacks, or else an empty string.
+
+    This verifies an order that the operator confirmed as losing no data.
+    """
     local_member = ctx.view.members[ctx.view.node]
     for name in order.awaited:
         if (extra := extra_bytes(ctx.view.members[name], local_member)) > 0:
@@ -292,7 +305,10 @@ def recovered_record(ctx: Context, order: Order) -> LeaseRecord:
 
 
 def _local_ancestors(ctx: Context) -> tuple[Promotion, ...]:
-    """Return the recorded promotions that the local data has gone through. The others are no longer part of the group's history."""
+    """Return the promotions in the lease record that are part of the local data's timeline history.
+
+    The remaining promotions are no longer part of the group's history.
+    """
     service = ctx.view.service
     if ctx.record is None or service.position is None or ctx.record.system_identifier != service.system_identifier:
         return ()
@@ -348,10 +364,10 @@ def _evaluate_rebuild(ctx: Context, open_order: OpenOrder) -> tuple[IntentOutcom
 
 
 def void_reason(ctx: Context, open_order: OpenOrder) -> str:
-    """Return why the named member must no longer act on the order, or an empty string.
+    """Return why the member that an operator's order names must no longer carry it out, or an empty string if it still may.
 
-    An order is bound to the lease that it was planned for. One that is first seen after a restart or a gap in reading may be hours old, and
-    must not act in the next outage.
+    An order is valid only for the lease that it was planned for. An order that is first seen after an agent restart, or after losing
+    contact with the coordinator, may be hours old and must not be carried out in the next outage.
     """
     order = open_order.order
     record = ctx.record

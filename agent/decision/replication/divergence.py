@@ -36,7 +36,10 @@ def fork_point(member: MemberView, base: MemberView) -> Position:
 
 
 def _timelines(member: MemberView) -> dict[int, tuple[Branch | None, int]]:
-    """Return, for each timeline in a member's history, the branch at which it begins (None if unknown) and the LSN at which it ends."""
+    """Return a mapping from each timeline in a member's history to its start and end.
+
+    The start is the point at which it branched from its parent, or None if that is unknown. The end is an LSN.
+    """
     if member.position is None:
         return {}
     ends = (*member.history, Branch(member.position.timeline, member.position.lsn))
@@ -55,7 +58,10 @@ def is_on_same_timeline(member: MemberView, base: MemberView) -> bool:
 
 
 def pending_overrides(view: View, record: LeaseRecord) -> tuple[Override, ...]:
-    """Return the overrides since which the local data has neither followed nor led, newest first."""
+    """Return the operator's forced failovers and recoveries that the local data has not joined yet, newest first.
+
+    The data joins such an override when this node follows a leader, or becomes the leader, after it.
+    """
     overrides: list[Override] = []
     for override in reversed(record.overrides):
         if _has_passed(view, override):
@@ -65,9 +71,9 @@ def pending_overrides(view: View, record: LeaseRecord) -> tuple[Override, ...]:
 
 
 def _has_passed(view: View, override: Override) -> bool:
-    """Return whether the local data has followed or led since this override.
+    """Return whether this node has followed a leader, or been the leader, since the operator's forced failover or recovery.
 
-    A node that has lost its state directory counts as having joined, so its timeline must confirm that.
+    A node that has lost its state directory is assumed to have done so, unless its data is on an older timeline than the override.
     """
     position = view.service.position
     is_older = position is not None and 0 < position.timeline < override.timeline

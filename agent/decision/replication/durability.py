@@ -94,7 +94,10 @@ class SyncWait:
 
 
 def with_delayed_as_nosync(group: GroupSpec, members: Mapping[str, MemberView], starting: Collection[str] = ()) -> GroupSpec:
-    """Return the group with `nosync` set on its delayed standbys, and on those in `starting`, which have not reported their delay yet."""
+    """Return the group's specification with `nosync` set on delayed standbys and on the members in `starting`.
+
+    The members in `starting` have not yet reported whether they are delayed.
+    """
     excluded = {
         name: replace(candidacy, nosync=True) for name, candidacy in group.members.items() if name in starting or _is_delayed(members, name)
     }
@@ -106,12 +109,18 @@ def _is_delayed(members: Mapping[str, MemberView], name: str) -> bool:
 
 
 def names_without_standby(group: GroupSpec) -> tuple[str, ...]:
-    """Return the names that commits wait for while no standby can be synchronous."""
+    """Return the synchronous standby names to configure while no standby can be synchronous.
+
+    In strict mode this is a placeholder name, which makes commits wait. Otherwise the result is empty.
+    """
     return (NO_STANDBY,) if group.is_strict else ()
 
 
 def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_since: Instant | None) -> SyncPlan:
-    """Return the next single step towards the wanted sync set, for a leader whose service accepts writes."""
+    """Return the next change to make to the sync set in the lease record, or to the primary's synchronous standbys.
+
+    Only one change is made at a time. This is for a leader whose service accepts writes.
+    """
     if group.durability is not Durability.SYNC:
         return _plan_async(record, service)
     if record.sync_set is None:
@@ -124,7 +133,10 @@ def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_si
 def plan_without(
     leaving: Collection[str], group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_since: Instant | None
 ) -> SyncPlan:
-    """Return the next step as `plan` does, treating the standbys in `leaving` as timed out because their hosts are shutting down."""
+    """Return the next change to synchronous replication like `plan`, but treat the standbys in `leaving` as timed out.
+
+    Those are the standbys whose hosts are shutting down.
+    """
     if not leaving:
         return plan(group, record, service, missing_since)
     if service.polled_at is not None and any(name in leaving for name in _required_standbys(record, service)):
@@ -141,9 +153,10 @@ def _plan_async(record: LeaseRecord, service: ServiceView) -> SyncPlan:
 def _plan_with_standby(
     group: GroupSpec, holder: str, sync_set: tuple[str, ...], service: ServiceView, missing_since: Instant | None
 ) -> SyncPlan:
-    """Plan for a sync set that has a standby.
+    """Return the next change to synchronous replication when the sync set contains a standby.
 
-    The set shrinks, in the record first, if that standby has timed out or has `nosync`, or if another standby is more suitable.
+    The standby is removed if it has timed out or has `nosync`, or if another standby is more suitable. It is removed from the lease record
+    before the primary stops waiting for it.
     """
     if _should_drop_standby(group, holder, service, missing_since) or _has_nosync(group, sync_set):
         return SyncPlan(record_set=(), changes_record=True)
@@ -167,7 +180,11 @@ def _has_nosync(group: GroupSpec, names: tuple[str, ...]) -> bool:
 
 
 def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing_since: Instant | None) -> SyncPlan:
-    """Plan for an empty sync set: make the service wait for the best streaming standby, and record it once it has every write."""
+    """Return the next change to synchronous replication when the sync set is empty.
+
+    First the primary is made to wait for the best streaming standby. Once that standby has every write, it is added to the sync set in the
+    lease record.
+    """
     best = best_replica(group, holder, service)
     if best is None:
         return _plan_without_standby(group, service, missing_since)
@@ -179,7 +196,10 @@ def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing_sinc
 
 
 def _plan_without_standby(group: GroupSpec, service: ServiceView, missing_since: Instant | None) -> SyncPlan:
-    """Plan for a primary with no streaming standby. A new leader gives its configured standby sync_timeout to connect."""
+    """Return the next change to synchronous replication when the primary has no streaming standby.
+
+    A new leader waits up to sync_timeout for its configured synchronous standby to connect.
+    """
     names = service.sync_names
     fallback_names = names_without_standby(group)
     is_expected = bool(names) and NO_STANDBY not in names and not _has_nosync(group, names)
@@ -234,9 +254,10 @@ def _live_candidates(group: GroupSpec, holder: str, service: ServiceView) -> lis
 
 
 def with_signs_of_life(previous: ServiceView, current: ServiceView, now: Instant) -> ServiceView:
-    """Return the state polled at `now`, with each standby's last sign of life derived by comparison with the `previous` poll.
+    """Return the `current` poll of the service, with the time at which each standby was last seen to be alive.
 
-    A poll that got no response shows nothing about the standbys. They are carried over, so that the next poll can be compared with them.
+    That time is found by comparing with the `previous` poll. A poll that got no response shows nothing about the standbys, so they are
+    copied from the previous poll, and the next poll can be compared with them.
     """
     if current.state in UNRESPONSIVE_STATES:
         return replace(current, replicas=previous.replicas)
@@ -250,10 +271,10 @@ def with_signs_of_life(previous: ServiceView, current: ServiceView, now: Instant
 def _with_last_sign_of_life(
     replica: Replica, previous: ServiceView, current: ServiceView, now: Instant, *, had_replica_info: bool
 ) -> Replica:
-    """Return the replica with the time of its last sign of life.
+    """Return `replica` with the time at which it was last seen to be alive.
 
-    It counts as unresponsive only if a reply was already due at the previous poll and none has arrived since. WAL that was not outstanding
-    then may have been written just before this poll, however long ago the previous one was. A new connection is a sign of life.
+    It counts as unresponsive only if it already had unflushed WAL at the previous poll, and has not replied since. Any newer WAL may have
+    been written just before the current poll, however long ago the previous poll was. A new connection counts as a sign of life.
     """
     has_unflushed_wal = current.position is not None and replica.flushed_lsn < current.position.lsn
     previous_replica = next((r for r in previous.replicas if (r.name, r.sender_pid) == (replica.name, replica.sender_pid)), None)
@@ -269,9 +290,10 @@ def _with_last_sign_of_life(
 
 
 def unresponsive_since(record: LeaseRecord, service: ServiceView, previous: Instant | None, now: Instant) -> Instant | None:
-    """Return since when a standby that commits wait for, or that is in the recorded sync set, has been unresponsive, or None.
+    """Return the earliest time since which a required standby has been unresponsive, or None if all of them respond.
 
-    `previous` is the last result of this function.
+    A standby is required if commits wait for it, or if it is in the lease record's sync set. `previous` is the last result of this
+    function.
     """
     times = [_standby_unresponsive_since(name, service, previous or now) for name in _required_standbys(record, service)]
     return min((moment for moment in times if moment is not None), key=lambda moment: moment.boot_ns, default=None)

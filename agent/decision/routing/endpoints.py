@@ -13,17 +13,20 @@ from agent.decision.view import ServiceState
 
 
 def must_point(ctx: Context) -> bool:
-    """Return whether this node is the primary in an epoch for which it does not maintain the endpoints yet."""
+    """Return whether this node must start pointing the DNS records and proxies to itself.
+
+    It must if it is the primary, and has not yet started to do so in its current epoch.
+    """
     if not ctx.view.endpoints or not vips.is_serving_primary(ctx) or ctx.held_lease is None or not ctx.may_try(PointEndpoints):
         return False
     return any(endpoint.epoch != ctx.held_lease.epoch for endpoint in ctx.view.endpoints)
 
 
 def must_stop_pointing(ctx: Context) -> bool:
-    """Return whether this node maintains the endpoints but must stop.
+    """Return whether this node must stop keeping the DNS records and proxies pointed to itself.
 
-    Under a valid lease it stops only when its service is known not to accept writes. In a pause it stops too, and leaves them to the
-    operator.
+    While its lease is valid, it stops only when its service is known not to accept writes. It also stops in a pause, which leaves the
+    routing to the operator.
     """
     is_still_primary = vips.is_elected(ctx) and ctx.is_before_deadline and ctx.state not in (ServiceState.DOWN, ServiceState.STANDBY)
     return (

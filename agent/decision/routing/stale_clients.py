@@ -46,7 +46,10 @@ def must_disconnect(ctx: Context) -> bool:
 
 
 def _was_primary(ctx: Context) -> bool:
-    """Return whether this node has been the primary since its clients were last disconnected. After a reboot, only the record shows it."""
+    """Return whether this node has been the primary since its clients were last disconnected.
+
+    After a reboot, only the promotions in the lease record show that.
+    """
     assert ctx.record is not None
     last_disconnect = ctx.view.outcomes.get(DisconnectClients.stored_as)
     last_primary_epoch = ctx.memory.last_primary_epoch

@@ -68,7 +68,10 @@ def is_release_waiting_for_removal(ctx: Context) -> bool:
 
 
 def can_release_lease(ctx: Context) -> bool:
-    """Return whether to release the lease now: the service is fenced, another member should lead, and the VIPs need no more waiting."""
+    """Return whether to release the lease now.
+
+    The service must be fenced, another member must be due to lead, and the wait for the removal of the VIPs must be over.
+    """
     should_release = bool(safeguards.release_cause(ctx)) and not conditions.must_relock(ctx) and ctx.may_try(VacateLease)
     return should_release and not is_release_waiting_for_removal(ctx)
 

@@ -213,9 +213,9 @@ class PostgresBackups(BackupTool):
         return tuple(notices)
 
     async def keep_ownership(self, number: int) -> None:
-        """Keep renewing this group's claim on the stanza.
+        """Keep renewing this group's claim on the stanza in repository `number`, until cancelled.
 
-        A server that does not archive claims nothing, so a copy of the cluster does not take even a stanza that has no owner.
+        No claim is written while the server has archiving off. So a copy of the cluster never takes a stanza, even one that has no owner.
         """
         repository = None
         while True:
@@ -330,7 +330,10 @@ class PostgresBackups(BackupTool):
 
 
 def missing_settings(settings: Mapping[str, str], archive_command: str, stanza: str, rpo_s: float) -> Iterator[tuple[str, str]]:
-    """Yield the names and values that postgresql.conf needs. `archive_command` may be a script, so only an obvious mistake counts."""
+    """Yield the name and required value of each setting that must be changed in postgresql.conf for backups to work.
+
+    The server's archive_command may run a script, so it is reported only if it is obviously wrong.
+    """
     if settings["archive_mode"] != "on":
         yield "archive_mode", "on"
     words = settings["archive_command"].replace("--stanza=", "--stanza ").split()

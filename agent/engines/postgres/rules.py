@@ -93,7 +93,10 @@ def newest_promotion(record: LeaseRecord) -> Promotion | None:
 
 
 def safe_beyond(record: LeaseRecord, node: str) -> dict[int, int]:
-    """Return, for each timeline, the LSN beyond which WAL that `node` writes cannot be mistaken for the group's."""
+    """Return, for each timeline, the LSN at which the group's WAL on that timeline ends.
+
+    WAL that `node` writes beyond that LSN cannot be mistaken for the group's WAL.
+    """
     ends = {
         promotion.parent_timeline: _switch_lsn_of(promotion.parent_timeline, record)
         for promotion in record.promotions
@@ -112,7 +115,7 @@ def _fork_mismatch(member: MemberView, newest: Promotion) -> str:
 
 
 def _is_on_unrecorded_timeline(member: MemberView, record: LeaseRecord, newest: Promotion) -> bool:
-    """Return whether the member is on a reserved timeline that continues the group's history.
+    """Return whether the member is on a timeline that continues the group's history, but is only reserved in the lease record.
 
     This happens if it followed a leader that promoted itself, perhaps more than once, and died before it recorded the promotion.
     """
@@ -150,7 +153,7 @@ def _switch_lsn_of(timeline: int, record: LeaseRecord) -> int | None:
 
 
 def _has_reused_timeline_number(service: ServiceView, record: LeaseRecord, node: str) -> bool:
-    """Return whether the timeline that this node created by its own promotion belongs to another promotion in the lease record."""
+    """Return whether this node created its current timeline, but the lease record gives that number to a different promotion."""
     current = service.position.timeline if service.position is not None else None
     promoted_epochs = [epoch for epoch, timeline in service.promoted_timelines if timeline == current]
     if not promoted_epochs:

@@ -65,9 +65,9 @@ class SyncSource(NamedTuple):
     entry: HistoryEntry
 
     def entry_for(self, replication_id: str, link: LinkFacts, process: tuple[int, int] | None) -> HistoryEntry | None:
-        """Return the leader's timeline for the replication ID that came with its data.
+        """Return the history entry that assigns the leader's timeline to `replication_id`, if this replica got that ID from the leader.
 
-        Return None if the ID is still the previous one, the upstream is another server, or this server has restarted since.
+        Return None if the replica still has its previous ID, replicates from another server, or has restarted since.
         """
         is_from_leader = (
             (link.host, link.port) in (self.upstream[1:], NO_UPSTREAM) and replication_id != self.previous_id and process == self.process

@@ -42,7 +42,10 @@ class AofTracker:
         """The record that was read for a server process and replication ID."""
 
     def record_position(self, facts: RedisFacts, timeline: int) -> None:
-        """Record the server's position if that is due. A primary's file stays complete during a rewrite, but a replica's may not."""
+        """Save the position of the append-only file to disk, at most once every RECORD_INTERVAL_S.
+
+        While the file is being rewritten, it stays complete on a primary, but may not on a replica.
+        """
         is_primary = facts.role is Role.MASTER
         unwritten_bytes = facts.aof_buffer_bytes if is_primary and self._primary_position is not None else facts.unappended_bytes
         self._is_appending = unwritten_bytes is not None
@@ -58,7 +61,10 @@ class AofTracker:
             self._write_next(partial(self._write_record, timeline, facts.history_bytes, unwritten_bytes))
 
     def record_exit(self) -> None:
-        """Record the last position of a primary that has exited. Its file may be too new for any record, as when a rewrite was killed."""
+        """Save the last known position of a primary that has exited.
+
+        Its append-only file may be newer than every saved position, for example if it was killed during a rewrite.
+        """
         if self._primary_position is not None:
             self._write_next(partial(self._write_record, self._primary_position.timeline, self._primary_position.lsn, 0))
             self._primary_position = None
@@ -71,7 +77,10 @@ class AofTracker:
             await asyncio.wait([self._write_task], timeout=WRITE_TIMEOUT_S)
 
     async def record_stop(self, write_record: Callable[[], None]) -> None:
-        """Write the last record of a server that has stopped. On a disk that is too slow, its position remains a lower bound."""
+        """Save the final position of a server that has stopped, by calling `write_record`.
+
+        If the disk is too slow for that, the previously saved position remains as a lower bound.
+        """
         self._primary_position = None
         if self._is_appending:
             self._write_next(write_record)
@@ -79,7 +88,7 @@ class AofTracker:
 
     @property
     def is_final(self) -> bool:
-        """Whether the last `position` is exact."""
+        """Whether the last result of `position` is exact, as opposed to a lower bound."""
         return self._loaded is not None and self._loaded[1] is not None and self._loaded[1].is_final
 
     async def position(self, process: ProcessIdentity, facts: RedisFacts) -> Position | None:

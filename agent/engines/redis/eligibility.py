@@ -77,9 +77,10 @@ class AclProbe:
 
 
 async def write_refusal(execute: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float) -> tuple[str, str]:
-    """Return the RefusalCause and message if a master rejects writes. Both are empty if it accepts them or does not respond.
+    """Return the cause (a RefusalCause value) and a message if a master rejects writes.
 
-    Redis itself decides, on a write that changes nothing. That write is sent only if INFO shows a possible cause.
+    Both are empty if it accepts writes or does not respond. The test is a write command that changes nothing, so Redis itself gives the
+    answer. The command is sent only if INFO shows a possible cause for a rejection.
     """
     is_full = 0 < facts.memory.limit_bytes <= facts.memory.used_bytes
     if facts.role is Role.MASTER and (facts.failed_saves or is_full or facts.needs_replicas):

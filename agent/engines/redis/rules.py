@@ -137,12 +137,15 @@ class RedisEngine:
 
 
 def _held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:
-    """Return whether the holder also held that epoch. A member that reacquires its own lease was not elected for its position."""
+    """Return whether the current lease holder also held the lease in `epoch`.
+
+    If so, it has reacquired its own lease, and was not elected for having the best position.
+    """
     return any((promotion.node, promotion.epoch) == (record.holder, epoch) for promotion in record.promotions)
 
 
 def is_current_file(service: ServiceView, *, is_on_old_timeline: bool) -> bool:
-    """Return whether the server has loaded an append-only file that was complete while the last primary was writing."""
+    """Return whether the server has loaded an append-only file that was up to date while the last primary was accepting writes."""
     return service.is_reloaded and not is_on_old_timeline
 
 
@@ -154,7 +157,8 @@ def has_unknown_position(member: MemberView | None) -> bool:
 def _can_lead_instead(member: MemberView, *, has_newest_file: bool) -> bool:
     """Return whether the member is a standby that may have more data than this leader.
 
-    The file from which a replica has restarted cannot have more than the last primary's.
+    `has_newest_file` means that this leader has the last primary's append-only file. A replica that has restarted from its own file cannot
+    have more data than that.
     """
     return member.state is ServiceState.STANDBY and not (member.is_reloaded and has_newest_file)
 
@@ -165,7 +169,7 @@ def _has_data_of_unknown_age(member: MemberView) -> bool:
 
 
 def _may_have_more(member: MemberView | None, service: ServiceView, *, is_on_old_timeline: bool) -> bool:
-    """Return whether a member that cannot be compared may have the data that this server lost.
+    """Return whether `member`, whose position cannot be compared with this server's, may have data that this server lost.
 
     `is_on_old_timeline` means that this server lost everything that was written while it was the leader.
     """

@@ -304,7 +304,7 @@ class SentinelLoop:
 
 
 def members_of(configuration: Configuration, group: str) -> dict[str, str]:
-    """Return the member at each address, as written in the configuration."""
+    """Return the names of the group's members by `host:port` address, with each address as written in the configuration."""
     section = configuration.groups[group]
     members: dict[str, str] = {}
     for node in section.members:

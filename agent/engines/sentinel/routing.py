@@ -91,7 +91,10 @@ class SentinelFollower:
             self._changed.set()
 
     def remaining_s(self) -> float:
-        """Return how long this node may still count as the master's host. Raises ActionTooLate if it no longer may."""
+        """Return how much longer this node may act as the master's host without a new confirmation from the Sentinels.
+
+        Raises ActionTooLate if that time is over, or this node is not the master's host.
+        """
         if self._choice is None or self._leader != self._settings.node:
             raise ActionTooLate("the Sentinels do not report this node as the master")
         remaining_s = self._settings.hold_s - holder_elapsed_s(self._choice.confirmed_at, self._clock.now())

@@ -115,10 +115,11 @@ def evaluate(views: tuple[SentinelView, ...], members: Mapping[str, str], previo
 
 
 def choose(views: tuple[SentinelView, ...], previous: Choice | None, now: Instant) -> Choice | None:
-    """Return the master that a majority reports, or else the previous one as long as no other can have been elected.
+    """Return the master that a majority of the Sentinels reports, or None if the master is unknown.
 
-    A Sentinel that rejects the agent counts for that master only for REJECTION_GRACE_S. A wrong password proves that there is no partition,
-    but it still hides a failover.
+    Without a majority, the `previous` master is kept as long as no other master can have been elected. A Sentinel that rejects the agent's
+    login is counted as supporting that master, but only for REJECTION_GRACE_S. The rejection proves that there is no partition, but it
+    could still hide a failover.
     """
     responding = [view for view in views if view.outcome is PollOutcome.RESPONDED]
     most_reported = Counter(view.master for view in responding).most_common(1)
@@ -174,7 +175,10 @@ def _situation_of(
 
 
 def _situation_when_agreed(responding: list[SentinelView], listed: int, summary: str) -> tuple[SentinelSituation, str]:
-    """Return the situation when all responding Sentinels report the same member. There may still be a warning."""
+    """Return the group's state and a message, for the case that all responding Sentinels report the same master.
+
+    The state may still be a warning, for example if they lack the quorum for a failover.
+    """
     without_quorum = [view for view in responding if view.refusal]
     if len(responding) - len(without_quorum) < majority_of(listed):
         return SentinelSituation.NO_QUORUM, f"{summary}; a failover cannot be authorised: {without_quorum[0].refusal}"
@@ -194,7 +198,10 @@ def _situation_when_agreed(responding: list[SentinelView], listed: int, summary:
 
 
 def newest_view(views: tuple[SentinelView, ...], choice: Choice | None) -> SentinelView | None:
-    """Return the view whose list of instances is used: the most recent one that reports the chosen master."""
+    """Return the most recent Sentinel reply that reports the chosen master, or None if there is none.
+
+    The group's list of Redis instances is taken from this reply.
+    """
     responding = [view for view in views if view.outcome is PollOutcome.RESPONDED and (choice is None or view.master == choice.address)]
     return max(responding, key=lambda view: (view.epoch, view.queried_at.boot_ns), default=None)
 

@@ -199,7 +199,10 @@ def explanation_of(snapshot: SentinelSnapshot) -> Explanation:
 
 
 def serves_of(snapshot: SentinelSnapshot) -> UsableRoles:
-    """Return the role in which this node's Redis may serve: leader while Sentinel's choice is valid, or replica while its link is up."""
+    """Return the role in which this node's Redis may serve clients.
+
+    It may serve as the leader while the Sentinels' choice of it is still valid, or as a replica while its replication link is up.
+    """
     local = next((member for member in _member_statuses(snapshot) if member.name == snapshot.node), None)
     if _serving_remaining_s(snapshot) is not None:
         return UsableRoles(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the Sentinels report this node as the master")

@@ -79,7 +79,10 @@ class Switchover:
         """The position of the last write before the pause."""
 
     async def begin(self) -> None:
-        """Pause writes, and have a Sentinel start the failover. Raises CoordinationRefused if the master stays as it is."""
+        """Pause writes on the master, and have a Sentinel start the failover.
+
+        Raises CoordinationRefused if no failover was started, in which case the master is unchanged.
+        """
         was_announced = bool(self._servers.switchover_loss.get(self._old_master))
         self._loss = await self._servers.check_switchover(self._old_master)
         if self._loss and not was_announced:
@@ -166,9 +169,10 @@ class Switchover:
             raise ActionError("it is not a member of the group, so clients are not routed to it")
 
     async def _has_pause_held(self) -> bool:
-        """Return whether the old master has accepted no write since it was paused.
+        """Return whether the old master has accepted no write since its writes were paused.
 
-        Any client may end a pause. If the old master's position cannot be read, only the elapsed time counts.
+        This has to be checked because any client can end the pause. If the old master's position cannot be read, the result depends only on
+        whether the pause has timed out.
         """
         assert self._paused_at is not None
         paused_s = holder_elapsed_s(self._paused_at, self._clock.now())

@@ -355,7 +355,10 @@ class ServiceAdapter:
         return self._is_running()
 
     async def _stop_unlocated(self) -> None:
-        """Stop a service that was started but is not where a fence would find it. Finding no process then proves nothing."""
+        """Stop a service that was started, but whose processes are not in the directory or cgroup where fencing looks for them.
+
+        For such a service, finding no process does not prove that it has stopped.
+        """
         if self._is_everywhere or self._container is not None:  # for a container, Docker and the kernel agree that it exited
             return
         try:

@@ -58,12 +58,15 @@ class ServiceContainer:
 
     @property
     def is_running_invisibly(self) -> bool:
-        """Whether Docker reports it as running although its processes are not visible here."""
+        """Whether Docker reports the container as running although its processes are not visible to the agent."""
         return bool(self._invisible_reason) and self._last_inspected is not None and self._last_inspected.has_processes
 
     @property
     def start_error(self) -> str:
-        """Why this node must not start the container and what to do about it, according to Docker's last reply. Empty if it may."""
+        """Why this node must not start the container and what to do about it, or "" if it may start it.
+
+        This is based on Docker's last reply.
+        """
         name = self.name
         container = self._last_inspected
         if container is None:
@@ -86,7 +89,11 @@ class ServiceContainer:
         return ""
 
     def problem(self, *, is_active: bool) -> str:
-        """Return why another member should lead, or "". Without Docker a running container keeps running, but none can be started."""
+        """Return the problem with the container that should make another member lead, or "" if there is none.
+
+        An unreachable Docker daemon is a problem only if the service is not active: a running container keeps running, but a stopped one
+        cannot be started.
+        """
         if self._last_inspected is not None and self._last_inspected.state is ContainerState.PAUSED:
             return f"container {self.name} is paused. To resume it, run: docker unpause {self.name}"
         if is_active and self._last_inspected is None:
@@ -160,7 +167,10 @@ class ServiceContainer:
     # ------------------------------------------------------------------ control group
 
     async def _update_link(self, container: Container) -> None:
-        """Point the link to the container's control group, unless the current one still has processes of another container."""
+        """Point the symbolic link that fencing follows to the container's control group.
+
+        The link is left unchanged while its current control group still has processes of another container.
+        """
         current_cgroup = self._link.readlink() if self._link.is_symlink() else None
         cgroup = cgroup_of_process(container.pid, container.container_id) if container.has_processes else None
         if cgroup is not None:
@@ -217,7 +227,10 @@ def cgroup_of_process(pid: int, container_id: str, proc: Path = Path("/proc")) -
 
 
 def default_cgroup(container: Container, *, has_systemd: bool) -> Path:
-    """Return the control group that Docker will use for a stopped container. It covers the time from its start to the next poll."""
+    """Return the control group that Docker will use for a stopped container once it is started.
+
+    Fencing uses this path from the container's start until the next poll finds its actual control group.
+    """
     root = cgroup_root(MOUNTS)
     parent = container.cgroup_parent
     if not has_systemd:

@@ -86,7 +86,10 @@ class Executor:
         self._last_number = 0
 
     def start(self, command: Command) -> bool:
-        """Start a command, or return False if its resource is busy. The command first waits for those that it displaced to end."""
+        """Start a command in a new task, and return False instead if another command is using the same resource.
+
+        If the command cancels running commands, its task first waits for them to end.
+        """
         running = tuple(entry for entry in self._running.get(command.resource, ()) if not entry.task.done())
         if isinstance(command, PREEMPTIVE_COMMANDS):
             for entry in running:

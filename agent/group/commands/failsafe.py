@@ -79,7 +79,10 @@ def is_unanimous(context: ExecutorContext, voters: tuple[str, ...], refusals: li
 
 
 async def announce_recovery(context: ExecutorContext) -> None:
-    """Notify the nodes that a recovery assumed to be down. They may be using another coordinator, and would elect a leader there."""
+    """Notify the nodes that were assumed to be down in a recovery that the recovery has happened.
+
+    They may be using another coordinator, and would elect a leader there.
+    """
     runtime_state = context.runtime_state
     held_lease = context.runtime_state.held_lease
     recovery = None if held_lease is None else held_lease.record.last_recovery
@@ -95,7 +98,10 @@ async def announce_recovery(context: ExecutorContext) -> None:
 
 
 async def _request_from(context: ExecutorContext, voter: str, request: PromiseRequest, timeout_s: float) -> tuple[str, str, bool]:
-    """Send the request to one voter. Return the voter, its reason for refusing or "", and whether its acknowledgement is conditional."""
+    """Request a failsafe acknowledgement from one voter.
+
+    Return the voter's name, its reason for refusing ("" if it acknowledged), and whether its acknowledgement is conditional.
+    """
     if context.peers is None:
         return voter, "no peer key is configured (api.peer_key_file)", False
     try:

@@ -66,10 +66,10 @@ async def bootstrap_group(context: ExecutorContext, command: BootstrapGroup) -> 
 
 
 async def _index_if_committed(context: ExecutorContext, record: LeaseRecord, error: CoordinationError) -> int:
-    """Return the index of the first record if it committed despite `error`, and raise `error` otherwise.
+    """Return the lease key's index if the first lease record was committed despite `error`, and otherwise raise `error`.
 
-    A refused record can never commit, because the bootstrap confirmations that it depends on have changed. The watchdog then releases the
-    running primary, which is left as it was.
+    A write that was refused can never commit, because the bootstrap confirmations that it depends on have changed. In that case the
+    watchdog stops guarding the running primary, which is left as it was.
     """
     await context.refresh_reading()
     lease_view = None if context.runtime_state.reading is None else context.runtime_state.reading.lease
@@ -86,11 +86,12 @@ async def _index_if_committed(context: ExecutorContext, record: LeaseRecord, err
 
 
 def _with_unused_sequence(context: ExecutorContext, record: LeaseRecord) -> LeaseRecord:
-    """Return the record with a sequence number that no node can have read before.
+    """Return the lease record with a sequence number that no node can have read before.
 
-    A restarted leader knows its lease from its disk, or from a read that preceded the last write of the previous process. If it continued
-    from that number, the recreated key would look like a restored store, or like a lease that is not being renewed. The previous process
-    may have sent MAX_ATTEMPTS renewals after the last one that it saved, and as many again after one of those.
+    A restarted leader knows its lease from its disk, or from a read that preceded the last write of the previous agent process. If it
+    continued from that sequence number, the recreated key would look like a restored coordinator, or like a lease that is not being
+    renewed. So 2 * MAX_ATTEMPTS numbers are skipped: the previous process may have sent MAX_ATTEMPTS renewals after the last one that it
+    saved, and as many again after one of those committed.
     """
     held_lease = context.runtime_state.held_lease
     highest_seen = context.runtime_state.highest_seen
@@ -188,7 +189,10 @@ def close_order_operations(context: ExecutorContext, order: str, record: LeaseRe
 
 
 def _refuse_if_promised(context: ExecutorContext, command: TakeLease) -> None:
-    """Refuse the takeover if a promise given since the decision forbids it. No promise covers a released lease or this node's own."""
+    """Raise `CoordinationRefused` if a failsafe acknowledgement that this node gave since the decision forbids the takeover.
+
+    An acknowledgement never forbids taking a released lease, or reacquiring this node's own lease.
+    """
     replaced = lease.decode_record(command.replaced_entry.value)
     if replaced.holder != context.runtime_state.node and not replaced.is_cleanly_released:
         context.refuse_if_promised(replaced.epoch)
@@ -203,7 +207,10 @@ def _require_lease(context: ExecutorContext, command: Command) -> HeldLease:
 
 
 def _refuse_if_expired(context: ExecutorContext, command: Command) -> None:
-    """Raise `CoordinationRefused` unless the lease is still valid. Only that makes it safe to recreate the key without confirmations."""
+    """Raise `CoordinationRefused` unless this node's lease is still valid.
+
+    Only a valid lease makes it safe to recreate the lease key without the members' bootstrap confirmations.
+    """
     _require_lease(context, command)
     deadline = context.effective_deadline
     if deadline is None or has_passed(deadline, context.clock.now()):
@@ -239,7 +246,10 @@ def _record_attempt(context: ExecutorContext, proposed: LeaseRecord) -> Attempt:
 
 
 def _timeout_s(context: ExecutorContext) -> float:
-    """Return the timeout of a lease write: two renewal periods, or half the ttl if that is less. The next write then replaces it."""
+    """Return the timeout of a lease write: two renewal periods, or half the ttl if that is less.
+
+    After the timeout, the next renewal is sent in its place.
+    """
     group = context.runtime_state.group
     return max(MIN_TIMEOUT_S, min(2 * group.renew_s, group.terms.ttl_s / 2))
 
@@ -323,7 +333,10 @@ async def _arm_watchdog(context: ExecutorContext, epoch: int, deadline: Instant,
 
 
 async def _suspend_watchdog(context: ExecutorContext, watchdog: Watchdog, epoch: int) -> bool:
-    """Suspend the watchdog, and return whether it did so. If it refuses (full disk, nothing armed), it needs the new deadline."""
+    """Suspend the watchdog for a pause, and return whether it accepted.
+
+    It may refuse because its disk is full or no deadline is armed. The caller must then send it the new deadline instead.
+    """
     runtime_state = context.runtime_state
     try:
         await watchdog.suspend(runtime_state.group.name, epoch)
@@ -345,7 +358,10 @@ def _stays_paused(context: ExecutorContext) -> bool:
 
 
 def can_disarm(context: ExecutorContext) -> bool:
-    """Return whether a pause may disarm the fences. It may once every live voter has seen it; after that only a resume arms them."""
+    """Return whether the fences may be disarmed for a pause.
+
+    They may once every live voter has seen the pause. From then on, only a resume arms them again.
+    """
     runtime_state = context.runtime_state
     reading = context.runtime_state.reading
     held_lease = runtime_state.held_lease

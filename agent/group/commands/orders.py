@@ -15,7 +15,11 @@ from agent.toolkit.files import StorageError
 
 
 async def consent_to_recovery(context: ExecutorContext, command: ConsentToRecovery) -> str:
-    """Consent to a recovery. Unless the command keeps it, the lease is dropped without a write, since its key may no longer exist."""
+    """Give this node's consent to an operator's recovery.
+
+    Unless `command.keeps_lease` is set, this node gives up its lease. It does not write a release, because the lease key may no longer
+    exist.
+    """
     runtime_state = context.runtime_state
     if not is_move(runtime_state.group, runtime_state.open_order(command.order).order.request):
         await _adopt_store(context, command.epoch + command.keeps_lease, recovered_epoch=0)
@@ -53,7 +57,10 @@ async def move_to_site(context: ExecutorContext, command: MoveToSite) -> str:
 
 
 async def adopt_recovered_store(context: ExecutorContext) -> None:
-    """Accept the current coordinator if it contains a recovery that this node has not seen. This is how a node assumed down rejoins."""
+    """Trust the current coordinator if its lease record shows a recovery that this node has not seen yet.
+
+    This is how a node rejoins the group after the recovery assumed it to be down.
+    """
     runtime_state = context.runtime_state
     record = None if runtime_state.reading is None else runtime_state.reading.lease.record
     recovery = None if record is None else record.last_recovery

@@ -101,7 +101,10 @@ def _position_suffix(context: ExecutorContext, position: Position) -> str:
 
 
 async def _note_joined(context: ExecutorContext, epoch: int) -> None:
-    """Record that the local data has passed the overrides up to `epoch`. Nothing is written if there is no new override."""
+    """Save that the local data has joined the history of each forced failover or recovery up to `epoch`.
+
+    Nothing is written if there has been no new one.
+    """
     runtime_state = context.runtime_state
     record = runtime_state.last_record if runtime_state.held_lease is None else runtime_state.held_lease.record
     overrides = () if record is None else record.overrides

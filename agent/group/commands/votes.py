@@ -54,9 +54,10 @@ async def cast_vote(context: ExecutorContext, command: CastVote) -> str:
 
 
 async def _check_lease_unchanged(context: ExecutorContext, epoch: int) -> Operation:
-    """Verify by a fresh read that the lease is the one on which the `down` vote was decided. Return a check for its transaction.
+    """Verify by a fresh read that the lease is unchanged since this node decided to vote `down`.
 
-    Without that check, a delayed copy of the vote could count against a new lease after the group's keys were deleted and recreated.
+    Return an operation that repeats this check in the vote's transaction. Without it, a delayed copy of the vote could count against a new
+    lease after the group's keys were deleted and recreated.
     """
     group = context.runtime_state.group
     reading = context.runtime_state.reading

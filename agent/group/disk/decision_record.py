@@ -99,12 +99,18 @@ class RecordRing:
 
     @classmethod
     def open(cls, state_dir: Path) -> RecordRing:
-        """Open the ring, continuing after the existing records. It blocks, so call it only at startup. Raises `StorageError`."""
+        """Open the directory of decision records, so that new records are numbered after the existing ones.
+
+        It blocks, so call it only at startup. Raises `StorageError`.
+        """
         directory = make_private_dir(state_dir / "records")
         return cls(directory, sorted(file for file in directory.iterdir() if _FILE_NAME.fullmatch(file.name)))
 
     def add(self, record: DecisionRecord) -> None:
-        """Write the record once no other has arrived for IDLE_DELAY_S. Encoding holds the GIL, which would slow down a failover."""
+        """Queue a decision record, to be written once no further record has arrived for IDLE_DELAY_S.
+
+        The write is delayed because encoding holds the GIL, which would slow down a failover.
+        """
         self._pending.append(record)
         self._added.set()
         if self._writer is None or self._writer.done():

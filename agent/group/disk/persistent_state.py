@@ -41,11 +41,12 @@ class PersistentGroupState:
         self._saved_guarantees: tuple[object, ...] | None = None
 
     async def note_seen(self, epoch: int, sequence: int, guarantees: tuple[object, ...] | None = None) -> None:
-        """Save the high-water mark. It is synced to disk only if the epoch is new or `guarantees` have changed.
+        """Save the highest lease epoch and sequence that this node has seen (its high-water mark).
 
-        Those changes must survive a crash so that a restore of the coordinator is detected. A store from before a change of the sync set
-        would elect a member that lacks acknowledged writes. One from before a pause or longer timeouts would let a running leader be
-        presumed dead.
+        The file is synced to disk only if the epoch is new or `guarantees` have changed. Those changes must survive a crash, so that a
+        restore of the coordinator is detected. A coordinator restored to before a change of the sync set would elect a member that lacks
+        acknowledged writes. A coordinator restored to before a pause or an increase of the timeouts would let a running leader be presumed
+        dead.
         """
         mark = HighWaterMark(epoch, sequence)
         highest = self.state.highest
@@ -61,9 +62,9 @@ class PersistentGroupState:
         await self._save(lambda state: replace(state, coordinator=identity))
 
     async def adopt_store(self, identity: str, recovered_epoch: int, forget_below_epoch: int) -> None:
-        """Save the store that a recovery has chosen. Drop votes and takeovers against epochs below `forget_below_epoch`.
+        """Save the identity of the coordinator's store that a recovery has chosen.
 
-        Those were sent to another store.
+        Saved votes and takeovers against epochs below `forget_below_epoch` are dropped, because they were sent to another store.
         """
         site = self.state.site
 
@@ -79,7 +80,10 @@ class PersistentGroupState:
         await self._save(adopt)
 
     async def note_move_consent(self, epoch: int) -> None:
-        """Record that this node is about to consent to a move that begins `epoch`. An epoch of 0 records that the move has failed."""
+        """Record that this node is about to consent to moving the group to the other site, where it will begin `epoch`.
+
+        An epoch of 0 records that the move has failed.
+        """
         await self._save(lambda state: replace(state, move_epoch=epoch))
 
     async def note_move(self, site: str) -> None:
@@ -87,13 +91,13 @@ class PersistentGroupState:
         await self._save(lambda state: replace(state, site=site, coordinator=None, vote=None, takeover=None, kept_records=()))
 
     async def note_joined(self, epoch: int) -> None:
-        """Record that the local data is about to join the history that an override began in `epoch`."""
+        """Record that the local data is about to join the history that began with an operator's failover or recovery in `epoch`."""
         await self._save(lambda state: replace(state, joined_epoch=max(state.joined_epoch, epoch)))
 
     async def note_takeover(self, record: LeaseRecord, over_index: int) -> None:
-        """Record that a takeover is about to be sent, and clear the expired promise that would have forbidden it.
+        """Record that a takeover of the lease is about to be sent, and clear this node's expired failsafe acknowledgement.
 
-        The takeover counts as committed until a read shows that the lease key no longer has `over_index`.
+        The takeover is assumed to have committed until a read shows that the lease key no longer has the index `over_index`.
         """
         intent = TakeoverIntent(record.epoch, over_index)
         await self._save(
@@ -103,7 +107,10 @@ class PersistentGroupState:
         )
 
     async def note_vote(self, vote: SentVote) -> None:
-        """Record that a vote is about to be sent. A `down` vote also clears the expired promise that would have forbidden it."""
+        """Record that a vote is about to be sent.
+
+        A `down` vote also clears this node's expired failsafe acknowledgement, which would have forbidden the vote.
+        """
         await self._save(lambda state: replace(state, vote=vote, promise=None if vote.down else state.promise))
 
     async def note_vote_committed(self, vote: SentVote) -> None:
@@ -111,16 +118,19 @@ class PersistentGroupState:
         await self._save(lambda state: replace(state, vote=vote) if state.vote == replace(vote, settled=False) else state)
 
     async def note_vote_read(self, sent: SentVote, read: SentVote) -> None:
-        """Replace the vote that was sent with the one that was read back, unless another one has been sent since."""
+        """Replace the saved vote `sent` with `read`, the vote read back from the coordinator, unless a newer vote has been sent since."""
         await self._save(lambda state: replace(state, vote=read) if state.vote == sent else state)
 
     async def note_promise(self, promise: StoredPromise) -> None:
-        """Record that a promise is about to be given. Repeating it needs no write, because a restart makes it binding again in full."""
+        """Record that a failsafe acknowledgement is about to be given.
+
+        Repeating the same acknowledgement needs no write, because after a restart it is binding for its full duration again.
+        """
         highest = HighWaterMark(promise.epoch, 0)
         await self._save(lambda state: replace(_with_high_water_mark(state, highest), promise=promise))
 
     async def clear_lost_mark(self) -> None:
-        """Record that no vote, takeover or promise from before the loss of the state directory can count any more."""
+        """Record that no vote, takeover or failsafe acknowledgement from before the loss of the state directory can count any more."""
         await self._save(lambda state: replace(state, lost=False))
 
     async def note_record(self, record: LeaseRecord) -> None:
@@ -194,7 +204,10 @@ class PersistentGroupState:
 
 
 def _with_seen_record(state: GroupState, mark: HighWaterMark) -> GroupState:
-    """Raise the high-water mark, and drop a pending takeover whose epoch has been reached. It has then committed, or it never will."""
+    """Return the state with `mark` as the highest lease epoch and sequence seen, if it is higher than the previous value.
+
+    A pending takeover is dropped once its epoch has been reached, because it has then either committed or never will.
+    """
     is_takeover_decided = state.takeover is not None and mark.epoch >= state.takeover.epoch
     return replace(_with_high_water_mark(state, mark), takeover=None if is_takeover_decided else state.takeover)
 

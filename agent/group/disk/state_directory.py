@@ -178,9 +178,9 @@ class StateDirectory:
         log.warning("state.lost", group=group, reason=self._reset_messages[group])
 
     async def save(self, group: str, state: GroupState, durable: bool) -> bool:
-        """Save the state, and return whether it was written.
+        """Save a group's state, and return whether it was written.
 
-        If `durable`, save all of it or raise `StorageError`. Otherwise save only its high-water mark, without fsync.
+        If `durable`, save all of it or raise `StorageError`. Otherwise save only the highest epoch and sequence seen, without fsync.
         """
         if durable:
             state = replace(state, writer=self.writer, own_promotions=state.own_promotions[-MAX_PROMOTIONS:])
@@ -241,9 +241,10 @@ class StateDirectory:
         return tuple(replace(record, acknowledged=by_nonce.get(record.nonce, record.acknowledged)) for record in records)
 
     def _write_separate_fields(self, group: str, state: GroupState) -> None:
-        """Write the fields that have their own files. Only a changed `joined_epoch` needs an fsync.
+        """Write `joined_epoch` and the acknowledged positions, which are stored in separate files.
 
-        A saved lease record is resumed only within the same boot, so its `acknowledged` does not.
+        Only a changed `joined_epoch` needs an fsync. The acknowledged positions need none, because the saved lease records that they belong
+        to are used only within the same boot.
         """
         if by_nonce := {record.nonce: record.acknowledged for record in state.kept_records if record.acknowledged is not None}:
             replace_file(self._acknowledged_file(group), dumps(by_nonce), durable=False)

@@ -168,7 +168,11 @@ class KernelLease:
                 log.warning("port.stuck", group=self._group, reason=str(error))
 
     def _set_problem(self, problem: str, *, keep_working: bool = False) -> None:
-        """Record the current problem, or "" for none. `keep_working` tolerates a single timeout, while the armed deadline still applies."""
+        """Record the kernel fence's current problem, or "" if it has none.
+
+        With `keep_working`, a fence that was working still counts as working. This tolerates a single timeout, while the armed deadline
+        still applies.
+        """
         if problem and problem != self.problem:
             log.warning("port.unleased", group=self._group, reason=problem)
         self.is_working = not problem or (keep_working and self.is_working)

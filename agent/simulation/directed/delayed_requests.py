@@ -34,7 +34,7 @@ def _partition_from_consul_and(scenario: Scenario, host: Host, from_host: Host) 
 
 
 def _take_over_unnoticed_and_restore(scenario: Scenario, former_leader: Host, leader: Host, third: Host) -> Script:
-    """Let `leader` take over without `third` noticing, and then restore Consul to its state before the takeover."""
+    """Make `leader` take over while `third` cannot reach Consul, and then restore Consul to its state before the takeover."""
     backup = scenario.world.consul.store.take_backup()
     scenario.partition_from_consul(third)
     yield from scenario.wait_until(lambda: scenario.has_other_primary(former_leader))
@@ -140,7 +140,7 @@ def old_heartbeat_reaches_restored_consul(scenario: Scenario) -> Script:
 def heartbeat_of_previous_run_reaches_restored_consul(scenario: Scenario) -> Script:
     """A duplicate of a heartbeat from an agent's previous run reaches a restored Consul.
 
-    This is like `copy-of-a-heartbeat`, except that the agent has restarted since it sent the heartbeat.
+    This is like the schedule `copy-of-a-heartbeat`, except that the agent has restarted since it sent the heartbeat.
     """
     yield from scenario.wait_until_stable()
     former_leader, _, _ = scenario.hosts_by_role()

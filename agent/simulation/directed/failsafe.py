@@ -20,7 +20,7 @@ from agent.simulation.plan import HOST_NAMES
 
 
 def _use_failsafe_then_lose_voter(scenario: Scenario) -> Script:
-    """Keep the leader in failsafe mode with the third host's acknowledgements for a while, and then partition the two."""
+    """Keep the leader in failsafe mode with the third host's acknowledgements for a while, and then partition it from that host."""
     yield from scenario.wait_until_stable()
     holder, candidate, third = scenario.hosts_by_role()
     scenario.partition_from_consul(holder)

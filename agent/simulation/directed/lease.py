@@ -46,9 +46,9 @@ def _kill_agents_except(scenario: Scenario, *spared: Host) -> None:
 
 
 def restore_lease_of_absent_leader(returns_after_s: float) -> Callable[[Scenario], Script]:
-    """Return a script that restores Consul to the lease of an isolated leader, which does not know that it was replaced.
+    """Return a script that isolates the leader until it is replaced, and then restores Consul to when it still held the lease.
 
-    That leader reconnects `returns_after_s` after the restore.
+    The old leader does not know that it was replaced. It reconnects `returns_after_s` after the restore.
     """
 
     def script(scenario: Scenario) -> Script:

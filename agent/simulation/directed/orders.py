@@ -29,7 +29,10 @@ def _run_order(
     restored: bool = False,
     on_submit: Callable[[], None] | None = None,
 ) -> str:
-    """Run the command on the host that it targets. Return the refusal message, or an empty string if the plan was accepted."""
+    """Run an operator's `failover`, `recover` or `reinit` for `host`, on that host.
+
+    Return the refusal message, or an empty string if the command was accepted.
+    """
     request = OrderRequest(kind, host.name, tuple(other.name for other in assumed_down), restored=restored)
     refusal = scenario.world.operator.run_order(host, request, on_submit=on_submit).refusal
     return "" if refusal is None else refusal.sentence
@@ -78,7 +81,10 @@ def old_leader_returns(scenario: Scenario, *, with_archive: bool) -> Script:
 
 
 def recovery_moves_the_primary(scenario: Scenario, *, stops_streaming: bool) -> Script:
-    """Consul is wiped, and the operator names a standby. The primary's agent learns of it late, or the standby stops streaming."""
+    """Wipe Consul, and have the operator recover the group with a standby as the new primary.
+
+    With `stops_streaming`, that standby loses its connection to the primary. Otherwise the primary's agent learns of the recovery late.
+    """
     yield from scenario.wait_until_stable()
     holder, standby, _ = scenario.hosts_by_role()
     scenario.inject_fault("wipe_consul", holder)
@@ -104,9 +110,9 @@ def _partition_into_failsafe_mode(scenario: Scenario, holder: Host, standby: Hos
 
 
 def assume_live_nodes_down(scenario: Scenario, *, contact_after_s: float) -> Script:
-    """Recover while assuming that two live nodes, which still have a primary, are down.
+    """Recover the group on one host, wrongly assuming that the other two nodes are down although they still have a primary.
 
-    They never reach this Consul again, but the hosts reconnect to each other `contact_after_s` after the recovery.
+    Those nodes never reach this Consul again, but the hosts reconnect to each other `contact_after_s` after the recovery.
     """
     yield from scenario.wait_until_stable()
     holder, standby, third = scenario.hosts_by_role()
@@ -145,7 +151,10 @@ def _recover_alone_and_reboot(scenario: Scenario, survivor: Host) -> Script:
 
 
 def redis_restarts_empty(scenario: Scenario, *, after_the_lease: bool) -> Script:
-    """Crash the Redis that the operator chose, so that it loses its data after the plan, either before or after it has the lease."""
+    """Crash the Redis that the operator chose for a recovery, so that it loses its data after the operator has confirmed.
+
+    `after_the_lease` selects whether it crashes after or before its node has taken the lease.
+    """
     yield from scenario.wait_until_stable()
     holder, standby, _ = scenario.hosts_by_role()
     holder.power_off()
@@ -230,9 +239,9 @@ def failover_is_forced_while_leader_renews(scenario: Scenario) -> Script:
 
 @directed("eligible-after-all", family="orders", plan=default_plan(32.0))
 def eligible_member_returns(scenario: Scenario) -> Script:
-    """An eligible member returns between the plan and the takeover.
+    """An eligible member returns after the operator confirms a forced failover, but before the takeover.
 
-    The last leader comes back after the operator has confirmed, and has not been able to take its lease yet.
+    The member is the last leader, which has not been able to reacquire its lease yet.
     """
     yield from scenario.wait_until_stable()
     holder, standby, third = scenario.hosts_by_role()
@@ -278,7 +287,7 @@ def hosts_restart_with_open_order(scenario: Scenario) -> Script:
 
 @directed("order-in-next-outage", family="orders", plan=default_plan(52.0))
 def order_arrives_in_next_outage(scenario: Scenario) -> Script:
-    """An order arrives during the next outage.
+    """An operator's failover order is delayed until the next outage.
 
     The order hangs in Consul. Meanwhile the leader returns, acknowledges more writes, and dies again.
     """
@@ -385,7 +394,8 @@ def chosen_member_dies(scenario: Scenario) -> Script:
 def leader_is_removed_from_one_configuration(scenario: Scenario) -> Script:
     """A live leader is removed from one host's configuration.
 
-    The other two continue without Consul. The operator removes them from one host's configuration, and recovers there.
+    The leader and its standby continue without Consul. The operator removes both from the third host's configuration, and recovers the
+    group on that host.
     """
     yield from scenario.wait_until_stable()
     holder, standby, third = scenario.hosts_by_role()
@@ -466,8 +476,8 @@ def restore_reopens_the_order(scenario: Scenario) -> Script:
 def recovered_twice(scenario: Scenario) -> Script:
     """Each side of a partition is recovered without the other.
 
-    The first survivor is lost too. The other nodes, which never learned of its recovery, are recovered. When it returns, it must not
-    outrank them.
+    The member that was recovered first is then lost too. The other nodes, which never learned of that recovery, are recovered next. When
+    the first member returns, it must not outrank them.
     """
     yield from scenario.wait_until_stable()
     holder, standby, third = scenario.hosts_by_role()
@@ -548,7 +558,7 @@ def consul_replaced_before_bootstrap(scenario: Scenario) -> Script:
 def reinit_after_a_failover(scenario: Scenario) -> Script:
     """A reinit arrives after the leader has changed.
 
-    The order hangs in Consul. By the time that it arrives, the member has writes that a forced failover gave up.
+    The operator's `reinit` order is delayed in Consul. By the time it arrives, the member has writes that a forced failover has abandoned.
     """
     yield from scenario.wait_until_stable()
     holder, standby, third = scenario.hosts_by_role()

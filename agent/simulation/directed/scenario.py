@@ -210,7 +210,7 @@ class Scenario:
 
 
 def writes_lease(request: Request, host: Host, matches: Callable[[LeaseRecord], bool] = lambda _: True) -> bool:
-    """Return whether the request is a write of the lease by `host`, with a record that `matches` accepts."""
+    """Return whether the request is a write of the lease key by `host`, and `matches` returns true for the lease record in it."""
     value = _value_of(request, lease_key(GROUP))
     return request.host is host and value is not None and matches(decode_record(value))
 

@@ -58,7 +58,7 @@ def directed_plan(
 
 
 def default_plan(duration_s: float = 28.0, **changes: object) -> Callable[[int], Plan]:
-    """Return a function that builds a seed's plan from the default configuration with `changes` applied."""
+    """Return a function that builds the simulation plan for a seed, using the default group configuration with `changes` applied."""
     spec = replace(base_spec(), **changes)  # type: ignore[arg-type]
     return lambda seed: directed_plan(seed, spec, duration_s=duration_s)
 

@@ -98,7 +98,7 @@ def _wait_for_primary_in_east(scenario: Scenario) -> Script:
 
 
 def _recover_west(scenario: Scenario) -> Script:
-    """Recover the west site with the command that `status` prints there, as soon as it offers one."""
+    """Recover the group in the west site, by running the command that `status` suggests there as soon as it suggests one."""
     west_host = scenario.world.hosts["h4"]
     operator = scenario.world.operator
     yield from scenario.wait_until(lambda: operator.advised_request(west_host) is not None, ASSUME_DOWN_AFTER_S + 10)
@@ -128,7 +128,10 @@ def _move_to_west_and_back(scenario: Scenario) -> Script:
 
 
 def old_site_finds_no_lease(scenario: Scenario, *, is_restored: bool) -> Script:
-    """Wipe west's Consul, or restore it to before the recovery. East can then reach it, while west cannot write to it for a while."""
+    """Recover the group in the west site, and then wipe that site's Consul or, with `is_restored`, restore it to before the recovery.
+
+    The east site can then reach that Consul, while the west site cannot write to it for a while.
+    """
     yield from _wait_for_primary_in_east(scenario)
     consul = scenario.world.consuls[WEST]
     backup = consul.store.take_backup()
@@ -315,7 +318,7 @@ def first_move_is_interrupted(scenario: Scenario) -> Script:
 
 @directed("recovery-after-failback", family="sites", plan=_two_site_plan(70.0))
 def recovery_after_a_failback(scenario: Scenario) -> Script:
-    """A recovery follows a move there and back.
+    """The group needs a recovery after it has moved to the other site and back.
 
     The nodes still have their sessions in the coordinator to which they return.
     """
@@ -352,9 +355,9 @@ def link_fails_first(scenario: Scenario) -> Script:
 
 @directed("site-lost-with-lag", family="sites", plan=_two_site_plan(105.0, engine=EngineName.REDIS))
 def replica_lags_when_east_is_lost(scenario: Scenario) -> Script:
-    """The active site is lost while the other one lags.
+    """The active site is lost while the standby site's replica lags.
 
-    West's Redis is connected until the end, but what it receives is old.
+    The Redis in the west site is connected until the end, but the data that it receives is old.
     """
     yield from _wait_for_primary_in_east(scenario)
     scenario.world.plan = replace(scenario.world.plan, stream_share=0.0)
@@ -418,9 +421,10 @@ def standby_site_is_off(scenario: Scenario) -> Script:
 
 @directed("replica-outlives-recovery", family="sites", plan=_with_rare_saves)
 def replica_outlives_a_recovery(scenario: Scenario) -> Script:
-    """A cut-off Redis has writes that were given up.
+    """An isolated Redis replica has writes that a recovery has abandoned.
 
-    East restarts from an old file and is recovered. West's Redis has the later writes, and reaches its upstream before Consul.
+    The east site restarts from an old file and is recovered. The Redis in the west site has the later writes, and reaches its upstream
+    again before it reaches Consul.
     """
     yield from _wait_for_primary_in_east(scenario)
     yield 15.0 - scenario.world.now_s

@@ -32,7 +32,10 @@ def _expect_never_synchronous(scenario: Scenario, primary: Host, standby: Host, 
 
 
 def _expect_excluded_from_sync_set(scenario: Scenario, holder: Host, excluded: Host, third: Host) -> Script:
-    """Expect that the standby leaves the sync set even without a replacement, and is not added after its restart or a failover."""
+    """Expect that the standby `excluded` leaves the sync set, even though no other standby can replace it.
+
+    It must not be added again after it restarts, or after a failover.
+    """
     yield from scenario.wait_until(lambda: excluded.name not in holder.database.sync_names, 3.0)
     yield from _expect_never_synchronous(scenario, holder, excluded, 2.0)
     excluded.kill_service("it crashed")

@@ -186,7 +186,7 @@ def duplicate_heartbeat_counts_as_new() -> Patch:
 
 @mutant("promises-after-a-loss", family="late", violates="single-writer", schedule="forgotten-voters")
 def uses_failsafe_after_losing_state() -> Patch:
-    """A leader that has lost the record of what it sent uses failsafe mode."""
+    """A leader uses failsafe mode although it has lost the saved copies of the lease records that it sent."""
     return patch_everywhere(promise_asker._refuse_if_state_lost, lambda _tools, _held_lease: None)
 
 

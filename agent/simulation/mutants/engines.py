@@ -31,7 +31,7 @@ def treat_unknown_position_as_empty(*, is_reachable: bool) -> Patch:
 
 @mutant("redis-retake-is-an-election", family="loss", violates="no-acknowledged-loss", schedule="retaken-empty")
 def redis_retake_is_an_election() -> Patch:
-    """A Redis that has reacquired its lease counts as elected for its position."""
+    """A Redis leader that has reacquired its own lease is treated as if it had been elected for having the most data."""
     return patch_everywhere(redis._held_the_lease, lambda _epoch, _record: False)
 
 

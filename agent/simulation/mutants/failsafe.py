@@ -25,7 +25,7 @@ def date_by_newest_request() -> Patch:
 
 
 def override_voter_state(**overrides: object) -> Patch:
-    """Return a patch that hides from the voter some of the state that forbids a failsafe acknowledgement."""
+    """Return a patch that replaces fields of the voter's state with `overrides`, to hide a reason for refusing failsafe requests."""
     original = failsafe_voter.voter_state
 
     def voter_state(runtime_state: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:

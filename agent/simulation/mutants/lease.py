@@ -124,7 +124,7 @@ def no_vote_index() -> Patch:
 
 @mutant("renewal-by-set", family="A9", violates="epoch-monotonic")
 def renewal_by_set() -> Patch:
-    """A renewal checks neither its session nor the previous write."""
+    """A lease renewal checks neither that its session holds the lock nor that the key is unchanged since the previous write."""
 
     def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
         return (Operation(Verb.SET, lease.lease_key(record.group), value=lease.encode_record(record)),)
@@ -134,7 +134,7 @@ def renewal_by_set() -> Patch:
 
 @mutant("renewal-without-index", family="A14", violates="epoch-monotonic")
 def renewal_without_index() -> Patch:
-    """A renewal does not check the previous write."""
+    """A lease renewal does not check that the key is unchanged since the previous write."""
 
     def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
         key = lease.lease_key(record.group)
@@ -262,7 +262,7 @@ def lease_expires_after_half_ttl() -> Patch:
 
 @mutant("time-runs-on-over-changes", family="D", violates="single-writer")
 def renewal_does_not_restart_wait() -> Patch:
-    """An observed renewal does not restart the observer's wait."""
+    """A node that sees a lease renewal does not restart its wait for the lease to expire."""
 
     def observe(observed_lease: lease.ObservedLease | None, record: LeaseRecord, index: int, seen_at: Instant) -> lease.ObservedLease:
         observed = _original_observe(observed_lease, record, index, seen_at)

@@ -68,7 +68,7 @@ def first_reload_wins() -> Patch:
 
 @mutant("diverged-is-rewound", family="orders", violates=SILENT_LOSS, schedule="forced-and-returned")
 def diverged_is_rewound() -> Patch:
-    """A member with writes that an override gave up is rewound."""
+    """A member is rewound although it has writes that a forced failover or recovery abandoned."""
     return ignore_divergence("lacks")
 
 
@@ -120,13 +120,13 @@ def order_survives_a_restart() -> Patch:
 
 @mutant("order-survives-the-lease", family="orders", violates=TRUE_LOSS_BOUND, schedule="order-in-next-outage")
 def order_survives_the_lease() -> Patch:
-    """A forced failover acts on a lease that its plan did not show."""
+    """A forced failover is carried out although the lease has changed since the operator confirmed it."""
     return keep_order_valid_despite("lease has changed")
 
 
 @mutant("reinit-survives-the-leader", family="orders", violates=SILENT_LOSS, schedule="reinit-too-late")
 def reinit_survives_the_leader() -> Patch:
-    """A rebuild copies from a leader that its plan did not show."""
+    """A reinit is carried out although the leader has changed since the operator confirmed it."""
     return keep_order_valid_despite("leader has changed")
 
 
@@ -138,7 +138,7 @@ def no_conditional_promises() -> Patch:
 
 @mutant("conditional-majority", family="orders", violates="single-writer", schedule="restored-vote")
 def conditional_majority() -> Patch:
-    """Conditional acknowledgements count without those of all other voters."""
+    """Conditional failsafe acknowledgements extend the lease even if not all voters have acknowledged."""
     return always_returns(failsafe_commands.is_unanimous, value=True)
 
 
@@ -150,13 +150,13 @@ def recovery_without_consent() -> Patch:
 
 @mutant("lossless-not-verified", family="orders", violates=SILENT_LOSS, schedule="recovered-behind")
 def lossless_not_verified() -> Patch:
-    """A recovery without a loss does not compare the final positions."""
+    """A recovery that was confirmed as lossless does not compare the members' final positions."""
     return always_returns(order_rules.unplanned_loss, "")
 
 
 @mutant("position-not-verified", family="orders", violates=SILENT_LOSS, schedule="named-redis-empty")
 def position_not_verified() -> Patch:
-    """The member that an order names need not have the data that the plan showed."""
+    """The member that an operator chose is not checked for still having the data that the operator was shown."""
     return always_returns(order_rules.position_shortfall, "")
 
 

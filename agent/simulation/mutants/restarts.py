@@ -71,7 +71,7 @@ def resumed_primary_stays_unsealed() -> Patch:
 
 @mutant("adopted-deadline-settles", family="late", violates="single-writer", schedule="shorter-ttl-then-restarted")
 def adopted_deadline_drops_prior_wait() -> Patch:
-    """An agent that adopted the watchdog's deadline forgets that the other nodes must wait for it, although it is longer."""
+    """A restarted agent adopts a long deadline from the watchdog, but lets the other nodes wait only for the shorter ttl."""
     original = records._prior_wait_s
 
     def prior_wait_s(ctx: Context, record: LeaseRecord) -> float:

@@ -16,9 +16,10 @@ from agent.toolkit.instant import Instant
 
 
 def without_acknowledged_position(patch: Patch) -> Patch:
-    """Combine a patch with the removal of the acknowledged position, which would otherwise hide the missing rule in its schedule.
+    """Return `patch` combined with a patch that stops the leader from recording the acknowledged position.
 
-    The rule is still needed: it alone protects later writes, and older agents record no position.
+    The acknowledged position would otherwise prevent the violation that the mutant's schedule expects. The rule that `patch` removes is
+    still needed: it alone protects writes after that position, and older agents record no position.
     """
     return patch_all(patch, patch_everywhere(acknowledged.next_position, lambda *_: None))
 

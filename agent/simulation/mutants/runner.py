@@ -34,9 +34,9 @@ def check_all_mutants(
 
 
 def unmutated_failures(results: Sequence[MutantResult], jobs: int) -> list[FailedRun]:
-    """Repeat each run that caught a mutant with the unmodified agent, and return the failures, of which there must be none.
+    """Run each seed that caught a mutant again without the mutation, and return the runs that fail.
 
-    Call it inside `run.quiet`.
+    The result must be empty. Call it inside `run.quiet`.
     """
     caught = [result for result in results if result.seed is not None]
     with closing(parallel_map(_run_unmutated, caught, jobs)) as failures:

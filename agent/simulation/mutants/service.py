@@ -131,7 +131,8 @@ def timeline_is_reused() -> Patch:
 def bootstraps_again_after_losing_state() -> Patch:
     """A node that has forgotten the lease bootstraps the group again, although other members remember it.
 
-    It also counts the confirmation of a member that accepts writes, because that check alone would stop it.
+    The mutant also accepts the bootstrap confirmation of a member that accepts writes, because that check alone would prevent the second
+    bootstrap.
     """
 
     def is_confirmation_valid(ctx: Context, confirmation: BootstrapConfirmation) -> bool:

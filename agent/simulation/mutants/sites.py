@@ -57,19 +57,19 @@ def released_to_any_site() -> Patch:
 
 @mutant("redis-leaves-before-reload", family="sites", violates=PROGRESS_AFTER_HEAL, schedule="site-redis-reloads")
 def redis_leaves_before_reload() -> Patch:
-    """A Redis that is down gives the lead to another site before it has loaded its file."""
+    """A leader whose Redis is down fails over to another site, without first restarting Redis from its saved file."""
     return always_returns(safeguards._should_reload_first, value=False)
 
 
 @mutant("redis-reloads-for-ever", family="sites", violates=PROGRESS_AFTER_HEAL, schedule="site-redis-crash")
 def redis_reloads_for_ever() -> Patch:
-    """A Redis that has come back with less data is restarted again, in order to keep the lead in its site."""
+    """A Redis that has come back with less data is restarted again and again, to keep the primary in its site."""
     return always_returns(command_builders.has_outdated_data, value=False)
 
 
 @mutant("crash-leaves-the-site", family="sites", violates=PROGRESS_AFTER_HEAL, schedule="site-crash-sync")
 def crash_leaves_the_site() -> Patch:
-    """A crash moves the lead to another site."""
+    """A crash of the primary causes a failover to another site, without an attempt to restart it."""
     return always_returns(safeguards.would_leave_the_site, value=False)
 
 
@@ -116,7 +116,7 @@ def sync_standby_returns_at_once() -> Patch:
 
 @mutant("site-needs-no-evidence", family="sites", violates=TWO_PRIMARIES, schedule="old-site-boots")
 def site_promotes_without_evidence() -> Patch:
-    """A site that has had no primary promotes one without the other site."""
+    """A site that has had no recent primary promotes one without checking that the other site is still on standby."""
     return always_returns(sites.is_active, value=True)
 
 
@@ -134,13 +134,13 @@ def site_evidence_never_expires() -> Patch:
 
 @mutant("promotion-outlasts-evidence", family="sites", violates=TWO_LEASES, schedule="old-site-promotes")
 def promotion_outlasts_evidence() -> Patch:
-    """The lease is renewed for a promotion that outlasts the evidence that its site is active."""
+    """The lease is still renewed during a promotion after the evidence that this site is active has expired."""
     return always_returns(conditions.must_let_lease_expire, value=False)
 
 
 @mutant("primary-is-no-evidence", family="sites", violates=PROGRESS_AFTER_HEAL, schedule="standby-site-off")
 def local_primary_is_no_evidence() -> Patch:
-    """Every failover needs the other site."""
+    """A recent primary does not count as evidence that its site is active, so every failover needs the other site."""
     original = sites.is_active
     return patch_everywhere(original, lambda view, now: original(replace(view, active_at=None), now))
 
@@ -159,7 +159,7 @@ def empty_consul_is_evidence() -> Patch:
 
 @mutant("first-reading-is-evidence", family="sites", violates=TWO_PRIMARIES, schedule="standby-consul-restored")
 def trusts_first_read_of_other_site() -> Patch:
-    """The other site's nodes get no time to contradict a restored Consul."""
+    """The first read of the other site's Consul is trusted, before that site's nodes can show that it was restored."""
     original = sites.is_other_site_on_standby
 
     def is_other_site_on_standby(view: View) -> bool:
@@ -203,7 +203,7 @@ def advice_stays_in_the_site() -> Patch:
 
 @mutant("old-coordinator-not-identified", family="sites", violates=PROGRESS_AFTER_HEAL, schedule="recovery-after-failback")
 def identifies_only_with_a_new_session() -> Patch:
-    """A node that returns to a coordinator does not identify it again."""
+    """A node that switches back to a coordinator does not check the identity of its store again."""
     original = GroupLoop._identify_store
 
     async def identify_store(loop: GroupLoop) -> None:
@@ -215,19 +215,19 @@ def identifies_only_with_a_new_session() -> Patch:
 
 @mutant("loss-ends-with-the-lease", family="sites", violates=TRUE_LOSS_BOUND, schedule="link-fails-first")
 def loss_bound_ends_at_last_renewal() -> Patch:
-    """A plan assumes that the primary accepted no writes after the last renewal that was seen."""
+    """The estimate of the data loss assumes that the primary accepted no writes after the last lease renewal that was seen."""
     return patch_everywhere(order_plan.longest_loss_s, lambda ctx, age_s: age_s - ctx.lease_unchanged_s + ctx.group.renew_s)
 
 
 @mutant("loss-begins-with-the-link", family="sites", violates=TRUE_LOSS_BOUND, schedule="site-lost-with-lag")
 def loss_bound_begins_at_link_failure() -> Patch:
-    """A plan assumes that a Redis replica was current when it last received something."""
+    """The estimate of the data loss assumes that a Redis replica was up to date when it last received data."""
     return patch_everywhere(order_plan.complete_until_wall_s, lambda _ctx, target, _wall_s: target.last_write_wall_s)
 
 
 @mutant("failed-first-move-stays", family="sites", violates=PROGRESS_AFTER_HEAL, schedule="first-move-interrupted")
 def failed_first_move_stays() -> Patch:
-    """A member stays with its own coordinator after a move that failed before the bootstrap."""
+    """A member does not switch back to the initial site's coordinator after a move that failed before the bootstrap."""
     return always_returns(sites.first_move_has_failed, value=False)
 
 
@@ -243,7 +243,7 @@ def same_epoch_in_both_sites() -> Patch:
 
 @mutant("move-consent-forgotten", family="sites", violates=TWO_PRIMARIES, schedule="consent-forgotten")
 def move_consent_forgotten() -> Patch:
-    """A restart forgets the consent to a move."""
+    """A restarted agent forgets that it consented to moving the group to the other site."""
     return disable_save("note_move_consent")
 
 

@@ -16,7 +16,7 @@ PROGRESS_AFTER_HEAL = "progress-after-heal"
 
 @mutant("strict-promotes-alone", family="strict", violates=NO_ACKNOWLEDGED_LOSS, schedule="strict-last-member")
 def promotes_without_a_standby() -> Patch:
-    """A primary without a live standby starts without waiting for any."""
+    """In strict mode, a new primary without a live standby accepts commits without waiting for any standby."""
     original = succession.initial_sync_names
 
     def initial_sync_names(ctx: Context) -> tuple[str, ...] | None:

@@ -62,7 +62,10 @@ class SteppedIO:
         del self._host
 
     def coordinator(self) -> Coordinator:
-        """Return this object as the coordinator. The agent never requests a session or the store's identity here."""
+        """Return this object, typed as a `Coordinator`.
+
+        It implements only part of that interface, because in these runs the agent never requests a session or the store's identity.
+        """
         return cast("Coordinator", self)
 
     def journal(self) -> CommandJournal:

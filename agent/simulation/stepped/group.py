@@ -254,7 +254,10 @@ class SteppedGroup:
         return Step("arrives", host, kind, self._step_host(self._replace_message(state, number), host, event), is_urgent)
 
     def _is_awaited_at_startup(self, state: State, message: Message) -> bool:
-        """Return whether the message is a reply that a starting agent is waiting for, which it can receive before it is up."""
+        """Return whether the message is a reply that a starting agent is waiting for.
+
+        An agent can receive such a reply before it has finished starting.
+        """
         facts = self.facts(state, message.host)
         return (
             state.fault_state.frozen_host != message.host

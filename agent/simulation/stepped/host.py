@@ -222,7 +222,7 @@ class SteppedHost:
     def step(self, event: Event, decision_state: DecisionState | None = None) -> tuple[SentMessage, ...]:
         """Handle the event and everything that follows immediately, and return the messages that were sent.
 
-        When a step is replayed, `decision_state` is its known outcome, which saves running the decision core again.
+        When a step is replayed, `decision_state` is the known result of the decision core, which then does not have to run again.
         """
         self.outbox = []
         handler = cast("Callable[..., None]", getattr(self, f"do_{event[0]}"))
@@ -240,7 +240,11 @@ class SteppedHost:
         return tuple(self.outbox)
 
     def _decide(self, known_state: DecisionState | None) -> None:
-        """Run the decision core. An iteration that starts no command takes effect at once; any other becomes a separate step."""
+        """Run the decision core, or apply `known_state` as its result.
+
+        A decision that starts no command takes effect at once. A decision that starts commands is left for a separate step of the
+        exploration.
+        """
         self.has_pending_commands = False
         if not self.is_alive or self.is_starting:
             return
@@ -274,7 +278,7 @@ class SteppedHost:
         self.has_read = False
 
     def do_see(self) -> None:
-        """From now on, observe that the leader's service accepts writes."""
+        """Make this host's probes report from now on that the leader's service accepts writes."""
         self.sees_primary = True
 
     def do_reply(self, number: int, result: object) -> None:
@@ -287,7 +291,10 @@ class SteppedHost:
         self.pending_replies.pop(number).set_exception(error)
 
     def do_look(self, min_index: int, index: int, snapshot: int) -> None:
-        """Deliver a read that was sent when `min_index` was this node's newest write and `index` its newest read."""
+        """Deliver the store snapshot numbered `snapshot` to the agent, as the response to a read.
+
+        When the read was sent, `min_index` was the index of this node's newest write, and `index` that of its newest read.
+        """
         self.has_read = self.is_reading = True
         self._start_task(self._read_store(min_index, index, self._snapshot_with_heartbeats(snapshot)))
 
@@ -406,7 +413,8 @@ class SteppedHost:
     async def send_and_wait(self, kind: str, payload: object) -> object:
         """Send a message, and wait for the reply.
 
-        The numbers are chosen so that a reply to an earlier process, or to an earlier round of failsafe requests, matches no request.
+        The message's ID is chosen so that a reply to an earlier agent process, or to an earlier round of failsafe requests, matches no
+        pending request.
         """
         first_id = 100 * self.agent_starts if kind != "ask" else 10_000 + 10 * self.nonce_count
         number = next(
@@ -526,7 +534,7 @@ class SteppedHost:
         return is_running and (is_due or (self.database.state is ServiceState.PRIMARY and rules.must_hold(watchdog_state, moment)))
 
     def _must_fence(self) -> bool:
-        """Return whether the deadline plus fence_budget ends before the next tick.
+        """Return whether the watchdog must fence the service before the next tick, because the deadline plus fence_budget ends by then.
 
         A writable service without a deadline is always fenced before the next tick, because the watchdog polls it more often.
         """

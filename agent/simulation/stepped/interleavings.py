@@ -104,7 +104,7 @@ class Search:
         return len(self._state_ids)
 
     def most_even_step_counts(self) -> Mapping[str, int]:
-        """Return each host's number of steps in the most even schedule of `depth` steps.
+        """Return the number of steps that each host takes in the most evenly distributed schedule of `depth` steps.
 
         That is the schedule in which the least active host takes the most steps.
         """

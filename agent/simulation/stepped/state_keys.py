@@ -99,9 +99,9 @@ class KeyBuilder:
         return tuple(frames)
 
     def key_of_runtime_state(self, runtime_state: GroupRuntimeState) -> tuple[object, ...]:
-        """Return the key of an agent's runtime state.
+        """Return the key by which an agent's runtime state is compared with other explored states.
 
-        Of a heartbeat it includes only when it last advanced, because its index changes with every tick.
+        For each heartbeat, the key includes only the time at which it last advanced, because its index changes with every tick.
         """
         observed_times = runtime_state.observed_times
         service = runtime_state.service

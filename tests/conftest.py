@@ -26,7 +26,7 @@ settings.load_profile("busy")
 
 
 def pytest_configure() -> None:
-    """Reset ignored signals. `nohup` and a shell's `&` ignore some, which every child would inherit, unlike an empty handler."""
+    """Install handlers for the signals that `nohup` or a shell's `&` ignores, so that child processes do not ignore them too."""
     for signal_number in (signal.SIGHUP, signal.SIGQUIT):
         if signal.getsignal(signal_number) is signal.SIG_IGN:
             signal.signal(signal_number, lambda *_: None)
@@ -35,7 +35,7 @@ def pytest_configure() -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """Freeze everything that collection loads. Otherwise the garbage collector's scans would stall tests' event loops and leases."""
+    """Exclude the objects loaded during collection from garbage collection, whose scans would otherwise stall tests and their leases."""
     gc.disable()
     try:
         return (yield)

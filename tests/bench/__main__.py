@@ -128,7 +128,10 @@ def _available(contenders: Sequence[Contender]) -> list[Contender]:
 
 
 def _remaining(cells: Sequence[Cell], arguments: argparse.Namespace) -> list[Cell]:
-    """Return one entry for each missing run. The runs of one cell are far apart, so that a slow minute affects only one."""
+    """Return a (contender, fault) pair for each run that is still missing.
+
+    The pairs are interleaved, so that a temporary slowdown of the machine affects at most one run of each pair.
+    """
     finished_runs = results.by_cell(results.load_runs(arguments.folder))
     return [
         (contender, fault)

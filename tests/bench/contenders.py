@@ -169,7 +169,7 @@ class Contender:
 
     @property
     def name(self) -> str:
-        """Its name on the command line and in the stored results, such as `patroni-tuned-sync` or `quorate-redis-defaults`."""
+        """The contender's name on the command line and in the stored results, such as `patroni-tuned-sync`."""
         tool = f"quorate-{self.service.name}" if self.product is Product.QUORATE else self.product.value.lower()
         return f"{tool}-{self.category.replace(', ', '-')}"
 
@@ -179,7 +179,7 @@ class Contender:
 
     @property
     def consul(self) -> ConsulSettings:
-        """Consul's own defaults, or what docs/install.md recommends."""
+        """The Consul settings: those that docs/install.md recommends for a tuned contender, and otherwise Consul's defaults."""
         return ConsulSettings(1, cleanup_dead_servers=False) if self.is_tuned else ConsulSettings()
 
     @property
@@ -191,7 +191,7 @@ class Contender:
         return tuple(fault for fault in Fault if self.uses_consul or fault is not Fault.HOST_DEAD_CONSUL_LEADER)
 
     def runs_alone(self, fault: Fault) -> bool:
-        """Return whether the outage may be so short, or a timeout so tight, that concurrent runs would distort the result."""
+        """Return whether this contender must run alone for this fault, because concurrent runs would distort its short timings."""
         if fault.is_about_safety:
             return self.settings.timeout_s < 1
         return self.product is Product.QUORATE or self.settings.timeout_s < 5 or (self.is_tuned and fault is Fault.SERVICE_KILLED)

@@ -20,7 +20,7 @@ class Fault(enum.Enum):
 
     @property
     def is_about_safety(self) -> bool:
-        """Whether clients still reach the old primary, so that the result is the split brain and the lost rows instead of the downtime."""
+        """Whether this fault is scored by split brain and lost rows instead of downtime, because clients still reach the old primary."""
         return self in {Fault.CUT_FROM_MEMBERS, Fault.AGENT_KILLED}
 
 

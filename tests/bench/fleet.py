@@ -114,7 +114,7 @@ async def start_fleet(agents: ServiceAgents, consul: ConsulServer, names: Sequen
 
 
 async def measure(size: int, duration_s: float) -> dict[str, str]:
-    """Measure a fleet of this size, and return its column of the table."""
+    """Measure the resource usage of `size` agents, and return the formatted figures by their row label."""
     names = [f"n{number}" for number in range(size)]
     with running_consul() as consul:
         async with service_agents() as agents:

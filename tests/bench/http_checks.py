@@ -126,7 +126,10 @@ class Bench:
         return Contender(name, title, address, is_quorate=False)
 
     async def scrape(self, contender: Contender, *, in_batches: bool) -> None:
-        """Request each probe once per interval until cancelled: evenly spaced as Prometheus does, or on whole seconds as quorate does."""
+        """Request each probe once per interval until cancelled.
+
+        With `in_batches`, requests start on whole seconds, as in quorate. Otherwise they are evenly spaced, as in Prometheus.
+        """
 
         async def repeat(url: str, offset_s: float) -> None:
             for due_s in itertools.count(began_s + (int(offset_s) if in_batches else offset_s), self.every_s):

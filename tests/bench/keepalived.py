@@ -83,7 +83,7 @@ class Keepalived(LabPeerDriver):
         )
 
     def kill_agent(self, host: LabHost) -> None:
-        """Stop all its processes first. Otherwise the VRRP process may see its parent die, and remove the address before it is killed."""
+        """Kill all keepalived processes. They are frozen first, so that the VRRP process cannot remove the VIP when its parent dies."""
         pids = service_pids(str(_keepalived_dir(host)), 0)
         for signal_number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
             with contextlib.suppress(ProcessLookupError):  # the track script has exited

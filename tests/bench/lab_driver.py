@@ -37,7 +37,7 @@ class BenchLab(Lab):
 
 
 def scenario_of(service: Service, group: dict[str, JsonValue], consul_leader: str | None = None) -> Scenario:
-    """Return a scenario without steps for the service. `group` has further settings for quorate.yaml."""
+    """Return a lab scenario that runs the service and has no steps. `group` holds further group settings for quorate.yaml."""
     start = Start(leader=LEADER, consul_leader=consul_leader)
     if not service.behind_vip:
         return Scenario(engine=service.engine, start=start, group=group)

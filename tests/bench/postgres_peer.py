@@ -32,7 +32,7 @@ class PostgresPeerDriver(Driver):
 
     @abstractmethod
     def start_service(self) -> None:
-        """Do everything that `start` does, except starting the client."""
+        """Start Postgres and the failover tool, but not the client."""
 
     @property
     def ledger(self) -> Path:

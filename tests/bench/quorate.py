@@ -25,7 +25,7 @@ class Quorate(LabDriver):
         self.lab.start()
 
     def kill_agent(self, host: LabHost) -> None:
-        """With a VIP, the watchdog dies too, because keepalived loses both its parent process and its VRRP process."""
+        """Kill the agent. With a VIP, also kill the watchdog, to match the keepalived benchmark, which kills both of its processes."""
         units = ("agent", "watchdog") if self._is_behind_vip else ("agent",)
         host.freeze(*units)
         for unit in units:

@@ -63,7 +63,7 @@ def safety_cell(runs: Sequence[Run], service: Service) -> str:
 
 
 def runs_of(contender: Contender, fault: Fault, cells: Cells) -> Sequence[Run]:
-    """Return the runs of a cell. For a tool without Consul, the fault with Consul's leader is the same as `host_dead`."""
+    """Return the contender's runs for this fault. A tool without Consul uses its `host_dead` runs for the loss of Consul's leader."""
     return cells.get((contender.name, fault if fault in contender.faults else Fault.HOST_DEAD), ())
 
 
@@ -85,7 +85,7 @@ def advantage(fault: Fault, peer: Sequence[Run], quorate: Sequence[Run]) -> str:
 
 
 def _damage(runs: Sequence[Run]) -> tuple[float, bool, float]:
-    """Return the worst split brain, whether an outage did not end, and the worst loss. An unknown loss counts as infinite."""
+    """Return the longest split brain, whether any run failed to recover, and the most rows lost (infinite if unknown)."""
     lost = max(math.inf if run.lost is None else run.lost for run in runs)
     return max(run.overlap_s for run in runs), not all(run.recovered for run in runs), lost
 

@@ -20,7 +20,7 @@ RUN_TIMEOUT_S = 600
 pytestmark = pytest.mark.slow
 
 
-def test_every_tool_has_a_quick_cell() -> None:
+def test_quick_benchmark_includes_every_failover_tool() -> None:
     assert {CONTENDERS[name].product for name in QUICK_CONTENDERS} == set(Product)
 
 

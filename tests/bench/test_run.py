@@ -50,7 +50,9 @@ def simulate(elapsed_s: float, *, old_until_s: float, new_from_s: float | None =
         pytest.param(Fault.AGENT_KILLED, 5, None, 85, id="fenced without a failover"),
     ],
 )
-def test_a_run_ends_when_its_result_is_known(fault: Fault, old_until_s: float, new_from_s: float | None, ends_at_s: float) -> None:
+def test_benchmark_run_ends_once_the_outcome_of_its_fault_is_known(
+    fault: Fault, old_until_s: float, new_from_s: float | None, ends_at_s: float
+) -> None:
     before, after = (simulate(ends_at_s + offset_s, old_until_s=old_until_s, new_from_s=new_from_s) for offset_s in (-0.5, 0.5))
     assert not is_decided(before, fault, FAULT_NS, timeout_s=5)
     assert is_decided(after, fault, FAULT_NS, timeout_s=5)

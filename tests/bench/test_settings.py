@@ -22,13 +22,13 @@ from tests.lab.servers.consul.consul import ServerPlan
 
 
 @pytest.mark.parametrize("name", CONTENDERS)
-def test_a_contender_is_comparable_with_quorate(name: str) -> None:
+def test_each_contender_has_the_same_consul_settings_as_its_quorate_counterpart(name: str) -> None:
     contender = CONTENDERS[name]
     assert matching_quorate(contender).consul == contender.consul
     assert set(parts_of(contender)) <= set(needs.PARTS)
 
 
-def test_quorates_default_rows_have_the_products_defaults() -> None:
+def test_benchmark_defaults_for_quorate_equal_the_configuration_defaults() -> None:
     settings = QuorateSettings()
     lease = Lease()
     assert (settings.ttl_ms, settings.renew_ms, settings.fence_budget_ms) == (
@@ -41,7 +41,7 @@ def test_quorates_default_rows_have_the_products_defaults() -> None:
     assert (check.every_ms, check.timeout_ms, check.fall) == (defaults.every * 1000, defaults.timeout * 1000, defaults.fall)
 
 
-def test_the_default_rows_change_no_timing_of_consul() -> None:
+def test_contender_with_default_settings_keeps_consuls_default_timing() -> None:
     plan = with_settings(ServerPlan("h1", Path("/x"), Path("/consul"), removes_dead_servers=False), CONTENDERS["patroni-defaults"].consul)
     config = cast("Any", plan.configuration())
     assert config["performance"]["raft_multiplier"] == 5

@@ -81,7 +81,7 @@ def test_safety_cell_shows_the_worst_run(cell_runs: list[Run], text: str) -> Non
     assert table.safety_cell(cell_runs, POSTGRES) == text
 
 
-def test_a_proxy_has_no_rows_to_lose() -> None:
+def test_safety_cell_of_a_proxy_omits_the_lost_row_count() -> None:
     assert table.safety_cell([replace(SPLIT, lost=None)], PROXY_PAIR) == "> 5.2 s"
 
 
@@ -114,7 +114,7 @@ def test_a_peer_is_compared_with_quorate_in_its_own_category() -> None:
     assert len({line.count("|") for line in text.splitlines()}) == 1
 
 
-def test_a_run_with_a_late_sampler_does_not_count() -> None:
+def test_run_with_a_delayed_sampler_is_excluded_from_the_table() -> None:
     text = table.comparison(POSTGRES, by_cell([RUN, replace(RUN, outage_s=50.0, blind_s=1.5)]))
     assert row(text, "tuned | quorate")[2:4] == ["-", "3.00"]
     assert len(text.splitlines()) == 3, "a contender without runs has no row"
@@ -144,7 +144,7 @@ def test_the_bars_are_proportional_to_the_medians() -> None:
     assert bars[::2] == pytest.approx([chart.BAR_PX * median_s / 62.2 for median_s in medians_s], abs=0.1)
 
 
-def test_the_pages_are_generated_from_the_published_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_readme_and_measurements_page_are_generated_from_the_published_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     results.publish(COMPLETE, tmp_path / "published.json")
     stored = results.published(tmp_path / "published.json")
     assert stored == COMPLETE

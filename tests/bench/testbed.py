@@ -176,6 +176,6 @@ def kill_postgres(host: Host) -> None:
 
 
 def as_postgres() -> list[str]:
-    """Return a command prefix that appears to run as the user postgres but keeps access to root's files. Postgres refuses root."""
+    """Return a command prefix that maps root to the user postgres in a user namespace, because Postgres refuses to run as root."""
     account = pwd.getpwnam("postgres")
     return ["unshare", "--user", f"--map-user={account.pw_uid}", f"--map-group={account.pw_gid}", "--"]

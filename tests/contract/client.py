@@ -21,7 +21,7 @@ GROUP = "pg"
 
 
 async def connect(address: str) -> Coordinator:
-    """Return a client of the coordinator at `address`, which is the address of a CoordinatorFactory in conftest.py."""
+    """Return a coordinator client for `address`, which is `local:PATH` or `consul:` followed by a JSON configuration."""
     kind, _, location = address.partition(":")
     if kind == "local":
         return await LocalCoordinator.open(Path(location), SystemClock())

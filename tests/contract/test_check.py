@@ -25,7 +25,7 @@ BUILTIN_KINDS = tuple(kind for kind in known_kinds() if load_kind(kind).__module
 
 
 def _options_at(kind: str) -> Callable[[str, int], dict[str, object]] | None:
-    """Return `options_at(host, port)` from the type's unit test, or None if the type checks the local host and not a port."""
+    """Return the function `options_at` from the check type's unit test module, or None if the type does not connect to a port."""
     module = load_kind(kind).__module__.rpartition(".")
     return getattr(importlib.import_module(f"tests.unit.{module[0]}.test_{module[2]}"), "options_at", None)
 
@@ -98,7 +98,7 @@ def test_a_type_declares_its_default_level_and_its_key_measurements(kind: str) -
     assert kind in CONNECT_ONLY_KINDS or 1 <= sum(measurement.is_key for measurement in check_type.measurements) <= 3
 
 
-def test_a_result_that_is_not_healthy_cannot_be_built_without_a_cause() -> None:
+def test_unhealthy_result_is_only_built_by_functions_that_require_a_cause() -> None:
     """Only checks.findings constructs one, and its functions require a Cause."""
     violations = [
         f"{path.name}:{node.lineno}"
@@ -118,7 +118,7 @@ def test_an_unknown_option_is_refused(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", OPTIONS)
-def test_options_do_not_change_and_show_no_secret(kind: str) -> None:
+def test_check_options_are_immutable_and_hide_secrets(kind: str) -> None:
     options = make_check(kind, Level.LIVENESS, 1).options
     with pytest.raises(ValidationError):
         setattr(options, next(iter(type(options).model_fields)), "other")
@@ -152,7 +152,7 @@ async def test_target_that_refuses_connections_is_unhealthy(kind: str, level: Le
 
 
 @pytest.mark.parametrize(("kind", "level"), CASES)
-async def test_a_name_that_cannot_be_resolved_only_alerts(kind: str, level: Level) -> None:
+async def test_unresolvable_host_name_gives_an_unhealthy_alert_only_result(kind: str, level: Level) -> None:
     result = await probe(make_check(kind, level, 1, "no-such-host.invalid"), 5.0)
     assert_well_formed(result)
     assert (result.status, result.is_alert_only) == (Status.UNHEALTHY, True)
@@ -173,7 +173,7 @@ async def test_invalid_reply_or_closed_connection_is_unhealthy(kind: str, level:
 
 @pytest.mark.parametrize("first_byte", b"\x00\n\x15$*+-:EHNRS{\x80\xff")  # bytes that have a meaning in one of the protocols
 @pytest.mark.parametrize("kind", sorted(set(OPTIONS) - CONNECT_ONLY_KINDS))
-async def test_reply_with_any_first_byte_yields_a_result_in_time(kind: str, first_byte: int) -> None:
+async def test_garbage_reply_is_unhealthy_or_unknown_whatever_its_first_byte(kind: str, first_byte: int) -> None:
     async with answering(bytes([first_byte]) * 64) as port:
         result = await probe(make_check(kind, Level.LIVENESS, port), 1.0)
     assert_well_formed(result)

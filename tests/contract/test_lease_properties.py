@@ -122,7 +122,7 @@ class LeaseModel:
             self.seen_s = self.now_s
 
     def check(self) -> None:
-        """Assert that, if nothing else happens, the holder's deadline has passed by the earliest moment of a takeover."""
+        """Assert that the lease holder's deadline passes before the observer could take over, assuming no further writes."""
         if self.observed_lease is None or self.observed_lease.index != self.stored[1]:
             return  # a takeover would fail, because the lease has changed since it was observed
         expires_s = max(self.now_s, self.observer.moment_after_s(self.seen_s, self.observed_lease.wait_s))

@@ -87,7 +87,7 @@ async def test_renewal_by_another_session_or_a_dead_one_is_refused(coordinator: 
     await assert_refused(coordinator, *renewal_transaction(make_record("a", 1, 2), session, released.index))
 
 
-async def test_relock_under_a_new_session(coordinator: Coordinator) -> None:
+async def test_lease_can_be_relocked_under_a_new_session_after_the_old_one_closes(coordinator: Coordinator) -> None:
     old = await coordinator.open_session("a")
     new = await coordinator.open_session("a")
     before = await bootstrap(coordinator, old)
@@ -100,7 +100,7 @@ async def test_relock_under_a_new_session(coordinator: Coordinator) -> None:
     await assert_refused(coordinator, *relock_transaction(make_record("a", 1, 3), new, released))
 
 
-async def test_relock_while_the_old_session_is_still_alive(coordinator: Coordinator) -> None:
+async def test_lease_can_be_relocked_while_the_old_session_is_still_alive(coordinator: Coordinator) -> None:
     old = await coordinator.open_session("a")
     new = await coordinator.open_session("a")
     before = await bootstrap(coordinator, old)
@@ -108,7 +108,7 @@ async def test_relock_while_the_old_session_is_still_alive(coordinator: Coordina
     assert (await read_entry(coordinator, LEASE)).session == new
 
 
-async def test_release_leaves_a_record_without_a_lock(coordinator: Coordinator) -> None:
+async def test_release_unlocks_the_lease_key_and_keeps_its_record(coordinator: Coordinator) -> None:
     session = await coordinator.open_session("a")
     other = await coordinator.open_session("b")
     entry = await bootstrap(coordinator, session)
@@ -123,7 +123,7 @@ async def test_release_leaves_a_record_without_a_lock(coordinator: Coordinator) 
     await assert_refused(coordinator, *renewal_transaction(make_record("a", 1, 3), session, released_entry.index))
 
 
-async def test_release_after_a_renewal_from_the_same_index_is_refused(coordinator: Coordinator) -> None:
+async def test_release_with_an_index_from_before_the_last_renewal_is_refused(coordinator: Coordinator) -> None:
     session = await coordinator.open_session("a")
     entry = await bootstrap(coordinator, session)
     await run(coordinator, renewal_transaction(make_record("a", 1, 2), session, entry.index))
@@ -175,7 +175,7 @@ async def test_takeover_fails_for_a_vote_that_was_never_cast(coordinator: Coordi
     await assert_refused(coordinator, *takeover_transaction(make_record("b", 2), other, entry, (CountedVote("c", 7),)))
 
 
-async def test_the_second_challenger_fails(coordinator: Coordinator) -> None:
+async def test_second_takeover_of_the_same_lease_is_refused(coordinator: Coordinator) -> None:
     session, second, third = [await coordinator.open_session(name) for name in "abc"]
     entry = await bootstrap(coordinator, session)
     votes = await cast_votes(coordinator, "b", "c")
@@ -183,7 +183,7 @@ async def test_the_second_challenger_fails(coordinator: Coordinator) -> None:
     await assert_refused(coordinator, *takeover_transaction(make_record("c", 2), third, entry, votes))
 
 
-async def test_takeover_of_a_key_whose_session_ended(coordinator: Coordinator) -> None:
+async def test_takeover_succeeds_with_a_fresh_read_after_the_holders_session_ends(coordinator: Coordinator) -> None:
     session = await coordinator.open_session("a")
     other = await coordinator.open_session("b")
     before = await bootstrap(coordinator, session)

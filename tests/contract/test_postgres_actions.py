@@ -84,7 +84,7 @@ def upstream_of(member_name: str) -> Callable[[Servers], object]:
 
 
 def clone_without_repository(servers: Servers) -> Clone:
-    """Return a clone that falls back to a base backup. The integration tests of restores cover a clone from a repository."""
+    """Return a Clone action without a usable backup repository, so that it falls back to a base backup."""
     return Clone(Stanza(servers.primary.instance, "main", Path("/nowhere.conf")), servers.primary.session, servers.standby.upstream)
 
 

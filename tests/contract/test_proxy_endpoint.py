@@ -165,7 +165,7 @@ async def test_manual_change_is_detected_and_repaired(harness: ProxyHarness) -> 
     await wait_for_clients(harness, "pg2")
 
 
-async def test_an_older_epoch_loses(harness: ProxyHarness) -> None:
+async def test_update_with_an_older_epoch_is_rejected_as_superseded(harness: ProxyHarness) -> None:
     if not harness.has_cas:
         does_not_apply("this proxy does not store the epoch")
     older = harness.leader("pg1")

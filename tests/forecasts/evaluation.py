@@ -25,7 +25,7 @@ def rule_groups() -> dict[str, dict[str, Any]]:
 
 
 def alert_expression(alert: str) -> str:
-    """Return the shipped alert as one expression. Recording rules do not run on imported samples, so they become subqueries."""
+    """Return the alert's PromQL with its recording rules inlined as subqueries, because rules do not run on imported samples."""
     rules = rule_groups()["quorate-forecasts"]["rules"]
 
     def inline(match: re.Match[str]) -> str:
@@ -46,7 +46,10 @@ def _seconds(duration: str) -> int:
 
 
 def _samples(metric: str, rows: Values) -> Iterator[str]:
-    """Yield the samples, each a second before an evaluation. Prometheus 2 and 3 treat a sample on the edge of a range differently."""
+    """Yield the rows as OpenMetrics lines.
+
+    Each sample is one second before an evaluation, because Prometheus 2 and 3 treat a sample on the edge of a range differently.
+    """
     for number, row in enumerate(rows):
         series = f'{metric}{{check="c",row="{number}"}}'
         yield from (f"{series} {value} {START_S + STEP_S * at - 1}\n" for at, value in enumerate(row[:END].tolist()))
@@ -69,7 +72,7 @@ def prometheus_with_series(binary: Path, promtool: Path, free: Values, latency: 
 
 
 def firing(prometheus: Prometheus, expression: str, rows: int) -> dict[str, Mask]:
-    """Return where the expression has a result in the scored days, by the label `within`. The key "" covers all results."""
+    """Return masks of the samples at which the expression fires, keyed by the label `within`. The key "" combines all of them."""
     masks = {"": np.zeros((rows, END), bool)}
     period = {"start": START_S + STEP_S * BEGIN, "end": START_S + STEP_S * (END - 1), "step": STEP_S}
     for series in prometheus.get("query_range", query=expression, **period)["result"]:

@@ -26,7 +26,7 @@ def _rolling_max(values: Values, width: int) -> Values:
 
 
 def runs_out(free: Values) -> dict[str, Mask]:
-    """Return when QuorateRunsOut fires, by its label `within`."""
+    """Return masks of the samples at which the alert QuorateRunsOut fires, keyed by its label `within`."""
     is_new_low = (free < 0.8 * _offset(_rolling_min(free, 7 * DAY), 6 * HOUR)) | (free < 0.05)
     is_not_enlarged = free < _offset(_rolling_max(free, DAY), DAY)
     scales = {"3h": (HOUR // 2, 5, is_new_low), "18h": (4 * HOUR, 4.5, is_new_low), "2d": (DAY, 2, is_not_enlarged)}
@@ -39,7 +39,7 @@ def runs_out(free: Values) -> dict[str, Mask]:
 
 
 def is_slower(latency: Values) -> Mask:
-    """Return when QuorateCheckSlower fires."""
+    """Return a mask of the samples at which the alert QuorateCheckSlower fires."""
     floor = _rolling_min(latency, HOUR // 2)
     usual = np.fmax.reduce([_offset(_rolling_max(floor, 4 * HOUR), days * DAY - 2 * HOUR) for days in range(1, 8)])
     return (floor > 1.5 * usual) & (floor > 0.01)

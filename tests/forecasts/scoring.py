@@ -54,7 +54,7 @@ class Score:
                 self.leads_h += [lead / HOUR for lead in leads[:1] if lead >= USEFUL_LEAD]
 
     def add_slowdowns(self, slowed: Mask, firing: Mask) -> None:
-        """Score slowdown warnings. A warning is true if it begins during the slowdown, so its lead time is negative."""
+        """Add the slowdown warnings to the score. A warning is correct if it begins during a slowdown, so lead times are never positive."""
         for row, fires in zip(slowed, firing, strict=True):
             warnings = _warnings(fires)
             leads = [int(row.argmax()) - start for start in warnings if row[start]]
@@ -70,6 +70,6 @@ class Score:
 
 
 def _warnings(fires: Mask) -> list[int]:
-    """Return the sample at which each warning in the scored days begins."""
+    """Return the index of the first sample of each warning in the scored period."""
     at = BEGIN + np.flatnonzero(fires[BEGIN:END])
     return at[np.diff(at, prepend=0) > MERGE_GAP].tolist()

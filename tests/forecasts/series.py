@@ -55,7 +55,7 @@ class Generator:
         return np.cumsum(np.maximum(1 + self._uniform(0, 0.7) * self._day_cycle() + 0.25 * self._noise(6), 0))
 
     def _since_cleanup(self, period: float, until: float = LENGTH) -> Values:
-        """Return the work since the last run of a periodic cleanup, in periods."""
+        """Return a sawtooth series: the usage accumulated since the last periodic cleanup, where 1 is an average period's growth."""
         work = self._work()
         phase = self._uniform(0, period)
         cleanup = (np.minimum(T, until) + phase) // period * period - phase
@@ -65,7 +65,7 @@ class Generator:
         return int(self._uniform(BEGIN + 3 * DAY, END - DAY))
 
     def _with_leak(self, base: Values, shortest: float, longest: float, power: float = 1) -> Values:
-        """Add a leak that takes between `shortest` and `longest` samples to use up the headroom above the peaks of `base`."""
+        """Return `base` plus a leak that exhausts the resource. The leak lasts between `shortest` and `longest` samples."""
         full = self._exhaustion()
         work = self._work()
         start = max(0, int(full - self._log_uniform(shortest, longest)))
@@ -90,7 +90,7 @@ class Generator:
         return _rescaled(load, peak, peak * self._uniform(0.3, 0.85))
 
     def bursts(self) -> Values:
-        """Temporary files that grow for up to three hours and are then deleted."""
+        """Return a usage series with temporary files that grow for up to three hours and are then deleted."""
         files = []
         for start in self._uniform(0, LENGTH, self._random.integers(4, 25)):
             length = self._log_uniform(2, 3 * HOUR)
@@ -98,7 +98,7 @@ class Generator:
         return _rescaled(np.max(files, axis=0), self._uniform(0.55, 0.93), self._uniform(0.1, 0.4))
 
     def nightly_dump(self) -> Values:
-        """The previous dump is deleted when the new one is complete."""
+        """Return a usage series with a nightly dump, which replaces the previous dump once it is complete."""
         elapsed = self._time_of_day()
         length = self._log_uniform(HOUR / 2, 4 * HOUR)
         size = np.minimum(elapsed / length, 1) * (elapsed < length + 3) * (1 + 0.03 * self._noise(DAY))
@@ -127,12 +127,12 @@ class Generator:
         return self._uniform(0.5, 0.75) + self._uniform(0.15, 0.35) * (pending - 1)
 
     def nightly_file(self) -> Values:
-        """A file is added every night, and none is deleted."""
+        """Return a usage series that grows by one file every night, without any cleanup."""
         days, samples = np.divmod(T - self._exhaustion(), DAY)
         return np.maximum(1 + self._uniform(0.03, 0.08) * (days + np.minimum(samples / 6, 1) - self._uniform(0.1, 0.9)), 0.05)
 
     def leak_returns(self) -> Values:
-        """The resource was almost exhausted a few days earlier, and space was freed without fixing the cause."""
+        """Return a usage series in which a leak recurs a few days after space was freed without fixing the cause."""
         base = 0.85 * self.flat()
         freed = self._uniform(3 * DAY, BEGIN - HOUR)
         incident = (self._uniform(0.9, 0.99) - base) * _ramp(freed - DAY, DAY) * (freed > T)
@@ -146,7 +146,7 @@ class Generator:
         return self._with_leak(0.85 * self.flat(), 2, HOUR)
 
     def headroom(self, kinds: Sequence[Callable[[Generator], Values]], rows_per_kind: int) -> Values:
-        """Return the free share over time, with `rows_per_kind` rows for each kind."""
+        """Return series of the free fraction of a resource, with `rows_per_kind` series for each usage pattern in `kinds`."""
         return np.array([1 - np.clip(kind(self) + 0.001 * self._noise(), 0, 1) for kind in kinds for _ in range(rows_per_kind)])
 
     def latency(self, rows: int) -> tuple[Values, Mask]:

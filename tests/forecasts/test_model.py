@@ -13,7 +13,7 @@ from tests.plugins.left_out import require_part
 
 
 @pytest.mark.slow
-def test_prometheus_fires_at_exactly_the_samples_at_which_the_model_does() -> None:
+def test_prometheus_and_the_python_model_fire_alerts_at_the_same_samples() -> None:
     generator = Generator(seed=1)
     free = generator.headroom(KINDS, rows_per_kind=3)
     (latency, _) = generator.latency(12)
@@ -35,7 +35,9 @@ def test_prometheus_fires_at_exactly_the_samples_at_which_the_model_does() -> No
         (False, [10, 2], Score(false_warnings=2, healthy=1, false_on_healthy=2)),
     ],
 )
-def test_a_warning_counts_only_if_it_is_true_and_in_time(runs_out: bool, hours_before: list[float], expected: Score) -> None:
+def test_exhaustion_counts_as_detected_only_after_a_correct_and_timely_warning(
+    runs_out: bool, hours_before: list[float], expected: Score
+) -> None:
     at = END - DAY
     free = np.ones((1, LENGTH))
     fires = np.zeros((1, END), bool)

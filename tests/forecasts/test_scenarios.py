@@ -39,7 +39,7 @@ def assert_firing(directory: Path, series: Mapping[str, list[float]], step_min: 
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-def test_stopped_cleanup_fires_an_alert_but_cycles_and_steps_do_not(tmp_path: Path) -> None:
+def test_exhaustion_alert_fires_when_cleanup_stops_but_not_for_cyclic_or_one_time_growth(tmp_path: Path) -> None:
     def sawtooth(minute: int, last_cleanup: int = 14 * DAY) -> float:
         return max(0.5 - 0.4 * (minute - min(minute // DAY * DAY, last_cleanup)) / DAY, 0)
 
@@ -63,7 +63,7 @@ def test_stopped_cleanup_fires_an_alert_but_cycles_and_steps_do_not(tmp_path: Pa
     assert_firing(tmp_path, series, 15, expected)
 
 
-def test_a_threefold_latency_fires_after_half_an_hour_and_a_nightly_slow_hour_does_not(tmp_path: Path) -> None:
+def test_latency_alert_fires_30_minutes_after_latency_triples_but_not_for_a_nightly_slow_hour(tmp_path: Path) -> None:
     slow_from = 2 * DAY + 3 * HOUR
     seconds: dict[str, Callable[[int], float]] = {
         "threefold": lambda minute: 0.06 if minute > slow_from else 0.02,

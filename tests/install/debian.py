@@ -35,12 +35,15 @@ def tree_of(package: str) -> Path:
 
 
 def find_file(package: str, pattern: str) -> Path | None:
-    """Find a file of the package, in the system or else in the cache. `pattern` is a glob relative to `/`."""
+    """Return the first file matching `pattern`, a glob relative to `/`, on the system or else in the unpacked package, or None."""
     return next((path for root in (Path("/"), tree_of(package)) for path in sorted(root.glob(pattern))), None)
 
 
 def unpack(packages: Sequence[str], programs: Sequence[str] = (), *, on_path: bool = True) -> None:
-    """Unpack packages into the tree of the first one. `programs` are globs within it; `on_path` links them into the cache's `bin`."""
+    """Unpack all packages into the cache directory of the first package.
+
+    `programs` are globs relative to that directory. With `on_path`, the matching files are linked into the cache's `bin`.
+    """
     tree = tree_of(packages[0])
     with _apt() as apt, scratch_directory() as scratch:
         new = scratch / "tree"
@@ -56,7 +59,7 @@ def unpack(packages: Sequence[str], programs: Sequence[str] = (), *, on_path: bo
 
 
 def has_libraries(program: Path) -> bool:
-    """Return False for an unpacked program that needs a library which has since been removed from the machine."""
+    """Return whether all shared libraries of an unpacked program are available. Other programs are assumed to have theirs."""
     if not program.resolve().is_relative_to(tree_of("").resolve()):
         return True
     return "not found" not in _ldd(program.resolve())
@@ -138,7 +141,7 @@ def _extract(apt: Sequence[str], packages: Sequence[str], tree: Path) -> None:
 
 
 def _set_library_path(apt: Sequence[str], tree: Path, programs: set[Path]) -> None:
-    """Make the programs look in the tree first. An RPATH, unlike a RUNPATH, also applies to what their libraries and modules load."""
+    """Make the programs prefer the libraries in `tree`. This sets RPATH, which unlike RUNPATH also covers indirect dependencies."""
     tree = tree.resolve()
     libraries = sorted({path.parent for pattern in ("lib/*/lib*.so.*", "usr/lib/*/lib*.so.*") for path in tree.glob(pattern)})
     if not libraries:

@@ -103,7 +103,7 @@ def is_current(venv: Path) -> bool:
 
 
 def fingerprint() -> str:
-    """Return a hash of the two input files and the checkout's path, to which an editable install points."""
+    """Return a hash of pyproject.toml, requirements.lock and the checkout's path. An editable install depends on that path."""
     digest = hashlib.sha256(str(ROOT).encode())
     for path in INPUT_FILES:
         digest.update(path.read_bytes())

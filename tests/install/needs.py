@@ -99,7 +99,7 @@ def install_system_packages(parts: Iterable[Part], log: LogFunction) -> tuple[Mi
 
 
 def prepare_part(part: Part, log: LogFunction) -> Missing | None:
-    """Obtain the part if it is missing, without installing system packages. Return a Missing if that fails and it has no fallback."""
+    """Obtain a missing test dependency without system packages. Return a `Missing` if that fails and there is no fallback."""
     if (location := part.find()) is not None:
         log(f"{part.name}: {location}")
         return None
@@ -166,7 +166,7 @@ def _obtain_patroni(_: LogFunction) -> None:
 
 
 def _find_repmgr() -> Path | None:
-    """Find repmgr in the system's Postgres 15, of which it is an extension."""
+    """Return the path of repmgr in the system's Postgres 15 installation, or None if it is not installed."""
     program = Path("/", POSTGRES_BIN, "repmgr")
     return program if program.exists() else None
 
@@ -202,9 +202,9 @@ def _obtain_wheels(_: LogFunction) -> None:
 
 
 def _unpacked_part(name: str, purpose: str, packages: str, programs: str, find_extra_file: Callable[[], Path | None] | None = None) -> Part:
-    """Define a part that is unpacked from Debian's packages.
+    """Return a test dependency that is obtained by unpacking Debian packages.
 
-    Its location is the first of `programs`. `find_extra_file` locates a further file that it needs.
+    Its location is the path of the first of `programs`. `find_extra_file` locates an additional required file.
     """
 
     def find_all() -> Path | None:

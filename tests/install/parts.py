@@ -95,7 +95,7 @@ def put_into_cache(program: Path) -> None:
 
 
 def link_into_cache(program: Path) -> None:
-    """Link a program that is elsewhere in the cache into its `bin`. The link is relative, so the cache can be moved."""
+    """Create a symlink to a cached program in the cache's `bin`. The link is relative, so the cache can be moved."""
     cache_bin().mkdir(parents=True, exist_ok=True)
     link = cache_bin() / f".{program.name}.{os.getpid()}"
     link.symlink_to(os.path.relpath(program, cache_bin()))

@@ -73,7 +73,7 @@ def _services_stay_stopped() -> Iterator[None]:
 
 @contextmanager
 def _services_stay_disabled() -> Iterator[None]:
-    """Disable what the block enabled, even if it fails. Services that were enabled before are left alone."""
+    """On exit, even after an error, disable every service that was enabled inside the `with` block."""
     before = _boot_links()
     try:
         yield

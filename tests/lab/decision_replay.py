@@ -25,7 +25,7 @@ class ReplaySummary:
 
 
 def replay_all(files: Iterable[Path]) -> ReplaySummary:
-    """Replay every record. Agents may keep recording meanwhile, as long as their ring buffers are not full."""
+    """Replay the decision records and return a summary. Agents may keep recording meanwhile, unless their ring buffers are full."""
     rules: set[str] = set()
     nodes: set[str] = set()
     problems: list[str] = []

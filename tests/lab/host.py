@@ -90,9 +90,9 @@ class LabHost:
 
     @property
     def is_trusted(self) -> bool:
-        """Whether its agent's saved state is trusted.
+        """Whether the agent's saved state exists and is not marked as lost.
 
-        A new agent cannot tell whether it has lost its state directory, so it gives no failsafe acknowledgements for takeover_wait.
+        A new agent must assume that it has lost its state, so it refuses failsafe requests until takeover_wait has passed.
         """
         try:
             return not loads(GroupState, (self.state_dir / self.name / "groups" / f"{GROUP}.json").read_bytes()).lost
@@ -155,9 +155,9 @@ class LabHost:
 
     @property
     def _environment(self) -> dict[str, str]:
-        """The units' environment. As with systemd, only the supervisor starts the watchdog.
+        """The environment variables for the host's units. They leave starting the watchdog to the supervisor, as under systemd.
 
-        A version of quorate that a script has put into `installed` takes precedence over the checkout.
+        A quorate version in the directory `installed` takes precedence over the checkout.
         """
         python_path = f"{self.directory / 'installed'}:{ROOT}"
         variables = {

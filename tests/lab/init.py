@@ -162,7 +162,7 @@ def _mount(source: bytes, target: bytes, kind: bytes | None, flags: int) -> None
 
 
 def main() -> int:
-    """Run process 1 until standard input is closed. Its parent reports its pid as seen from outside, and waits for it."""
+    """Fork the init process of the new namespaces, which runs until standard input is closed. The parent reports its pid and waits."""
     _, host_name, boot_id_file = sys.argv
     if pid := enter_new_namespaces():
         emit({"inside": host_name, "pid": pid})

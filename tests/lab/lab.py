@@ -122,7 +122,7 @@ class Lab:
         self.alert_recorder: AlertRecorder | None = None
 
     def effective_timeout_s(self, normal_s: float) -> float:
-        """Return how long to wait for the effect of a step. A timeout is itself a check of a duration, so an untimed lab waits minutes."""
+        """Return the timeout for a step to take effect: `normal_s`, or several minutes if the lab does not check durations."""
         return max(normal_s, WAIT_LIMIT_S) if self._untimed else normal_s
 
     # ------------------------------------------------------------------ startup

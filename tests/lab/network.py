@@ -278,7 +278,7 @@ class Network:
         self._bridge.ip(f"link set {port} master {bridge}", f"link set {port} type bridge_slave isolated on", f"link set {port} up")
 
     def add_sites(self, round_trips_s: Mapping[tuple[str, str], float]) -> None:
-        """Create the sites that these pairs name, and a link with that round trip between each pair. Call it once."""
+        """Create the sites in `round_trips_s`, and link each pair of sites with its given round-trip time. Call this only once."""
         for site in dict.fromkeys(site for pair in round_trips_s for site in pair):
             bridge = self._bridges[site] = f"br{len(self._bridges)}"
             self._add_bridge(bridge)
@@ -367,7 +367,7 @@ class Network:
                 self.link(host.name, up=True)
 
     def _drop_rule(self, source: Host, target: Host) -> str:
-        """A frame from another site arrives on that site's port, so only its address identifies the sender."""
+        """Return an nftables rule that drops frames from `source` to `target`. Across sites, the sender is matched by its MAC address."""
         sender = f'iifname "{source.name}"' if source.site == target.site else f"ether saddr {source.mac}"
         return f'  {sender} oifname "{target.name}" drop'
 

@@ -186,7 +186,10 @@ def _execute_steps(lab: Lab, start_ns: int) -> tuple[int | None, list[str]]:
 
 
 def _event_condition(lab: Lab, event: Event, leader: str, since_ns: int) -> Callable[[], bool]:
-    """Return a predicate for whether the event has happened. `leader` led before the last step, which completed at `since_ns`."""
+    """Return a function that tells whether the event has happened.
+
+    `leader` is the leader from before the last step, and `since_ns` is when that step completed.
+    """
     if event is Event.ALERT:
         return lab.has_alerted
     return (lambda: lab.has_recovered(since_ns)) if event is Event.WHOLE else (lambda: lab.is_taken_over(leader))
@@ -223,7 +226,10 @@ def _sleep_until(lab: Lab, end_ns: int) -> None:
 
 
 def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int, timeouts: list[str]) -> None:
-    """Compute the figures and check them. The time to settle counts in no duration, except in an outage that is still open."""
+    """Fill `outcome` with the run's measurements and its violated expectations.
+
+    The final wait for the group to settle is excluded from all durations, except from an outage that has not ended.
+    """
     end_ns = now_ns()
     outcome.all_streaming = _wait_until_settled(lab, first_step_ns, end_ns)
     lab.note("the end: the client stops")
@@ -394,7 +400,7 @@ def _check_drills(tolerance_s: float, outcome: Outcome) -> Iterator[str]:
 
 
 def _check_required_events(expect: Expect, outcome: Outcome) -> Iterator[str]:
-    """Check the expectations about things that must happen. If one did not, its figure is None or too small."""
+    """Yield a message for each expected event that was missing or late, and for each count that differs from its expectation."""
     for figure in ("fenced_after_s", "new_primary_after_s", "vip_lag_s", "dns_lag_s", "notified_after_s"):
         value = getattr(outcome, figure)
         limit = getattr(expect, f"{figure}_max")

@@ -139,7 +139,7 @@ class Expect(StrictModel):
 
     @property
     def untimed(self) -> Expect:
-        """These expectations without time limits. Required events must still happen, and limits of zero still apply."""
+        """A copy of these expectations without time limits. Required events must still happen, and limits of zero still apply."""
         limits = {name: value for name, value in self if name.endswith("_s_max") and value}
         phases = {name: phase_limits.model_copy(update={"outage_s_max": None}) for name, phase_limits in self.phases.items()}
         return self.model_copy(update={**dict.fromkeys(limits, math.inf), "phases": phases})
@@ -199,7 +199,7 @@ class Scenario(StrictModel):
 
     @property
     def untimed(self) -> Scenario:
-        """This scenario adapted to a busy machine. Durations are not checked, and a short lease is stretched along with the step times."""
+        """A copy of this scenario for a busy machine: durations are not checked, and a short lease and the step times are scaled up."""
         lease = self.group.get("lease")
         lease = lease if isinstance(lease, dict) else {}
         try:
@@ -230,12 +230,12 @@ class Scenario(StrictModel):
 
     @property
     def through(self) -> Literal["vip", "leader"]:
-        """How the client connects. The default is the VIP if there is one."""
+        """Whether the client connects through the "vip" or directly to the "leader". The default is the VIP if there is one."""
         return self.workload.through or ("vip" if self.routing.vip else "leader")
 
     @property
     def routing(self) -> Routing:
-        """The client routing in the short form. It is empty if the file uses quorate's list form, which the lab passes on unchanged."""
+        """The group's client routing in the lab's shorthand. It is empty if the scenario uses quorate's own list syntax instead."""
         value = self.group.get(ROUTING_KEY, {"vip": self.group.get("vip")})
         return Routing.model_validate(value if isinstance(value, dict) else {})
 

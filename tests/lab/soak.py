@@ -243,7 +243,7 @@ def _new_log_directory(seed: int) -> Path:
 
 
 def soak_scenario() -> Scenario:
-    """Return a scenario whose lab supports every random fault. Its steps never run; they only request small disks and cgroups."""
+    """Return the scenario that sets up the soak test's lab. Its steps never run; they make the lab create small disks and cgroups."""
     needed = [f"{{at: 0s, fault: disk_full, host: leader, of: {disk.value}}}" for disk in Disk]
     needed.append("{at: 0s, fault: memory_hog, host: leader, share: 90%}")
     return parse(f"{BASE_SCENARIO}steps: [{', '.join(needed)}]\n", "the soak's own scenario")

@@ -43,7 +43,7 @@ class Round:
 
     @property
     def kinds(self) -> tuple[str, ...]:
-        """The types of its faults, which the report counts."""
+        """The fault type of each step in this round, for the counts in the report."""
         return tuple(step.fault.value if step.fault is not None else "switchover" for step in self.steps)
 
     @property

@@ -198,7 +198,7 @@ class Step(StrictModel):
 
     @property
     def option_keys(self) -> tuple[str, ...]:
-        """The keys that are set, apart from those that every step may have."""
+        """The names of the options that this step sets, excluding the keys common to all steps."""
         return tuple(key for key in type(self).model_fields if key not in COMMON_KEYS and getattr(self, key))
 
     @property

@@ -87,20 +87,20 @@ def run(name: str, timeout_s: float = RUN_TIMEOUT_S) -> None:
 
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", IN_MAKE_TEST)
-def test_basic_scenario(name: str) -> None:
+def test_basic_scenario_meets_its_expectations(name: str) -> None:
     run(name)
 
 
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", IN_MAKE_TEST_ALL)
-def test_further_scenario(name: str) -> None:
+def test_further_scenario_meets_its_expectations(name: str) -> None:
     run(name)
 
 
 @pytest.mark.walk
 @pytest.mark.timeout(SITES_RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", WITH_SITES)
-def test_scenario_with_sites(name: str) -> None:
+def test_scenario_with_sites_meets_its_expectations(name: str) -> None:
     run(name, SITES_RUN_TIMEOUT_S)
 
 
@@ -166,7 +166,7 @@ def test_a_lab_that_cannot_start_exits_with_70(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_a_lab_that_is_interrupted_leaves_nothing(signal_number: signal.Signals) -> None:
+def test_a_lab_that_is_interrupted_leaves_no_processes_mounts_or_files(signal_number: signal.Signals) -> None:
     command = [sys.executable, "-m", "tests.lab", "run", str(SCENARIOS / "consul_down.yaml")]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         assert process.stderr is not None

@@ -259,7 +259,7 @@ time.sleep(60)
 
 
 @pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGINT])
-def test_a_lab_that_is_killed_leaves_nothing(network: Network, signal_number: signal.Signals) -> None:
+def test_killed_lab_leaves_no_processes_and_the_next_lab_removes_its_directory(network: Network, signal_number: signal.Signals) -> None:
     del network  # the fixture only checks that a lab can run here
     command = [sys.executable, "-c", LAB_TO_KILL]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, cwd=Path(__file__).parents[2]) as lab:
@@ -317,7 +317,7 @@ with socket.create_connection((sys.argv[1], {PORT}), timeout={WAIT_LIMIT_S}) as 
 """
 
 
-def test_sites_are_delayed_and_a_cut_link_leaves_the_other_paths() -> None:
+def test_links_between_sites_add_latency_and_cutting_one_does_not_affect_the_others() -> None:
     if reason := unsupported_reason():
         left_out(reason, "run as root on Linux with iproute2 and nftables")
     with Network() as network:

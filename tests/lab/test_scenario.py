@@ -89,7 +89,7 @@ def test_violated_expectation_yields_one_message(changes: dict[str, object], exp
     assert sentence in failed
 
 
-def test_the_limits_of_a_phase_and_of_split_brain_apply_to_every_group() -> None:
+def test_phase_and_split_brain_limits_are_checked_for_every_group() -> None:
     expect = "{writable_overlap_s_max: 0, phases: {back: {outage_s_max: 2, acknowledged_lost_max: 0}}}"
     scenario = parse(f"steps: [{{wait: 1s, phase: back, fault: heal}}]\nexpect: {expect}", "x")
     others = {"cache": GroupOutcome({"back": 1.0}, {"back": 3}, 0.5), "queue": GroupOutcome({"back": 1.0}, None, 0.0)}

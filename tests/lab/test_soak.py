@@ -31,7 +31,7 @@ def test_gaps_include_every_period_without_an_acknowledged_write() -> None:
     assert gaps_s(rows_at(*(n / 10 for n in range(100))), 0, 99 * SECOND_NS // 10, 0.5) == []
 
 
-def test_new_primary_is_another_member_that_starts_accepting_writes_later() -> None:
+def test_time_to_new_primary_ends_at_the_first_later_write_of_another_member() -> None:
     def span(first_s: float) -> Span:
         return Span(
             int(first_s * SECOND_NS), int(first_s * SECOND_NS), int(first_s * SECOND_NS) + SECOND_NS, int(first_s * SECOND_NS) + SECOND_NS
@@ -43,7 +43,7 @@ def test_new_primary_is_another_member_that_starts_accepting_writes_later() -> N
     assert new_primary_after_s(samples, "h1", 8 * SECOND_NS) is None
 
 
-def test_every_fence_must_be_in_time_and_none_early() -> None:
+def test_fence_latency_report_fails_if_any_fence_is_late_or_early() -> None:
     assert FenceLatencies(after_ms=[0.1, 500.0]).ok
     assert not FenceLatencies(after_ms=[0.1, 500.1]).ok
     assert not FenceLatencies(after_ms=[-0.1, 10.0]).ok, "a fence before the deadline is a failure"

@@ -8,7 +8,7 @@ from tests.lab.steps import Fault
 ROUNDS = [draw_round(1, number) for number in range(1, 1001)]
 
 
-def test_every_fault_is_drawn_except_undo_steps_and_scenario_only_faults() -> None:
+def test_random_rounds_include_every_fault_except_undo_steps_and_scenario_only_faults() -> None:
     drawn = {step.fault for soak_round in ROUNDS for step in soak_round.steps}
     excluded = {Fault.CLOCK_STEP, Fault.KILL_BACKEND, Fault.END_SERVICE, Fault.DNS_DOWN, Fault.QUORATE_DOWN}
     excluded |= {Fault.LINK_CUT, Fault.SITE_DOWN, Fault.SITE_UP, Fault.SITE_ISOLATED}  # the drawn rounds have no sites

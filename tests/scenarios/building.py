@@ -397,9 +397,9 @@ class SceneBuilder:
         return member
 
     def _standby_site(self, raw: Mapping[str, Any]) -> StandbySite | None:
-        """Return the standby site's coordinator, which is described like the active one.
+        """Return the state of the standby site's coordinator, or None if the group has no standby site.
 
-        By default it has no lease, and the same heartbeats.
+        `raw` has the same keys as a scenario step. By default the site has no lease and the default heartbeats.
         """
         if self.group.sites is None or self.group.active_site is None:
             return None
@@ -579,7 +579,7 @@ class SceneBuilder:
 
 
 def build(given: Mapping[str, Any], at_s: float = 0.0) -> Scene:
-    """Return the scene of one step. The times in `given` must already be resolved to numbers."""
+    """Return the view and the current time for one scenario step. The times in `given` must already be resolved to numbers."""
     return SceneBuilder(given, at_s).scene()
 
 

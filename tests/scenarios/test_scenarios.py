@@ -22,7 +22,7 @@ RECORDS = sorted((Path(__file__).parent / "records").glob("*.json"))
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_scenario(path: Path) -> None:
+def test_decisions_match_the_expectations_of_the_scenario(path: Path) -> None:
     scenario = load(path)
     mismatches = [f"at {step.at_s:g} s: {line}" for step, decision in run_scenario(scenario) for line in differences(step, decision)]
     assert not mismatches, "\n".join([scenario.about, *mismatches])

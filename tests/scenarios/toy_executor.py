@@ -157,7 +157,7 @@ class ToyExecutor:
         return not has_passed(held_lease.deadline.earlier(fences.armed_deadline), self.now)
 
     def run_service_command(self) -> None:
-        """Apply the command, and report its result if the agent is still running. A start or stop takes effect even if it is not."""
+        """Apply the command, and report its result if the agent is still running. A start or stop is applied even after the agent exits."""
         if self.number not in self.state.in_flight:
             return  # a fence preempted this command
         is_agent_running = self.node.runtime_state is self.state

@@ -307,7 +307,8 @@ class World:
 def _can_stream(source: Service, service: Service) -> bool:
     """Return whether a walsender on `source` would stream to `service`.
 
-    It would if `service` is on the same timeline number or an earlier one, and is not past its end. A walsender checks nothing else.
+    Like Postgres, this checks only that the timeline number of `service` is in the history of `source`, and that `service` has
+    no WAL beyond the end of that timeline.
     """
     if service.timeline == source.timeline:
         return len(service.log) <= len(source.log)

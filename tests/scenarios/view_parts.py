@@ -19,7 +19,7 @@ START = Instant(1_000_000 * 10**9, 900_000 * 10**9)
 
 
 def instant(elapsed_s: float) -> Instant:
-    """Return the instant `value` seconds after the start."""
+    """Return the instant `elapsed_s` seconds after the start."""
     return START.after(elapsed_s)
 
 
@@ -127,7 +127,7 @@ def confirmations(
 
 
 def endpoints(epochs: list[int | str]) -> tuple[EndpointView, ...]:
-    """Return one endpoint for each epoch in which this node points it to itself. `none` means that the node does not manage it."""
+    """Return one endpoint view per item. An item is the epoch in which this node manages the endpoint, or `none` if it does not."""
     return tuple(EndpointView("dns db", None if epoch == "none" else int(epoch)) for epoch in epochs)
 
 
@@ -177,9 +177,9 @@ def override(raw_fields: Mapping[str, Any]) -> Override:
 
 
 def orders(raw: list[Mapping[str, Any]], to_instant: Callable[[float | None, float], Instant]) -> tuple[OpenOrder, ...]:
-    """Return the open orders, each with the identity `o`.
+    """Return the pending operator commands (failover, recover or reinit) that `raw` describes, each with the identity `o`.
 
-    A recovery begins epoch 8 with all three members. An order expects no data loss unless `loses` is set.
+    A recovery begins epoch 8 with all three members. A command expects no data loss unless `loses` is set.
     """
     open_orders = []
     for raw_fields in raw:

@@ -33,7 +33,7 @@ class Alertmanager(OneProcess):
         return f"http://127.0.0.1:{self.port}"
 
     def start(self, webhook: str = "http://127.0.0.1:9/", token: str = "") -> None:
-        """Start it, and wait until it answers."""
+        """Start Alertmanager with a webhook receiver, and wait until it is ready."""
         webhook_config: dict[str, object] = {"url": webhook, "send_resolved": True}
         if token:
             webhook_config["http_config"] = {"authorization": {"credentials": token}}
@@ -42,7 +42,7 @@ class Alertmanager(OneProcess):
         self.start_with(config)
 
     def start_with(self, config: Path) -> None:
-        """Start it with this configuration file, and wait until it answers."""
+        """Start Alertmanager with this configuration file, and wait until it is ready."""
         listen = f"--web.listen-address=127.0.0.1:{self.port}"
         self.run(self._binary, f"--config.file={config}", f"--storage.path={self.directory}/data", listen, "--cluster.listen-address=")
         eventually(self._is_ready, what=f"Alertmanager answers; see {self.log_file}")

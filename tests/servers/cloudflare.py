@@ -72,7 +72,7 @@ def _api_response(status: int, result: object = None, error: str = "") -> web.Re
 
 @asynccontextmanager
 async def cloudflare(token: str) -> AsyncIterator[Cloudflare]:
-    """Run the fake, which listens at its `url`."""
+    """Run a fake Cloudflare API server and yield it. Its address is in `url`."""
     server = Cloudflare(token)
     app = web.Application()
     app.router.add_route("*", "/{rest:.*}", server.answer)

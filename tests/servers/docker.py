@@ -72,7 +72,7 @@ class DockerServer(OneProcess):
         return int(file.read_text(encoding="ascii")) if file.exists() else None
 
     def kill(self) -> None:
-        """Remove all containers and stop the engine. Without containers it exits immediately and stops its helper processes."""
+        """Remove all containers and stop the Docker Engine. Removing them first lets it exit at once and stop its helper processes."""
         if self._process is not None and self._process.poll() is None:
             self.thaw()
             for container in self.cli("ps", "--all", "--quiet").split():

@@ -62,7 +62,7 @@ class HAProxyServer(OneProcess):
         return f"127.0.0.1:{self.admin_port}"
 
     def start(self) -> None:
-        """Start it, and wait until it answers."""
+        """Start HAProxy, and wait until its runtime API responds."""
         config = self.directory / "haproxy.cfg"
         lines = "".join(f"  server {name} 127.0.0.1:{port} {self._settings}\n" for name, port in self.servers.items())
         head = CONFIG.format(folder=self.directory, admin_port=self.admin_port, port=self.port, mode=self.mode)

@@ -55,7 +55,7 @@ class Keepalived(OneProcess):
         return self.directory / "child"
 
     def start(self) -> None:
-        """Start it, and wait until it tracks its file."""
+        """Start keepalived, and wait until its startup is complete."""
         config = self.directory / "keepalived.conf"
         config.write_text(CONFIG.format(file=self.track_file, interface=self._interface, address=self._address), encoding="utf-8")
         pids = ("--pid", self.directory / "pid", "--vrrp_pid", self._child_pid_file)

@@ -133,7 +133,7 @@ class KubernetesServer:
                 self.ask("POST", API_PATHS[manifest["kind"]], {**manifest, "metadata": {"name": "reader"}, "subjects": [reader]})
 
     def account_token(self) -> str:
-        """Return a token of the service account that users install. There is no controller here to put one into its secret."""
+        """Request a token for quorate's service account and return it. This cluster has no controller that would create one."""
         response = self.ask("POST", f"{API_PATHS['ServiceAccount']}/quorate/token", {"spec": {"expirationSeconds": 3600}})
         return str(response["status"]["token"])
 

@@ -87,7 +87,7 @@ class BindServer(OneProcess):
         self.key_file = write_key(self.directory, "quorate", self.secret)
 
     def start(self, also_notify: Sequence[BindServer] = ()) -> None:
-        """Start it, and wait until it answers for the zone."""
+        """Start the name server. If it is a primary, wait until it answers queries for the zone."""
         self.run(*self.prepare(also_notify))
         if self._primary is None:
             self.wait()

@@ -65,7 +65,7 @@ class NginxServer(OneProcess):
         return tuple(int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="ascii").split())
 
     def start(self) -> None:
-        """Start it, and wait until it has its workers."""
+        """Start nginx, and wait until its worker processes are running."""
         self.run(*self.command)
         eventually(lambda: len(self.workers) == 2, what=f"nginx has its workers; see {self.log_file}")
 

@@ -28,7 +28,7 @@ from tests.servers.postgres import make_server_dir
 
 
 def program(part: str = "pgBackRest") -> Path:
-    """Return the path of the part's program, executable by the servers' user. Put its directory first on PATH, where quorate searches."""
+    """Return the path of a pgBackRest binary that the servers' user can run, and put its directory first on PATH for quorate."""
     binary = debian.for_all_users(require_part(part)).resolve()
     if shutil.which(binary.name) != str(binary):
         os.environ["PATH"] = f"{binary.parent}{os.pathsep}{os.environ['PATH']}"
@@ -49,7 +49,7 @@ class Repositories:
 
     @property
     def version(self) -> tuple[int, ...]:
-        """The version of pgBackRest. It is not Debian's if another release comes first on PATH."""
+        """The major and minor version of the pgBackRest binary in use."""
         output = subprocess.run([self.program, "version"], check=True, capture_output=True, text=True, timeout=WAIT_LIMIT_S).stdout
         return tuple(map(int, output.split()[1].split(".")[:2]))
 
@@ -77,7 +77,7 @@ class Repositories:
         return {"archive_mode": "on", "archive_command": command, "archive_timeout": "60", "wal_keep_size": "1GB"}
 
     def configure(self, server: PostgresServer) -> Path:
-        """Write the server's pgbackrest.conf and add to its settings, which its next `write_config` uses."""
+        """Write the server's pgbackrest.conf and return its path. The archive settings apply from the server's next `write_config`."""
         config = self.write_config(f"pg{server.port}", server.data_dir, server.socket_dir, server.port)
         server.settings |= self.settings(config)
         return config
@@ -91,7 +91,7 @@ class Repositories:
 
     @contextlib.contextmanager
     def outage(self, number: int, fault: str) -> Iterator[None]:
-        """Make a directory repository `down`, `read-only` or `frozen`. When it is frozen, archive.info is a pipe without a writer."""
+        """Make a local repository `down`, `read-only` or `frozen` during the block. Freezing replaces archive.info with a blocking pipe."""
         archive = self.path(number) / "archive" / self.stanza
         if fault == "frozen":
             info = archive / "archive.info"
@@ -119,7 +119,7 @@ class Repositories:
 
     @contextlib.contextmanager
     def tls_server(self, config: Path) -> Iterator[tuple[subprocess.Popen[bytes], dict[str, object]]]:
-        """Run pgBackRest's TLS server on loopback. Yield the process and the options to reach it, without `repo1-` or `pg2-`."""
+        """Run pgBackRest's TLS server on loopback. Yield its process and the client options, which lack a prefix such as `repo1-`."""
         authority = trustme.CA()
         port = free_port()
         issued = authority.issue_cert("localhost", common_name="member")

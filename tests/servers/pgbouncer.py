@@ -69,7 +69,7 @@ class PgBouncerServer(OneProcess):
         return str(self.directory / f".s.PGSQL.{self.port}")
 
     def start(self) -> None:
-        """Start it, and wait until it answers."""
+        """Start PgBouncer, and wait until it is ready."""
         self.run(self._binary, self._write_configurations(), user=OS_USER)
         eventually(self._is_ready, what=f"PgBouncer answers; see {self.log_file}")
 

@@ -126,7 +126,7 @@ async def member(server: PostgresServer, node: str, *, config_inside: bool = Fal
 
 
 def shorten_deadline(action: PostgresAction[Any], within_s: float) -> None:
-    """Give a running action `within_s` seconds from now. A short timeout from the start could expire before the step under test."""
+    """Make a running action time out `within_s` seconds from now. Setting a short timeout up front could fail an earlier step."""
     action.timeout_s = within_s
     action.extend_deadline()
 

@@ -37,7 +37,7 @@ class Prometheus(OneProcess):
         self.start_with_groups(targets, [{"name": "a test's", "rules": alerts}], alertmanagers)
 
     def start_with_groups(self, targets: Sequence[str], groups: Sequence[object], alertmanagers: Sequence[str]) -> None:
-        """Start it with the groups of a rules file."""
+        """Start Prometheus with these rule groups."""
         self._write("rules.yml", {"groups": groups})
         config = {
             "global": {"scrape_interval": PERIOD, "evaluation_interval": PERIOD},
@@ -48,7 +48,7 @@ class Prometheus(OneProcess):
         self._serve(config)
 
     def start_with_samples(self, promtool: Path, samples: Iterable[str]) -> None:
-        """Import OpenMetrics lines with timestamps, start, and wait until it answers."""
+        """Import timestamped OpenMetrics lines, start Prometheus, and wait until it is ready."""
         with (self.directory / "samples").open("w", encoding="utf-8") as file:
             file.writelines(samples)
             file.write("# EOF\n")

@@ -36,7 +36,7 @@ class Route53Server(OneProcess):
 
 
 def change_as_documented(backend: Any, zone_id: str, changes: list[dict[str, Any]]) -> None:
-    """Apply a change batch. This replaces moto's implementation."""
+    """Apply a change batch with the validation that Route 53 documents. This replaces moto's implementation."""
     from moto.route53.exceptions import Route53ClientError  # noqa: PLC0415 - only in the server's process
     from moto.route53.models import RecordSet  # noqa: PLC0415
 

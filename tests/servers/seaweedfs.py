@@ -116,7 +116,7 @@ class SeaweedFS:
         return {f"repo{number}-{name}": value for name, value in options.items()}
 
     def send_signal(self, number: signal.Signals) -> None:
-        """SIGSTOP freezes the server, and SIGCONT resumes it."""
+        """Send a signal to the server, such as SIGSTOP to freeze it or SIGCONT to resume it."""
         assert self._process is not None
         os.kill(self._process.pid, number)
 

@@ -105,7 +105,7 @@ def _error_response(code: int, message: str, headers: dict[str, str] | None = No
 
 @asynccontextmanager
 async def spot() -> AsyncIterator[Spot]:
-    """Run the fake, which listens at its `url`."""
+    """Run a fake Spot provider API server and yield it. Its address is in `url`."""
     server = Spot()
     app = web.Application()
     app.router.add_route("*", "/{path:.*}", server.answer)

@@ -28,7 +28,7 @@ class SystemdServer(OneProcess):
         self.folder.mkdir()
 
     def start(self) -> None:
-        """Boot it, and wait until it answers."""
+        """Boot systemd in its own namespaces, and wait until its target is active."""
         self.run("/usr/bin/unshare", "--fork", "--kill-child", *NAMESPACES, "/bin/bash", BOOT)
         wrapper = self.folder / "systemctl"
         wrapper.write_text(

@@ -37,7 +37,7 @@ def promise_marked_after_disk_write() -> AbstractContextManager[None]:
 
 def promise_not_on_disk() -> AbstractContextManager[None]:
     async def note_promise(persistent_state: PersistentGroupState, promise: object) -> None:
-        """Skip the write, so that the acknowledgement is only in memory."""
+        """Skip saving the failsafe acknowledgement to disk, so that it exists only in memory."""
 
     return patch_member(PersistentGroupState, "note_promise", note_promise)
 

@@ -45,7 +45,7 @@ def test_omitting_an_operation_causes_a_violation(operation: str) -> None:
         sys.stdout.write(f"without {operation}: detected after {elapsed_s:.0f} s\n")
 
 
-def test_exactly_the_named_operation_is_omitted() -> None:
+def test_reduced_takeover_transaction_omits_only_the_named_operation() -> None:
     entry = Entry(b"", 7, "s1")
     votes = (CountedVote("h2", 3), CountedVote("h3", 4))
     complete = lease.takeover_transaction(RECORD, "s2", entry, votes)

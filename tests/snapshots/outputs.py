@@ -114,7 +114,7 @@ def with_member(view: View, name: str, **changes: Any) -> View:
 
 
 def with_current_agents(view: View) -> View:
-    """Return the view with agents that support orders and have been running for a while. The standbys of a paused group do not stream."""
+    """Return the view with long-running agents that support operator overrides. In a paused group, the standbys do not stream."""
     assert view.lease.record is not None
     is_paused = view.lease.record.paused
     for name, member in view.members.items():
@@ -173,7 +173,7 @@ def in_two_sites() -> View:
 
 
 def without_active_site(silent_s: float = 75.0, silent: tuple[str, ...] = ("pg1", "pg2", "edge1")) -> View:
-    """Return a view in which the active site's coordinator is down, and the `silent` nodes send no heartbeats to the other one."""
+    """Return a view in which the active site's coordinator is down and the `silent` nodes send no heartbeats to the standby site."""
     view = with_member(in_two_sites(), "pg3", receiving=not silent)
     last_contact = NOW.after(-silent_s)
     assert view.standby_site is not None
@@ -215,7 +215,7 @@ def incidents() -> dict[str, View]:
 
 
 def _document(view: View, decision: Decision) -> StatusDocument:
-    """Return the status as the agent composes it, having seen the group healthy until two seconds ago."""
+    """Return the status document of an agent that saw the group healthy until two seconds ago."""
     forecast = decision.forecast
     watch = GroupWatch()
     earlier = healthy()

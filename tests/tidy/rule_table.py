@@ -71,7 +71,7 @@ def _command_types(function: Callable[..., object], seen: set[CodeType]) -> Iter
 
 
 def _is_command_builder(value: object) -> bool:
-    """Return whether the value is a function of command_builders.py. Other functions only test which commands are in flight."""
+    """Return whether the value is a function defined in command_builders.py. Only those functions issue commands."""
     return hasattr(value, "__code__") and getattr(value, "__module__", "") == "agent.decision.command_builders"
 
 

@@ -27,7 +27,7 @@ def commands() -> set[type[Command]]:
 
 
 def metrics() -> set[str]:
-    """Return the names of the built-in measurements and of the metric table. Those are whole string literals, so a search finds them."""
+    """Return the names of all metrics: those of the built-in checks, and those found as string literals in the metric table."""
     measured = {describe(kind, entry).metric for kind in known_kinds() for entry in (HEADROOM, *load_kind(kind).measurements)}
     nodes = ast.walk(code.module(METRICS).tree)
     return measured | {

@@ -16,6 +16,6 @@ def test_every_entry_names_a_file_and_a_test_that_exist() -> None:
     code.assert_no_problems(stale)
 
 
-def test_make_test_keeps_the_failovers_of_the_lab() -> None:
-    assert not is_extended("tests/lab/test_failures.py::test_basic_scenario[redis_cut_off_wait]")
-    assert is_extended("tests/lab/test_failures.py::test_further_scenario[first_day]")
+def test_basic_lab_scenarios_run_in_make_test_and_further_ones_are_extended() -> None:
+    assert not is_extended("tests/lab/test_failures.py::test_basic_scenario_meets_its_expectations[redis_cut_off_wait]")
+    assert is_extended("tests/lab/test_failures.py::test_further_scenario_meets_its_expectations[first_day]")

@@ -194,7 +194,7 @@ def layer_violations(module: Module) -> Iterator[str]:
 
 
 def edge_violations(module: Module) -> Iterator[str]:
-    """Yield a message for each import of an outermost module that EDGES does not permit."""
+    """Yield a message for each import of a module in EDGES by a package that is not allowed to use it."""
     for node, name in code.imports(module):
         for edge, allowed in EDGES.items():
             if is_within(name, edge) and not any(is_within(module.name, package) for package in (edge, *allowed)):

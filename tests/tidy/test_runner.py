@@ -69,7 +69,7 @@ def test_background_tier_runs_concurrently_and_is_counted(
     assert [(outcome.name, outcome.total("passed"), outcome.failed) for outcome in outcomes] == [("unit", 1, 0), ("worlds", 1, 1)]
 
 
-def test_plain_skip_is_reported_as_left_out_but_does_not_apply_is_not(repository: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_plain_skip_is_listed_as_left_out_but_an_inapplicable_test_is_not(repository: Path, capfd: pytest.CaptureFixture[str]) -> None:
     skips = "import pytest\n\n@pytest.mark.skipif(True, reason='no sun')\ndef test_skipped(): ...\n"
     not_applicable = 'from tests.plugins.left_out import does_not_apply\n\ndef test_promise():\n    does_not_apply("it flies")\n'
     lines = summary_of(run.run([write_tier(repository, "unit", a=skips, b=not_applicable, c=PASSES)]), capfd)[1]
@@ -142,7 +142,7 @@ def test_only_tests_that_need_a_part_wait_for_its_build(
     assert lines[lines.index(expected) + 2] == "  - the stars"
 
 
-def test_make_test_refuses_a_test_that_needs_a_part_of_make_test_all(repository: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_make_test_fails_a_test_that_needs_a_program_reserved_for_make_test_all(repository: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(DEFAULT_ONLY, "1")
     requires = 'from tests.plugins.left_out import require_part\n\ndef test_page():\n    require_part("Chromium")\n'
     assert [outcome.failed for outcome in run.run([write_tier(repository, "unit", a=requires)])] == [1]

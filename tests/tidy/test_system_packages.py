@@ -70,14 +70,14 @@ def test_without_a_terminal_make_test_all_lists_the_packages_and_stops(
 
 
 @pytest.mark.parametrize("answer", ["\n", "n\n", ""])
-def test_the_default_answer_is_no(machine: Path, monkeypatch: pytest.MonkeyPatch, answer: str) -> None:
+def test_installation_prompt_defaults_to_no(machine: Path, monkeypatch: pytest.MonkeyPatch, answer: str) -> None:
     monkeypatch.setattr(sys, "stdin", Terminal(answer))
     with pytest.raises(system.NotConfirmed):
         system.install(["sextant"], print)
     assert not (machine / "log").exists()
 
 
-def test_a_confirmed_installation_starts_and_enables_nothing(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_confirmed_installation_neither_starts_nor_enables_services(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", Terminal("y\n"))
     system.install(["sextant"], print)
     calls = [line.split() for line in (machine / "log").read_text(encoding="utf-8").splitlines()]
@@ -86,7 +86,7 @@ def test_a_confirmed_installation_starts_and_enables_nothing(machine: Path, monk
     assert not system.POLICY.exists()
 
 
-def test_a_failed_installation_enables_nothing(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_installation_leaves_no_new_service_enabled(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("YES", "1")
     (machine / "broken").touch()
     with pytest.raises(CannotObtain):
@@ -95,7 +95,7 @@ def test_a_failed_installation_enables_nothing(machine: Path, monkeypatch: pytes
     assert not system.POLICY.exists()
 
 
-def test_a_policy_that_would_start_services_stops_the_installation(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_installation_is_refused_if_policy_rc_d_would_start_services(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("YES", "1")
     system.POLICY.write_text("#!/bin/sh\nexit 0\n", encoding="ascii")
     system.POLICY.chmod(0o755)
@@ -104,7 +104,7 @@ def test_a_policy_that_would_start_services_stops_the_installation(machine: Path
     assert not (machine / "log").exists()
 
 
-def test_only_root_installs(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_installation_is_refused_without_root(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("YES", "1")
     monkeypatch.setattr(os, "geteuid", lambda: 1500)
     with pytest.raises(CannotObtain, match="needs root"):

@@ -104,10 +104,9 @@ async def request_rates(address: str) -> dict[str, float]:
 
 
 async def lowest_request_rates(api: Mapping[str, str]) -> dict[str, dict[str, float]]:
-    """Return each agent's `request_rates` from the first round in which all are within the limits, or else from the last round.
+    """Measure each agent's `request_rates` repeatedly until all are within the limits, and return the last measurement.
 
-    The agents' baseline traffic is in every round. A busy machine only adds to it: checks time out or the leader is late, and each such
-    change is published at once with extra writes.
+    Retrying is valid because a busy machine can only raise the rates: timeouts and late renewals cause extra writes.
     """
     for _ in range(ROUNDS):
         rates = await asyncio.gather(*map(request_rates, api.values()))
@@ -117,10 +116,9 @@ async def lowest_request_rates(api: Mapping[str, str]) -> dict[str, dict[str, fl
 
 
 async def lowest_wakeup_rate(pid: int) -> float:
-    """Return the main thread's wake-ups per second in its quietest round of checks.
+    """Return the lowest rate of main-thread wake-ups per second over several check intervals.
 
-    No requests may be sent to the agent meanwhile, because they wake it. Its baseline activity is in every round. A busy machine only adds
-    to it, because the thread then also wakes for the GIL.
+    The lowest is used because a busy machine only adds wake-ups. Send no requests to the agent meanwhile, because they wake it.
     """
     lowest = float("inf")
     for _ in range(ROUNDS):

@@ -28,7 +28,7 @@ def imports_in(log: str, thread: str = r"\w+") -> set[str]:
     return set(re.findall(rf"imports: {thread} ([\w.]+)", log))
 
 
-async def test_restarted_leader_renews_first_and_imports_the_rest_in_a_thread(postgres_bin: Path) -> None:
+async def test_restarted_leader_renews_its_lease_before_importing_other_modules_in_a_thread(postgres_bin: Path) -> None:
     async with running_group(ClusterOptions(bin_dir=postgres_bin, lease={"ttl": "20s", "renew": "400ms"})) as group:
         supervisor = group.cluster.supervisor
         name = f"agent {group.leader}"

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 MANUAL = Path(__file__).parents[3] / "docs/configuration.md"
 
 
-async def test_the_smallest_file_starts_and_reloads(tmp_path: Path) -> None:
+async def test_agent_starts_and_reloads_with_the_minimal_documented_configuration(tmp_path: Path) -> None:
     address = f"127.0.0.1:{free_port()}"
     new_address = f"127.0.0.1:{free_port()}"
     text = "state_dir: /var/lib/quorate\n" + re.findall(r"(?s)```yaml\n(.*?)```", MANUAL.read_text())[0]

@@ -119,7 +119,7 @@ groups:
 """
 
 
-async def test_everything_reaches_consul_with_the_coordinators_settings(tls_options: dict[str, str], tmp_path: Path) -> None:
+async def test_checks_and_endpoints_reach_consul_with_the_coordinators_tls_settings(tls_options: dict[str, str], tmp_path: Path) -> None:
     (address,) = free_loopback_addresses(1)
     tls = Tls(tmp_path / "ca.pem", tmp_path / "server.pem", tmp_path / "server.key", requires_client_cert=True)
     with loopback_cluster(require_part("Consul"), servers=1, tls=tls, addresses=(address,)), refused() as closed_port:

@@ -25,7 +25,7 @@ def parse_lifetime(argument: str) -> Lifetime:
 
 
 def expiring_lifetime() -> Lifetime:
-    """Return a lifetime that is valid before the address is assigned and has expired afterwards."""
+    """Return a lifetime callback that reports one second left on its first call, and raises ActionTooLate on later calls."""
     remaining = iter([1.0])
 
     def lifetime() -> float:

@@ -93,7 +93,7 @@ async def stop_archiving(cluster: Cluster) -> None:
     cluster.old.server.start()
 
 
-async def test_unused_timelines_and_unarchived_wal_are_sent_by_the_new_primary():
+async def test_new_primary_archives_skipped_timeline_histories_and_the_old_primarys_unarchived_wal():
     async with archiving() as cluster:
         segment = await cluster.write(cluster.old, 1)
         await stop_archiving(cluster)
@@ -125,7 +125,7 @@ async def test_wal_that_is_gone_is_reported_until_a_new_backup_is_taken():
 
 
 @pytest.mark.slow
-async def test_without_restore_command_a_refused_placeholder_does_not_block_the_archiver():
+async def test_without_restore_command_a_rejected_placeholder_history_file_does_not_block_archiving():
     async with archiving(can_restore=False) as cluster:
         (cluster.archive / "00000003.history").write_text("1\t0/9000000\tno recovery target specified\n")
         await cluster.write(cluster.old, 1)

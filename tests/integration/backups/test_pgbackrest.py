@@ -110,7 +110,7 @@ async def backup_command(server: PostgresServer, config: Path, directory: Path, 
     return process.returncode, output.decode()
 
 
-def test_sections_and_old_names_are_read_as_pgbackrest_reads_them():
+def test_config_sections_and_deprecated_options_are_parsed_as_pgbackrest_parses_them():
     text = """
         [main:backup]
         db-port=1
@@ -144,7 +144,7 @@ def test_sections_and_old_names_are_read_as_pgbackrest_reads_them():
         assert (len(logged), read_config(config, "main").options("backup")) == (9, logged), result.stdout
 
 
-async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
+async def test_archiver_waits_while_the_agent_pushes_a_wal_file_to_a_single_repository():
     with Repositories(count=2) as repositories, PostgresServer() as server:
         repositories.options |= {"archive-timeout": "2"}
         config = repositories.configure(server)
@@ -182,7 +182,7 @@ async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
             assert [len(repositories.archived(name, number)) for number in (1, 2)] == [1, 1]
 
 
-async def test_the_archiver_still_discards_wal_above_its_queue_limit():
+async def test_archiver_discards_wal_above_its_queue_limit_while_the_agent_relays_wal():
     with Repositories(count=2) as repositories, PostgresServer() as server:
         config = repositories.configure(server)
         copy_new_cluster(server)
@@ -206,7 +206,7 @@ async def test_the_archiver_still_discards_wal_above_its_queue_limit():
                 assert first not in waiting_for_archive(server.data_dir)
 
 
-async def test_repository_host_is_refused_before_2_55_and_works_from_then_on(tmp_path):
+async def test_repository_host_is_supported_only_from_pgbackrest_2_55(tmp_path):
     with Repositories() as repositories, PostgresServer() as server:
         repositories.options |= {"repo1-cipher-type": "aes-256-cbc", "repo1-cipher-pass": "only on the host"}
         with repositories.tls_server(repositories.write_config("host", tmp_path, tmp_path, 1)) as (_, remote):

@@ -95,7 +95,7 @@ async def test_missing_wal_is_fetched_from_any_member_and_a_gap_triggers_a_backu
             assert (len(listed["backups"]), listed["holes"]) == (2, [{"from_wall_s": hole.from_wall_s, "to_wall_s": hole.to_wall_s}])
 
 
-async def test_each_scheduled_time_has_one_backup_per_repository_across_a_failover(postgres_bin: Path) -> None:
+async def test_each_scheduled_backup_runs_once_per_repository_despite_a_failover(postgres_bin: Path) -> None:
     with SeaweedFS() as s3, Repositories(count=2) as repositories:
         repositories.options |= s3.repository_options(2)
         async with backed_up_group(postgres_bin, repositories, {"schedules": [{"schedule": "* * * * *"}]}) as main:
@@ -232,7 +232,7 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             )
 
 
-async def test_promotion_skips_a_foreign_timeline_and_archives_the_skipped_numbers(postgres_bin: Path) -> None:
+async def test_promotion_skips_a_timeline_already_in_the_archive_and_archives_the_skipped_histories(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as main:
             old = main.group.leader

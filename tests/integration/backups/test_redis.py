@@ -14,7 +14,7 @@ from tests.servers.restic import CONFIRMED, ResticRepositories, document, quorat
 pytestmark = pytest.mark.slow
 
 
-async def test_a_snapshot_is_restored(tmp_path: Path) -> None:
+async def test_restore_loads_the_snapshot_and_keeps_the_replaced_data(tmp_path: Path) -> None:
     """The members have no persistence, so the replaced data exists only in their memory."""
     repositories = ResticRepositories(tmp_path)
     async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys(keep="30d")) as group:

@@ -51,7 +51,7 @@ async def wait_for_cleanup(group: RedisGroup) -> None:
 
 
 async def wait_for_backup_status(group: RedisGroup, expected: str, labels: list[str]) -> None:
-    """Wait for this status, with these snapshots that the group can use in repository 1."""
+    """Wait until the backup check has the status `expected` and the usable snapshots in repository 1 are exactly `labels`."""
 
     async def is_reported() -> bool:
         status = await client.fetch_status(group.api["r1"])
@@ -246,7 +246,7 @@ async def test_snapshot_is_taken_over_tls(tmp_path: Path) -> None:
     assert (snapshot.keys, snapshot.size_bytes) == (2, (tmp_path / "dump.rdb").stat().st_size)
 
 
-async def test_a_second_restore_finds_every_snapshot(tmp_path: Path) -> None:
+async def test_older_snapshots_can_still_be_selected_after_a_restore(tmp_path: Path) -> None:
     repositories = ResticRepositories(tmp_path)
     with repositories.env_file.open("a") as file:
         file.write(f"RESTIC_REPOSITORY_FILE={tmp_path}/absent\n")

@@ -98,7 +98,7 @@ def leftovers(main: BackedUpGroup) -> list[Path]:
     return [path for pattern in ("quorate-job-*", "data.quorate-*") for path in main.group.cluster.directory.glob(f"pg?/{pattern}")]
 
 
-async def test_a_dropped_table_is_copied_out_and_then_restored(postgres_bin: Path) -> None:
+async def test_dropped_table_can_be_read_from_the_staged_restore_and_is_back_after_confirmation(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as main:
             leader = main.group.leader
@@ -125,7 +125,7 @@ async def test_a_dropped_table_is_copied_out_and_then_restored(postgres_bin: Pat
             assert main.group.sampler.overlap_s() <= 0
 
 
-async def test_restores_keep_earlier_targets_and_survive_a_failover_while_staged(postgres_bin: Path) -> None:
+async def test_restores_leave_earlier_targets_restorable_and_survive_a_failover_during_staging(postgres_bin: Path) -> None:
     """Only one full backup is retained, and the replication role cannot log in at the first two targets."""
     with Repositories() as repositories:
         repositories.options["repo1-retention-full"] = "1"
@@ -300,7 +300,7 @@ async def test_a_restore_that_cannot_succeed_leaves_the_group_untouched(postgres
             main.group.signal_agent(leader, signal.SIGHUP)
 
             async def is_backed_up_again() -> bool:  # the check answers the hole with a backup, during which a restore cannot start
-                """the check reacts to the gap with a backup, which blocks a restore"""
+                """Return whether the backup that the WAL gap triggered has finished. A restore cannot start while it runs."""
                 return len((await run_json(main, "job", "list", "--kind", "backup"))["reports"]) == 2
 
             await eventually_async(is_backed_up_again)
@@ -316,7 +316,7 @@ async def test_a_restore_that_cannot_succeed_leaves_the_group_untouched(postgres
 
 
 @pytest.mark.parametrize("lost", ["hosts and coordinator", "hosts"])
-async def test_a_group_is_created_again_from_s3(postgres_bin: Path, lost: str) -> None:
+async def test_a_group_is_created_from_its_s3_backup_after_losing_all_hosts(postgres_bin: Path, lost: str) -> None:
     with SeaweedFS() as s3, Repositories(count=2) as repositories:
         repositories.options |= s3.repository_options(2) | {"repo2-bundle": "y"}
         async with backed_up_group(postgres_bin, repositories, {"clone": "backup"}) as main:
@@ -370,7 +370,7 @@ async def test_a_group_is_created_again_from_s3(postgres_bin: Path, lost: str) -
             assert not (main.server(empty).data_dir / "backup_manifest").exists()  # only pg_basebackup writes one
 
 
-async def test_the_drill_ignores_the_query_and_the_directory_of_a_stored_job(postgres_bin: Path) -> None:
+async def test_the_drill_uses_the_configured_query_and_directory_instead_of_those_in_the_job_record(postgres_bin: Path) -> None:
     configured = {"directory": None, "database": "postgres", "sql": "SELECT count(*) = 0 FROM t"}
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories, drills={"restore": {"sql": configured["sql"]}}) as main:
@@ -395,7 +395,7 @@ async def test_the_drill_ignores_the_query_and_the_directory_of_a_stored_job(pos
             assert (job["outcome"], {key: job["results"][key] for key in configured}) == ("succeeded", configured), job["sentence"]
 
 
-async def test_the_drill_passes_and_names_each_fault(postgres_bin: Path) -> None:
+async def test_the_drill_passes_for_a_good_backup_and_reports_the_cause_of_each_failure(postgres_bin: Path) -> None:
     drills = {"restore": {"sql": "SELECT count(*) = 1 FROM t"}}
     with Repositories() as repositories:
         repositories.options |= ENCRYPTION

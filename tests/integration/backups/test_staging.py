@@ -85,13 +85,13 @@ async def env() -> AsyncIterator[Environment]:
 
 @pytest.fixture
 def other_disk() -> Iterator[Path]:
-    """Provide a directory on a different file system than the servers, if those are in memory."""
+    """Provide a directory in /tmp. It is on a different file system from the test servers when they run in /dev/shm."""
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         chown_to_os_user(Path(name))
         yield Path(name)
 
 
-async def test_a_restore_has_the_newest_rows_despite_a_skipped_and_a_foreign_timeline(env: Environment) -> None:
+async def test_restore_reaches_the_newest_rows_despite_skipped_timelines_and_test_restores(env: Environment) -> None:
     node = env.node
     server = env.node.server
     await env.back_up()
@@ -162,7 +162,7 @@ async def test_staged_restore_writes_only_inside_its_directory(env: Environment,
 
 
 @pytest.mark.parametrize("linked", ["data", "data/pg_wal"])
-async def test_an_installation_keeps_the_replaced_data_on_any_file_system(
+async def test_installing_a_restore_keeps_the_replaced_data_even_on_another_file_system(
     env: Environment, other_disk: Path, linked: str, monkeypatch
 ) -> None:
     node = env.node
@@ -186,7 +186,7 @@ async def test_an_installation_keeps_the_replaced_data_on_any_file_system(
     interrupted: set[tuple[Path, Path]] = set()
 
     def rename(source: Path, target: Path) -> None:
-        """Rename, and simulate an agent crash the first time that each rename happens."""
+        """Rename the path, then raise Crash if this is the first rename of this source to this target."""
         os.rename(source, target)  # noqa: PTH104
         if (source, target) not in interrupted:
             interrupted.add((source, target))
@@ -215,7 +215,7 @@ async def test_an_installation_keeps_the_replaced_data_on_any_file_system(
 
 
 @pytest.mark.parametrize("is_damaged", [False, True])
-async def test_a_clone_streams_and_falls_back_to_a_base_backup(env: Environment, *, is_damaged: bool) -> None:
+async def test_clone_uses_the_repository_or_a_base_backup_if_the_repository_is_damaged(env: Environment, *, is_damaged: bool) -> None:
     await env.back_up()
     await env.insert(1)
     env.sql("INSERT INTO t VALUES (2)")

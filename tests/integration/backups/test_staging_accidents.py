@@ -59,7 +59,7 @@ async def write_load(env: Environment) -> AsyncIterator[None]:
 
 @pytest.mark.parametrize("is_busy", [False, True], ids=["quiet", "busy"])
 @pytest.mark.parametrize("accident", ["DROP TABLE orders", "TRUNCATE orders", "DROP DATABASE shop"])
-async def test_everything_at_the_target_can_be_read(env: Environment, accident: str, *, is_busy: bool) -> None:
+async def test_restore_to_just_before_a_drop_or_truncate_has_all_rows_readable(env: Environment, accident: str, *, is_busy: bool) -> None:
     await create_shop(env)
     await env.back_up()
     async with write_load(env) if is_busy else contextlib.nullcontext():
@@ -71,7 +71,7 @@ async def test_everything_at_the_target_can_be_read(env: Environment, accident: 
     assert await env.stage.rows(CHECKSUM, database="shop", timeout_s=10) == [(1001, 501501)]
 
 
-async def test_a_database_is_restored_if_nothing_was_committed_after_the_backup(env: Environment) -> None:
+async def test_dropped_database_is_restored_even_without_a_commit_since_the_backup(env: Environment) -> None:
     await create_shop(env)
     await env.back_up()
     target_wall_s = env.now()
@@ -94,7 +94,7 @@ async def test_a_migration_that_is_open_at_the_target_is_rolled_back(env: Enviro
     assert await env.stage.rows("SELECT n FROM t", timeout_s=10) == [(1,)]
 
 
-async def test_each_type_of_target_is_found_even_before_a_newer_backup(env: Environment) -> None:
+async def test_each_type_of_restore_target_is_reached_even_if_a_newer_backup_exists(env: Environment) -> None:
     await env.insert(1)
     await env.back_up()
     label = (await env.stanza.info(1)).backups[-1].label
@@ -119,7 +119,7 @@ async def test_each_type_of_target_is_found_even_before_a_newer_backup(env: Envi
         await newest_row("name:never created")
 
 
-async def test_a_copy_that_was_read_keeps_the_wal_of_its_new_timeline(env: Environment) -> None:
+async def test_staged_restore_keeps_the_wal_that_its_read_queries_generate(env: Environment) -> None:
     """Reading sets hint bits, which writes WAL. The copy does not archive, so the installed server has to send all of it."""
     env.sql("INSERT INTO t SELECT generate_series(1, 700000)")
     await env.back_up()

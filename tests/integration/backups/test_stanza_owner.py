@@ -52,7 +52,7 @@ def files_of(repositories: Repositories) -> set[Path]:
     return {path for path in repositories.path().rglob("*") if path.is_file() and not path.name.startswith(OWNER_FILE)}
 
 
-async def test_a_rehearsal_is_refused_and_a_copy_only_reads(postgres_bin: Path) -> None:
+async def test_second_group_may_not_take_over_a_live_stanza_and_a_copy_never_writes_to_it(postgres_bin: Path) -> None:
     """Production is idle, so only its ownership claim in the repository shows that it is alive."""
     with Repositories() as repositories:
         repositories.options |= ENCRYPTION

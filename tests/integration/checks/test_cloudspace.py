@@ -420,7 +420,7 @@ async def test_shipped_service_account_has_enough_permissions(kubernetes: Kubern
         assert (await probe(make_check(kubernetes, level, token=None, token_file=str(tmp_path / "token")))).status is Status.HEALTHY
 
 
-async def test_liveness_needs_no_nodes(kubernetes: KubernetesServer) -> None:
+async def test_liveness_is_healthy_for_a_cluster_without_nodes(kubernetes: KubernetesServer) -> None:
     assert status_and_message(await probe(make_check(kubernetes, Level.LIVENESS))) == (
         Status.HEALTHY,
         "alpha-east's cluster API is responding",

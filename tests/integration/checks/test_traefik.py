@@ -34,7 +34,7 @@ class _OkHandler(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 (the base class names it so)
-        """the name is given by the base class"""
+        """Suppress request logging."""
 
 
 @contextmanager
@@ -156,13 +156,13 @@ async def test_service_without_a_health_check_is_mentioned(traefik: TraefikServe
     assert "plain@file" in result.sentence
 
 
-async def test_more_than_one_page_is_read(traefik: TraefikServer) -> None:
+async def test_services_beyond_the_first_api_page_are_found(traefik: TraefikServer) -> None:
     services = ", ".join(f's{number:03}: {{loadBalancer: {{servers: [{{url: "{DEAD_BACKEND}"}}]}}}}' for number in range(150))
     traefik.change(f"http: {{services: {{{services}}}}}\n")
     await wait_for_status(traefik, Level.READINESS, Status.HEALTHY, "no health check", services=["s000", "s149@file"])
 
 
-async def test_a_tcp_service_is_found_too(traefik: TraefikServer) -> None:
+async def test_check_finds_a_tcp_service_by_name(traefik: TraefikServer) -> None:
     traefik.change('tcp: {services: {pg: {loadBalancer: {servers: [{address: "127.0.0.1:1"}]}}}}\n')
     await wait_for_status(traefik, Level.READINESS, Status.HEALTHY, "", services=["pg@file"])
 
@@ -176,7 +176,7 @@ async def test_disabled_api_or_ping_is_unknown(traefik_binary: Path) -> None:
     assert (ping.status, "does not serve /ping" in ping.sentence) == (Status.UNKNOWN, True)
 
 
-async def test_login_is_sent_and_a_wrong_one_is_unknown(traefik_binary: Path) -> None:
+async def test_check_logs_in_with_basic_auth_and_reports_unknown_for_a_wrong_password(traefik_binary: Path) -> None:
     hashed = "quorate:{SHA}" + base64.b64encode(__import__("hashlib").sha1(b"hunter2", usedforsecurity=False).digest()).decode()
     config_with_auth = f"""
 http:

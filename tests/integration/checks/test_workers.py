@@ -220,7 +220,7 @@ async def test_a_plugin_does_not_share_the_worker_of_a_health_check(tmp_path: Pa
 
 
 @pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGSTOP])
-async def test_no_check_is_blamed_for_a_signal_from_outside(signal_number: signal.Signals, tmp_path: Path) -> None:
+async def test_worker_killed_or_stopped_externally_does_not_fail_its_checks(signal_number: signal.Signals, tmp_path: Path) -> None:
     async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
         first = await node.pid_of("good")
         os.kill(first, signal_number)

@@ -68,7 +68,7 @@ async def is_unhealthy(service: ServiceAdapter, message: str) -> bool:
 
 
 async def try_fence(service: ServiceAdapter) -> bool:
-    """Fence the service and return whether that was confirmed. It fails if Docker is just restarting the container."""
+    """Fence the service and return whether that succeeded. Fencing fails while Docker is restarting the container."""
     try:
         await service.fence(GUARD)
     except ActionError:
@@ -116,7 +116,9 @@ async def test_fence_kills_the_container_even_if_it_is_paused_or_docker_hangs(do
         assert (await read(service)).state is ServiceState.DOWN
 
 
-async def test_killed_container_is_down_and_can_lead_before_docker_notices(docker: DockerServer, make_service: ServiceFactory) -> None:
+async def test_killed_container_counts_as_down_and_can_be_promoted_before_docker_notices_its_exit(
+    docker: DockerServer, make_service: ServiceFactory
+) -> None:
     if (containerd := docker.own_containerd) is None:
         does_not_apply("the engine uses this machine's containerd")
     docker.create("job", IGNORES_TERM)

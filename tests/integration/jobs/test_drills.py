@@ -26,7 +26,7 @@ async def run_json(group: TestGroup, *args: str) -> tuple[int, Any]:
 
 
 async def is_ready(group: TestGroup) -> bool:
-    """Return whether every agent would allow a kill drill. Each has its own view, and the drill queries several."""
+    """Return whether every agent would allow a kill drill. All must agree, because the drill queries several agents."""
     for address in group.cluster.api.values():
         status = await fetch_status(address)
         if status is None or not status.groups or refusal(evaluate(status, status.groups[0], (), GuardOptions(is_kill=True))):

@@ -51,7 +51,7 @@ async def test_grpc_errors_are_rolled_back(kind, tmp_path):
 
 
 @pytest.mark.parametrize("kind", ["traefik", "haproxy"])
-async def test_a_side_that_fails_the_proxys_own_check_is_rolled_back(kind, tmp_path):
+async def test_rollout_is_rolled_back_if_the_new_side_fails_the_proxys_health_check(kind, tmp_path):
     async with shop_behind(kind, tmp_path, has_own_check=True, rollout=HALF_THEN_ALL | {"drain": "30m"}) as shop, browser() as session:
         shop.spawn(fetch(session, f"{shop.proxies['edge1'].clients}/long", 600))
         await eventually_async(lambda: shop.sides["blue"].open)
@@ -106,7 +106,7 @@ async def test_open_websockets_are_not_drained_and_only_a_dead_active_side_is_an
 
 
 @pytest.mark.parametrize("kind", ["traefik", "haproxy"])
-async def test_sticky_clients_are_reported_as_the_obstacle_and_the_advice_works(kind, tmp_path):
+async def test_rollout_blocked_by_sticky_clients_suggests_a_single_step_that_succeeds(kind, tmp_path):
     async with shop_behind(kind, tmp_path, is_sticky=True, rollout=HALF_THEN_ALL) as shop:
         shop.send_traffic(sticky_every=1)
         await eventually_async(lambda: len(shop.seen) > 100)

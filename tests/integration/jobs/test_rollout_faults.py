@@ -46,7 +46,7 @@ async def test_another_agent_finishes_the_rollout_of_a_killed_agent(tmp_path):
 
 
 @pytest.mark.timed
-async def test_without_consul_each_proxy_returns_to_the_old_side_and_stays_there(tmp_path):
+async def test_consul_outage_during_a_rollout_permanently_reverts_each_proxy_to_the_old_side(tmp_path):
     async with shop_behind("traefik", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
         shop.send_traffic()
         identity = await start_rollout(shop)

@@ -80,7 +80,7 @@ async def test_with_traefik_a_slow_version_is_rolled_back(tmp_path):
         await shop.until_weights(BLUE)
 
 
-async def test_low_traffic_is_undecided_and_one_error_in_ten_is_no_rollback(tmp_path):
+async def test_rollout_with_one_error_in_only_ten_requests_ends_undecided(tmp_path):
     async with shop_behind("haproxy", tmp_path, rollout={"steps": [50, 100], "hold": "1s", "patience": "25s"}) as shop:
         green = shop.sides["green"]
         green.fault = "500"
@@ -115,7 +115,7 @@ async def test_single_step_rollout_measures_the_old_side_first_in_both_direction
         assert (await shop.run("rollout", "shop", "--to", "blue"))[0] == 1
 
 
-async def test_with_prometheus_a_proxy_needs_no_counters(tmp_path):
+async def test_with_prometheus_as_counter_source_a_rollout_needs_no_proxy_counters(tmp_path):
     """The queries read Traefik's counters, as they would read those of an application behind nginx."""
     with Prometheus(require_part("Prometheus")) as prometheus:
         series = 'traefik_service_requests_total{service="{side}@file"%s}'

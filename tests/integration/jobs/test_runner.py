@@ -158,7 +158,7 @@ async def agents(tmp_path: Path) -> AsyncIterator[Agents]:
         yield started
 
 
-async def test_an_abort_through_another_node_leaves_nothing_behind(agents: Agents) -> None:
+async def test_job_aborted_through_another_node_leaves_no_processes_or_files(agents: Agents) -> None:
     identity = await agents.start_job("program", place="c", turn="one")
     pids = await agents.pids()
     await eventually_async(lambda: all(os.getpriority(os.PRIO_PROCESS, pid) >= 10 for pid in pids))
@@ -256,7 +256,7 @@ async def test_a_step_for_a_node_that_is_down_fails(agents: Agents) -> None:
     assert (job["outcome"], agents.effects) == ("failed", [])
 
 
-async def test_each_scheduled_time_has_one_report_although_the_clocks_differ(tmp_path: Path) -> None:
+async def test_each_scheduled_job_is_reported_once_despite_clock_skew_between_nodes(tmp_path: Path) -> None:
     async with running_agents(tmp_path, {"drills": {"switchover": {"schedule": "* * * * *"}}}) as agents:
         origin_s = time.time()
         for node, offset_s in zip(NODES, (0, 90, -90), strict=True):

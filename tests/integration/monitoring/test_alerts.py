@@ -102,7 +102,7 @@ def test_documented_route_does_not_divert_alerts_from_other_receivers(tmp_path: 
     assert receivers(merged) == ["quorate", *before]
 
 
-def test_the_shipped_configuration_routes_groups_and_inhibits() -> None:
+def test_shipped_alertmanager_configuration_groups_and_inhibits_alerts() -> None:
     disk = {"alertname": "QuorateRunsOut", "check": "data", "resource": "disk"}
     alerts = {
         "urgent": disk | {"instance": "pg1", "within": "3h", "severity": "critical"},

@@ -97,7 +97,10 @@ async def test_every_check_type_is_unhealthy_when_its_name_does_not_resolve(fail
 
 
 def failover_sections(alertmanager_url: str) -> dict[str, object]:
-    """n1 leads two groups. Its check `web` can move one directly and the other through an alert. The voters probe n1 by name."""
+    """Return configuration sections for two groups that n1 leads, with all nodes addressed by host name.
+
+    A failure of n1's check `web` fails over `by-health` directly, and switches over `by-alert` through a remediation.
+    """
     group = {
         "engine": "service",
         "witnesses": ["n3"],

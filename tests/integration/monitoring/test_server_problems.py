@@ -145,7 +145,7 @@ async def test_redis_reports_refused_writes_and_stays_eligible(redis_binary: Pat
         await service.close()
 
 
-async def test_only_a_server_wide_read_only_default_refuses_writes(pair: Pair) -> None:
+async def test_read_only_default_is_reported_as_refusing_writes_only_if_it_is_server_wide(pair: Pair) -> None:
     server = pair.a.server
     server.psql("ALTER SYSTEM SET default_transaction_read_only = on")
     server.psql("SELECT pg_reload_conf()")

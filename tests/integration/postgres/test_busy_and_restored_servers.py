@@ -47,7 +47,7 @@ async def is_busy(reader, *, expected):
     return (await wait_for_state(reader, ServiceState.HUNG, 0.2)).is_busy is expected
 
 
-async def test_restore_is_pending_only_with_a_target_and_until_quorate_starts_it():
+async def test_restore_counts_as_pending_while_a_recovery_target_is_set_and_quorate_has_not_started_the_server():
     with new_server(oldest_and_newest()[0], settings={"restore_command": "false"}) as server:
         reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
         (server.data_dir / "recovery.signal").touch()

@@ -49,7 +49,7 @@ async def crashed_with_backlog() -> AsyncIterator[Member]:
 
 @asynccontextmanager
 async def crashed_under_load(version: str, rows: int = 1) -> AsyncIterator[Member]:
-    """Yield a primary that was killed during a transaction with 100 savepoints that began before its last checkpoint."""
+    """Yield a primary that was killed during a large transaction. The transaction has 100 savepoints and spans the last checkpoint."""
     with new_server(version) as server:
         async with member(server, "n1") as node:
             await node.do(Start(node.instance, node.session))
@@ -88,7 +88,10 @@ async def assert_recovers(node: Member) -> None:
 
 @asynccontextmanager
 async def frozen_single_user_recovery(node: Member, remaining_s: float | None = None) -> AsyncIterator[asyncio.Future[object]]:
-    """Yield a start whose single-user recovery is frozen, to simulate a long replay. `remaining_s` shortens its timeout."""
+    """Start the server, freeze its single-user recovery to simulate a long replay, and yield the start task.
+
+    `remaining_s` shortens the timeout of the start.
+    """
     start = Start(node.instance, node.session)
     starting = asyncio.ensure_future(start.apply(node.guard))
     await eventually_async(lambda: processes_of(node.server.data_dir) and is_sealed(node.server.data_dir))

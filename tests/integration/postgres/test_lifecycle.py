@@ -83,7 +83,7 @@ async def test_start_is_read_only_and_keeps_unrelated_settings(node: Member) -> 
 
 @asynccontextmanager
 async def standby_with_recovery_target(version: str) -> AsyncIterator[tuple[Member, Upstream]]:
-    """Yield a stopped standby with a leftover point-in-time recovery target, and its upstream, which has a later row."""
+    """Yield a stopped standby with a leftover recovery target, and its upstream. The upstream has a row written after that target."""
     with new_server(version) as primary:
         primary.start()
         primary.psql("CREATE TABLE t AS SELECT 1 AS i")

@@ -52,7 +52,7 @@ class Pair:
         await eventually_async(lambda: (self.archive / segment).exists() and not files.waiting_for_archive(node.server.data_dir))
 
     async def diverge(self, *, checkpoint: bool = False) -> None:
-        """`a` crashes with the row 2, which `b` lacks. `b` is promoted, and archives the row 3."""
+        """Make the members diverge: `a` writes row 2 without replicating it and crashes, then `b` is promoted and archives row 3."""
         service = self.service(self.b)
         await service.stop_receiving(GUARD)
         self.a.server.psql("INSERT INTO t VALUES (2)")
@@ -247,7 +247,7 @@ async def test_an_unfinished_restore_is_refused_and_left_as_it_is(pair: Pair) ->
 # ------------------------------------------------------------------ reinit
 
 
-async def test_a_member_is_rebuilt_from_any_state(pair: Pair) -> None:
+async def test_running_corrupt_empty_or_stuck_member_can_be_reinitialised(pair: Pair) -> None:
     b = pair.b.server
     service = pair.service(pair.b)
 
@@ -309,7 +309,9 @@ async def test_replace_deletes_data_only_with_a_usable_primary_and_can_be_resume
     assert (b.server.data_dir / "pg_wal").resolve().parent == disk / "wal"
 
 
-async def test_storage_figures_predict_a_refusal_and_a_rebuild_reports_progress(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reported_disk_usage_predicts_a_refused_reinit_and_reinit_reports_its_progress(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
     leader = pair.service(pair.a)
     service = pair.service(pair.b.with_settings(group="main"))
     pair.b.server.stop()

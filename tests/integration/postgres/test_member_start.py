@@ -69,7 +69,7 @@ async def test_last_primary_finishes_recovery_after_a_reboot_unless_it_was_resto
         await assert_recovers(node)
 
 
-async def test_a_timeline_that_a_test_restore_archived_is_not_followed():
+async def test_member_does_not_follow_a_timeline_archived_by_a_test_restore():
     archive = make_server_dir("q-archive-")
     try:
         with new_server(VERSION, settings={"restore_command": f"cp {archive}/%f %p"}) as server:

@@ -320,7 +320,7 @@ async def test_sync_names_are_in_effect_when_the_action_returns(pair: Pair) -> N
     await client.close()
 
 
-async def test_no_commit_above_the_effective_lsn_skips_the_new_sync_standby(pair: Pair) -> None:
+async def test_every_commit_after_the_effective_lsn_waits_for_the_new_sync_standby(pair: Pair) -> None:
     """Every commit acknowledged without the new standby is below effective_lsn, so the standby has all commits above it."""
     a = pair.a
     a.server.psql("CREATE TABLE t (i int)")

@@ -301,7 +301,7 @@ async def test_swap_removes_nothing_without_a_complete_base_backup(oldest_diverg
 
 
 def run_until_crash(monkeypatch: pytest.MonkeyPatch, name: str, after: int, work: Callable[[], None]) -> None:
-    """Run `work`, and raise Crash once it has called the Path method `name` more than `after` times."""
+    """Run `work`, and abort it with a simulated crash after `after` calls of the Path method `name`."""
     original = getattr(Path, name)
     calls_left = after
 
@@ -379,7 +379,9 @@ def leave_space_for_one_copy(monkeypatch: pytest.MonkeyPatch, data_dir: Path) ->
 
 
 @pytest.mark.parametrize("local_data", ["redundant", "the only other copy", "diverged", "delayed"])
-async def test_without_space_for_two_copies_only_redundant_data_is_removed(local_data: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_old_data_is_deleted_to_make_space_for_a_base_backup_only_if_it_is_redundant(
+    local_data: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with AsyncExitStack() as stack:
         primary = stack.enter_context(new_server(VERSIONS[0]))
         primary.start()

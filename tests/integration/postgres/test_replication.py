@@ -173,7 +173,7 @@ async def test_stop_receiving_fails_on_a_primary(oldest_group: Group) -> None:
         await stop_receiving(oldest_group.a).apply(oldest_group.a.guard)
 
 
-async def test_unreached_timeline_does_not_become_the_parent_of_the_next_one(group: Group) -> None:
+async def test_promotion_does_not_branch_from_a_timeline_that_the_standby_never_reached(group: Group) -> None:
     """Postgres targets any timeline whose history file it has, even if it never reached it, and would record it as the parent."""
     b = group.b
     before = await b.do(stop_receiving(b))

@@ -31,7 +31,7 @@ async def replica_probe(group: TestGroup, name: str) -> int:
         return response.status
 
 
-async def test_commits_need_a_standby_until_the_setting_is_changed(postgres_bin: Path) -> None:
+async def test_strict_mode_blocks_commits_without_a_standby_until_sync_timeout_is_set(postgres_bin: Path) -> None:
     async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"sync_timeout": "never"})) as group:
         servers = group.cluster.servers
         primary = servers[group.leader]

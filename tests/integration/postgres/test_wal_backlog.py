@@ -137,7 +137,7 @@ async def test_standby_requires_reinit_when_its_next_wal_is_gone(version: str) -
             await follow(c, a).apply(c.guard)
 
 
-async def test_upstream_sends_wal_that_it_still_has(oldest_group: Group) -> None:
+async def test_upstream_is_reported_to_have_wal_that_it_has_not_recycled(oldest_group: Group) -> None:
     b = oldest_group.b
     written = parse_lsn(oldest_group.a.server.psql("SELECT pg_current_wal_lsn()"))
     for lsn in (written - written % (16 << 20), written):

@@ -34,7 +34,7 @@ def findings(primary: RedisAccess, replica: RedisAccess) -> list[str]:
     return [warning.partition(". ")[0] for warning in access_warnings("a", primary, {"b": replica})]
 
 
-async def test_only_real_differences_are_reported() -> None:
+async def test_acl_differences_are_reported_but_reordered_rules_are_not() -> None:
     with RedisServer(require_part("Redis")) as server:
         server.start()
         rules = "on >one >two ~a ~b +get +set"

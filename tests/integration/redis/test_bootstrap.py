@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 @asynccontextmanager
 async def new_group(directory: Path, settings: Mapping[str, str], keys: Mapping[str, object] | None = None) -> AsyncIterator[RedisGroup]:
-    """Yield a group that is not bootstrapped and of which nothing is running."""
+    """Yield a Redis group that has not been bootstrapped and has no running processes."""
     group = RedisGroup(require_part("Redis"), directory, settings, keys or {})
     try:
         yield group

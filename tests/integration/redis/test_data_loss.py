@@ -39,7 +39,7 @@ async def position(adapter: RedisAdapter) -> Position | None:
     return (await adapter.read(2.0)).position
 
 
-async def test_replica_restarted_empty_is_on_none_of_the_groups_timelines(redis1: RedisMember, redis2: RedisMember) -> None:
+async def test_replica_restarted_without_data_reports_an_empty_position(redis1: RedisMember, redis2: RedisMember) -> None:
     leader = make_adapter(redis1, redis2)
     replica = make_adapter(redis2, redis1)
     await leader.start(redis1.guard)
@@ -124,7 +124,7 @@ async def test_server_that_cannot_be_promoted_is_reported_in_advance(
         await member.close()
 
 
-async def test_master_that_could_not_be_promoted_again_is_not_stopped(redis_binary: Path) -> None:
+async def test_stop_is_refused_for_a_master_that_could_not_be_promoted_afterwards(redis_binary: Path) -> None:
     """The server ran before the group was bootstrapped. The operator learns of the problem while it still serves."""
     with RedisMember(redis_binary, "n1", {"rename-command": 'CONFIG ""'}) as redis1:
         redis1.start_manually()
@@ -359,7 +359,7 @@ async def test_every_rejoin_is_a_full_synchronisation(redis1: RedisMember, redis
     await replica.close()
 
 
-async def test_a_replica_keeps_its_data_if_it_could_not_copy_the_leader(redis1: RedisMember, redis2: RedisMember) -> None:
+async def test_replica_keeps_its_data_if_the_full_resync_cannot_start(redis1: RedisMember, redis2: RedisMember) -> None:
     leader, replica = await start_replication(redis1, redis2)
     wrong_login = RedisAdapter(
         replace(redis2.instance, replication=Login("nobody", "wrong")), {"n1": redis1.upstream}, {"n1": Address(LOOPBACK, redis1.port)}, 1.0
@@ -391,7 +391,7 @@ async def test_a_copy_reports_its_progress_and_keeps_the_old_data_until_it_is_co
     await replica.close()
 
 
-async def test_members_without_persistence_come_back_with_their_data_after_a_saving_stop(redis1: RedisMember, redis2: RedisMember) -> None:
+async def test_save_and_stop_preserves_the_data_of_members_without_persistence(redis1: RedisMember, redis2: RedisMember) -> None:
     started_s = time.time()
     leader, replica = await start_replication(redis1, redis2)
     received_s = (await replica.read(2.0)).last_write_wall_s

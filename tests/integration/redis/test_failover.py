@@ -79,7 +79,7 @@ async def test_killed_master_comes_back_as_a_replica(tmp_path: Path) -> None:
         assert "one" in group.raw_reply(first, "GET", "a")
 
 
-async def test_hosts_that_shut_down_one_after_another_hand_over_and_keep_the_data(tmp_path: Path) -> None:
+async def test_shutting_down_each_leader_in_turn_switches_over_and_keeps_the_data(tmp_path: Path) -> None:
     """No server is configured to save. The last one saves anyway, because it has the only copy."""
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
         leader = await group.wait_healthy()
@@ -146,7 +146,7 @@ async def test_status_reports_the_redis_engine_and_its_master(tmp_path: Path) ->
         await group.wait_healthy()
 
         async def names_the_master() -> bool:
-            """On a busy machine the leader may have changed, so compare with the current master."""
+            """Return whether the status reports the Redis engine and the current master, which may have changed on a busy machine."""
             (status,) = json.loads(await run_cli(group, "status", "--output", "json"))["groups"]
             return status["engine"] == "redis" and (status["leader"],) == group.masters()
 

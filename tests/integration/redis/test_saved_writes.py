@@ -36,7 +36,9 @@ async def write_unreplicated(group: RedisGroup, leader: str, keys: int) -> None:
     [(APPEND_ONLY, "PING"), (APPEND_ONLY, "BGREWRITEAOF"), ({"save": "3600 1"}, "SAVE")],
     ids=["appendonly", "rewrite", "dump"],
 )
-async def test_a_primary_without_a_candidate_restarts_from_its_files(tmp_path: Path, settings: dict[str, str], last_command: str) -> None:
+async def test_crashed_primary_restarts_from_its_files_if_no_replica_is_eligible(
+    tmp_path: Path, settings: dict[str, str], last_command: str
+) -> None:
     """Redis typically runs out of memory when it forks for a rewrite, and by then it has started a new file."""
     async with running_redis_group(require_part("Redis"), tmp_path, settings | SLOW_LOAD) as group:
         first = await group.wait_healthy()
@@ -49,7 +51,7 @@ async def test_a_primary_without_a_candidate_restarts_from_its_files(tmp_path: P
         assert [await group.ask(name, "DBSIZE") for name in group.ports] == [3000] * 3
 
 
-async def test_the_history_states_what_a_restart_from_a_dump_has_lost(tmp_path: Path) -> None:
+async def test_history_reports_the_bytes_lost_by_restarting_from_a_dump(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
         first = await group.wait_healthy()
         await write_unreplicated(group, first, 3000)
@@ -66,7 +68,7 @@ async def test_the_history_states_what_a_restart_from_a_dump_has_lost(tmp_path: 
         assert (await group.ask(first, "DBSIZE"), entry["lost_bytes"] // 1_000_000, "crashed" in entry["sentence"]) == (3000, 5, True)
 
 
-async def test_a_primary_that_saves_nothing_yields_to_a_lagging_replica(tmp_path: Path) -> None:
+async def test_lagging_replica_is_promoted_if_the_crashed_primary_has_no_persistence(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
         first = await group.wait_healthy()
         await write_replicated(group, "a", "one")
@@ -104,7 +106,7 @@ async def test_the_files_of_a_crashed_primary_survive_its_resynchronisation(tmp_
         assert await rescue.ask("DBSIZE") == 10
 
 
-def test_each_set_of_files_is_kept_once_and_only_the_newest_remain(redis1: RedisMember) -> None:
+def test_data_files_are_preserved_without_duplicates_and_old_copies_are_pruned(redis1: RedisMember) -> None:
     data_dir = redis1.instance.data_dir
     assert keep_files(redis1.instance) is None
     for size in range(1, 12):

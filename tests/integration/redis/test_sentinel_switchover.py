@@ -53,7 +53,7 @@ async def switch_over(env: Environment, node: str = "eye") -> StoredIntent:
 
 
 @pytest.mark.parametrize("nodes", [["eye"], ["eye", "n1"]])
-async def test_no_acknowledged_write_is_lost(env: Environment, nodes: list[str]) -> None:
+async def test_switchover_loses_no_acknowledged_write(env: Environment, nodes: list[str]) -> None:
     sentinel = redis.asyncio.Sentinel([("127.0.0.1", item.port) for item in env.redis.sentinels])
     client = sentinel.master_for(MASTER)
     acknowledged: set[int] = set()
@@ -113,7 +113,9 @@ async def test_client_pause_expires_if_the_agent_dies(env: Environment, monkeypa
 
 
 @pytest.mark.parametrize(("fault", "cause"), [("unpaused", "may be lost"), ("unwritable", "NOREPLICAS"), ("ignored", "still")])
-async def test_a_bad_outcome_is_not_reported_as_done(env: Environment, monkeypatch: pytest.MonkeyPatch, fault: str, cause: str) -> None:
+async def test_a_switchover_that_fails_or_may_lose_writes_is_not_reported_as_done(
+    env: Environment, monkeypatch: pytest.MonkeyPatch, fault: str, cause: str
+) -> None:
     request_failover = switchover.request_failover
     master, *replicas = env.redis.servers
 

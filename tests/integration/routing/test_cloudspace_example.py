@@ -66,7 +66,7 @@ class Traffic:
             self.supervisor.start(Program(node, command, self.directory / f"{node}.log"))
 
     async def wait_for(self, condition: Callable[[GroupStatus], object]) -> GroupStatus:
-        """Wait until the group, as the witness reports it, meets the condition. The name is resolved at every poll."""
+        """Wait until the witness's group status meets the condition, and return it. Each poll also records the DNS name's target."""
 
         async def status() -> GroupStatus | None:
             document = await client.fetch_status(self.tree["nodes"]["witness"]["api"])
@@ -77,7 +77,7 @@ class Traffic:
         return await eventually_async(status)
 
     async def wait_until_settled(self, unhealthy: set[str]) -> GroupStatus:
-        """Wait until exactly these members have a problem, and the leader has verified the name."""
+        """Wait until exactly the members in `unhealthy` are unhealthy and the DNS name points to the leader. Return the group status."""
 
         def is_settled(group: GroupStatus) -> bool:
             is_routed = any(

@@ -59,7 +59,9 @@ def endpoint(server: PgBouncerServer, **options: object) -> PgBouncerEndpoint:
     return PgBouncerEndpoint(PgBouncerOptions.model_validate({**raw, "timeout": "10s", **options}))
 
 
-async def test_a_connected_client_moves_without_noticing(start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]) -> None:
+async def test_connected_client_moves_to_the_new_leader_without_reconnecting(
+    start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]
+) -> None:
     server = start_pgbouncer("transaction")
     with server.connect() as client:
         for node in ("pg1", "pg2", "pg1"):
@@ -85,7 +87,9 @@ async def test_globally_paused_pgbouncer_is_resumed(start_pgbouncer: PgBouncerFa
         assert port_behind(client) == nodes["pg2"].port
 
 
-async def test_a_running_transaction_is_waited_for(start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]) -> None:
+async def test_update_waits_for_a_running_transaction_to_finish(
+    start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]
+) -> None:
     server = start_pgbouncer("transaction")
     new_leader = leader(nodes, "pg2")
     with server.connect() as client, server.connect() as other:
@@ -128,7 +132,7 @@ async def test_clients_of_an_unresponsive_old_leader_are_disconnected(
         assert port_behind(client) == nodes["pg2"].port
 
 
-async def test_after_a_crash_clients_have_the_new_leader_within_seconds(
+async def test_clients_reach_the_new_leader_within_seconds_of_a_crash(
     start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]
 ) -> None:
     server = start_pgbouncer("transaction")

@@ -96,7 +96,7 @@ def testbed(
 
 
 def is_reached(client: Host, vip: str) -> bool:
-    """Return whether a single SYN to a closed port is refused. The timeout is shorter than the retransmission after one second."""
+    """Return whether the client reaches the VIP on its first SYN. It connects to a closed port, so a refusal means success."""
     return client.run([sys.executable, "-I", "-S", "-c", CONNECT_SCRIPT, vip.partition("/")[0]]).stdout.strip() == "refused"
 
 
@@ -118,7 +118,7 @@ def test_clients_next_packet_goes_to_the_new_host(testbed: tuple[VipProcess, Vip
 
 
 @BOTH_FAMILIES
-def test_client_misses_the_new_host_without_an_announcement(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
+def test_client_cannot_reach_the_moved_vip_until_it_is_announced(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     """The control case for the test above: without an announcement, the client keeps sending to the old host."""
     host1, host2, client = testbed
     assert host1.do("raise 5") == "done"

@@ -39,7 +39,9 @@ def create(directory: Path, node: str) -> int:
 
 
 @pytest.mark.parametrize("location", [".", "pgdata", "data", "18/docker", "pgroot/data", "main/pgdata", "main/18/docker"])
-def test_every_member_refuses_to_ignore_existing_data(location: str, cluster: Path, tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+def test_create_fails_on_every_member_if_the_volume_already_has_a_cluster(
+    location: str, cluster: Path, tmp_path: Path, capsys: pytest.CaptureFixture
+) -> None:
     volume = tmp_path / "volume"
     shutil.copytree(cluster, volume / location, ignore=shutil.ignore_patterns("pg_wal", "base"))
     before = set(volume.rglob("*"))
@@ -50,6 +52,6 @@ def test_every_member_refuses_to_ignore_existing_data(location: str, cluster: Pa
 
 
 @pytest.mark.parametrize("location", ["main", "main.quorate.new", "main.before-a1", "other-cluster"])
-def test_quorates_copies_and_unrelated_clusters_do_not_block_create(location: str, cluster: Path, tmp_path: Path) -> None:
+def test_create_ignores_quorates_own_data_copies_and_unrelated_clusters(location: str, cluster: Path, tmp_path: Path) -> None:
     shutil.copytree(cluster, tmp_path / "volume" / location, ignore=shutil.ignore_patterns("pg_wal", "base"))
     assert create(tmp_path, "pg2") == 0

@@ -79,7 +79,7 @@ def test_init_without_apply_only_prints_the_required_changes(primary: PostgresSe
 
 
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
-def test_a_synchronous_primary_stays_synchronous(primary: PostgresServer, tmp_path: Path) -> None:
+def test_init_sets_sync_durability_for_a_primary_with_synchronous_standbys(primary: PostgresServer, tmp_path: Path) -> None:
     primary.psql("ALTER SYSTEM SET synchronous_standby_names = 'pg2'")
     primary.psql("SELECT pg_reload_conf()")
     eventually(lambda: primary.psql("SHOW synchronous_standby_names") == "pg2")
@@ -93,7 +93,7 @@ def test_a_synchronous_primary_stays_synchronous(primary: PostgresServer, tmp_pa
     assert 'hostssl  replication  "replicator"' in result.stdout
 
 
-def test_a_password_that_sentinel_rewrote_is_read_back(tmp_path: Path) -> None:
+def test_init_decodes_a_password_that_sentinel_escaped_in_its_config_file(tmp_path: Path) -> None:
     program = require_part("Redis")
     password = "Grün-Secret"
     with RedisServer(program) as master, SentinelServer(program, master, 1, password=password) as sentinel:

@@ -116,7 +116,7 @@ async def test_site_switchover_aborts_the_open_job(postgres_bin: Path) -> None:
         await eventually_async(lambda: not staged_copies(sites))
 
 
-async def test_a_job_in_a_lost_site_does_not_block_the_other(postgres_bin: Path) -> None:
+async def test_open_job_in_a_lost_site_does_not_block_jobs_in_the_surviving_site(postgres_bin: Path) -> None:
     async with sites_with_backups(postgres_bin) as sites:
         await stage_a_restore(sites)
         await sites.power_off("east")

@@ -19,7 +19,7 @@ ADDRESS = "192.0.2.11"
 
 
 async def sign_in(browser: Browser) -> None:
-    """Chromium sends the credentials in a URL only where it would otherwise show its login dialog."""
+    """Sign in with a token in the URL, and assert that the page loads. Chromium uses such credentials only after a login challenge."""
     server = await serve(make_app(FakeAgent().sources, Metrics(), WITH_TOKENS), ADDRESS, 8480)
     page = Page(browser)
     try:

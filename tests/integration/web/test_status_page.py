@@ -128,7 +128,7 @@ async def test_html_in_server_messages_is_shown_as_text(page: Page, fake_agent: 
     assert await page.run("return document.images.length") == 0
 
 
-async def test_the_topology_has_role_lag_sync_state_timeline_address_and_version(page: Page, fake_agent: FakeAgent) -> None:
+async def test_topology_shows_each_members_role_lag_timeline_address_and_version(page: Page, fake_agent: FakeAgent) -> None:
     fake_agent.document = with_hosts(
         replace(document(), others=(OtherNode("pg2", 1.0, "0.2.0"),)), {"pg1": "192.0.2.1", "pg2": "192.0.2.2"}
     )
@@ -142,7 +142,7 @@ async def test_the_topology_has_role_lag_sync_state_timeline_address_and_version
     )
 
 
-async def test_recent_failovers_stay_in_the_banner_and_their_phases_are_to_scale(page: Page, fake_agent: FakeAgent) -> None:
+async def test_banner_shows_recent_failovers_with_their_phases_drawn_to_scale(page: Page, fake_agent: FakeAgent) -> None:
     steps = (HistoryStep("detected", 0.02), HistoryStep("elected", 1.5), HistoryStep("promoted", 2.0))
     fake_agent.history_entries = (
         replace(CRASHED, ended_wall_s=WALL_S - 90_000),

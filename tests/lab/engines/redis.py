@@ -38,7 +38,7 @@ class RedisLab:
         return {} if host.is_witness else {"DATA": str(data_dir(host)), "CONF": str(config_file(host)), "SOCKET": str(_socket(host))}
 
     def start_companions(self, host: LabHost, environment: Mapping[str, str]) -> None:
-        """Redis needs no other processes."""
+        """Do nothing, because Redis needs no companion processes."""
 
     def config(self, members: Sequence[LabHost], secrets: Path) -> EngineConfig:
         del secrets

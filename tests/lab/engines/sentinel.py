@@ -48,7 +48,7 @@ class SentinelLab(RedisLab):
         return EngineConfig({"sentinels": [*sentinels], "master": SENTINEL_MASTER, "port": PORT}, has_priorities=False)
 
     def has_all_standbys(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
-        """Also require that the Sentinels have discovered each other, because they cannot fail over before that."""
+        """Return whether all replicas are connected and the Sentinels have discovered each other, which a failover requires."""
         return super().has_all_standbys(leader, members) and all(is_sentinel_ready(host, len(members) - 1) for host in members)
 
 

@@ -111,7 +111,7 @@ def remove(pid: int) -> None:
 
 
 def remove_stale() -> None:
-    """Remove the cgroups that killed labs left behind, including those nested in the cgroups that priority.py creates."""
+    """Remove the cgroups left behind by killed labs, including those nested under the cgroups of priority.py."""
     for parent in _own_cgroups():
         for group in (*parent.glob(f"{PREFIX}*/{PREFIX}*-*"), *parent.glob(f"{PREFIX}*-*")):
             pid = group.name.removeprefix(PREFIX).split("-")[0]

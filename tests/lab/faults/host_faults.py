@@ -143,7 +143,7 @@ class FakeWallClock:
         self.step(0.0)
 
     def step(self, by_s: float) -> None:
-        """Set the offset from the machine's clock."""
+        """Set the host's wall clock to `by_s` seconds ahead of the real clock."""
         temporary = self._file.with_suffix(".new")
         temporary.write_text(f"{by_s:+.0f}\n", encoding="ascii")
         temporary.replace(self._file)

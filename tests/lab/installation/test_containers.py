@@ -33,7 +33,7 @@ class Client:
         return retry_until_output(self.docker, f"{self.psql} -qAtc {shlex.quote(statement)}")
 
     def write(self, not_on: str = "0.0.0.0") -> str:  # noqa: S104 - matches no server
-        """Insert a row as soon as the primary is not at `not_on`, and return the primary's address."""
+        """Insert a row once the primary's address differs from `not_on`, and return that address."""
         table = "CREATE TABLE IF NOT EXISTS orders (id uuid)"
         row = f"INSERT INTO orders SELECT gen_random_uuid() WHERE inet_server_addr() <> '{not_on}' RETURNING id, inet_server_addr()"
         row_id, address = self.query(f"{table}; {row}").split("|")
@@ -81,7 +81,7 @@ def compose(docker: DockerHost) -> Iterator[Client]:
         yield Client(docker, f"timeout 20 psql postgresql://postgres:{password}@127.0.0.1:15432")
 
 
-def test_the_stack_fails_over_and_loses_nothing(docker: DockerHost, compose: Client) -> None:
+def test_compose_stack_fails_over_without_losing_a_write(docker: DockerHost, compose: Client) -> None:
     first = compose.write()
     assert first == "192.0.2.11"
     assert "postgres" in docker.shell("docker top quorate-pg1-1 -o pid,comm").split(), "Postgres runs in its own container"

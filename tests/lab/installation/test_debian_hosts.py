@@ -65,7 +65,7 @@ class WriteLoad:
 
     @contextmanager
     def during(self, description: str) -> Iterator[None]:
-        """Print the longest write downtime. It is a measurement, not an assertion."""
+        """Print the longest write downtime that occurs during the `with` block, without asserting a limit."""
         began_ns = self._next_write_ns()
         yield
         gaps_s = measures.gaps_s(self.acknowledged(), began_ns, self._next_write_ns(), 0.0)
@@ -159,7 +159,7 @@ def test_the_package_runs_the_demo(debian_tree: Path, package: Path) -> None:
 
 
 @pytest.mark.walk
-def test_one_host_runs_three_nodes(debian_tree: Path, package: Path) -> None:
+def test_three_nodes_on_one_host_form_a_group_that_survives_a_reboot(debian_tree: Path, package: Path) -> None:
     with debian_hosts({"db": 11}, debian_tree) as hosts:
         hosts.shell(f"scp {package} db:/tmp/quorate.deb")
         hosts.run_on("db", "dpkg -i /tmp/quorate.deb")

@@ -30,7 +30,7 @@ def debian_tree() -> Path:
 
 @pytest.fixture
 def hosts(request: pytest.FixtureRequest, debian_tree: Path, package: Path) -> Iterator[DebianHosts]:
-    """Three hosts with the package installed, which run the setup that before.sh defines under the parameter's name."""
+    """Provide three hosts with the package installed, prepared by the stage of before.sh that the fixture parameter names."""
     names = ("redis1", "redis2", "redis3") if request.param in ("redis", "sentinel") else ("pg1", "pg2", "edge1")
     with debian_hosts(dict(zip(names, (11, 12, 13), strict=True)), debian_tree) as booted:
         for name in names:

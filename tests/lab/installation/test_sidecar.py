@@ -29,7 +29,7 @@ def is_running(host: Host, command: str) -> bool:
 
 @pytest.fixture
 def host() -> Iterator[Host]:
-    """`./sh` stands in for the shell of the database's container."""
+    """Provide a host that simulates a database container and its sidecar. `./sh` runs a shell in the database container."""
     with Network() as network:
         host = network.add("pod", 11)
         log = network.directory / "log"
@@ -48,7 +48,7 @@ def test_arguments_variables_output_and_exit_code_are_passed_through(host: Host)
     assert (result.returncode, result.stdout) == (7, "database|a $b||* `id`|")
 
 
-def test_a_program_ends_with_its_caller_and_the_server_with_the_sidecar(host: Host) -> None:
+def test_command_is_killed_with_its_caller_and_a_background_server_with_the_sidecar(host: Host) -> None:
     assert shell(host, "./sh -c 'cd $PGDATA; sleep 700 > /dev/null 2>&1 &'").returncode == 0
     shell(host, "./sh -c 'sleep 800; true' > /dev/null & until pgrep -fx 'sleep 800'; do sleep 0.1; done; kill -9 $!")
     eventually(lambda: not is_running(host, "sleep 800"))

@@ -119,7 +119,7 @@ def outage_s(ledger: Sequence[AcknowledgedRow], first_fault_ns: int, end_ns: int
 
 
 def outages_s(ledger: Sequence[AcknowledgedRow], phases: Sequence[tuple[str, int]], end_ns: int) -> dict[str, float]:
-    """Return the longest outage of each phase. A phase lasts until the next one starts, and an outage that spans both counts in both."""
+    """Return the longest outage of each phase. An outage that spans two phases counts in both."""
     boundaries = [*phases, ("", end_ns)]
     return {name: round(outage_s(ledger, began_ns, until_ns), 3) for (name, began_ns), (_, until_ns) in pairwise(boundaries)}
 
@@ -146,7 +146,7 @@ def gaps_s(ledger: Sequence[AcknowledgedRow], from_ns: int, end_ns: int, min_gap
 
 
 def percentile(values: Sequence[float], share: float) -> float:
-    """Return the smallest value that at least this share of the values do not exceed, or 0 if there are no values."""
+    """Return the nearest-rank percentile for `share` (0 to 1), or 0 if there are no values."""
     return sorted(values)[max(0, math.ceil(share * len(values)) - 1)] if values else 0.0
 
 
@@ -156,9 +156,9 @@ def lost_rows(ledger: Iterable[AcknowledgedRow], present_ids: frozenset[int]) ->
 
 
 def lost_by_phase(ledger: Sequence[AcknowledgedRow], present_ids: frozenset[int], phases: Sequence[tuple[str, int]]) -> dict[str, int]:
-    """Count the lost rows of each phase.
+    """Return the number of lost rows by phase.
 
-    A lost row was written before the fault that lost it, so it counts for the phase in which the next surviving row was written.
+    Rows are written before the fault that loses them, so each lost row is attributed to the phase of the next surviving row.
     """
     counts = {name: 0 for name, _ in phases}
     beginnings = [began_ns for _, began_ns in phases]

@@ -83,7 +83,7 @@ class Observer:
 
     @property
     def holder(self) -> Holder | None:
-        """The last holder that was seen. It may have released the lease since."""
+        """The most recently observed lease holder, or None. It may have released the lease since."""
         return self.holders[-1] if self.holders else None
 
     def request(

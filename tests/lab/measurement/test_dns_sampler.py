@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 NAME = f"db.{ZONE}"
 
 
-def test_sampler_records_each_target_and_the_end_of_responses(tmp_path: Path) -> None:
+def test_sampler_records_each_dns_target_and_when_the_server_stops_responding(tmp_path: Path) -> None:
     file = tmp_path / "samples"
     with BindServer(require_part("BIND")) as server:
         server.start()

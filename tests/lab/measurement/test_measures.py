@@ -20,15 +20,15 @@ def test_the_outage_is_the_longest_gap_after_the_first_fault() -> None:
     assert measures.outage_s(rows(0, 5, 6, 6.5, 9, 9.5), 6 * SECOND_NS, 10 * SECOND_NS) == 2.5
 
 
-def test_gap_around_the_fault_counts_from_the_previous_row() -> None:
+def test_outage_spanning_the_fault_starts_at_the_last_write_before_it() -> None:
     assert measures.outage_s(rows(0, 5.75, 7), 6 * SECOND_NS, 7 * SECOND_NS) == 1.25
 
 
-def test_a_gap_before_the_fault_does_not_count() -> None:
+def test_write_gap_before_the_fault_is_not_an_outage() -> None:
     assert measures.outage_s(rows(0, 5, 5.5, 6), 5 * SECOND_NS, 6 * SECOND_NS) == 0.5
 
 
-def test_an_outage_that_lasts_to_the_end_counts() -> None:
+def test_outage_without_recovery_is_measured_until_the_end_of_the_run() -> None:
     assert measures.outage_s(rows(0, 1), 2 * SECOND_NS, 9 * SECOND_NS) == 8
     assert measures.outage_s([], 2 * SECOND_NS, 9 * SECOND_NS) == 7
 
@@ -69,12 +69,12 @@ def test_simultaneous_primaries_overlap() -> None:
     assert abs(measures.overlap_s(read_samples(text)) - 1) < 0.001
 
 
-def test_a_single_write_of_a_second_writer_is_an_overlap() -> None:
+def test_single_write_on_a_second_primary_counts_as_an_overlap() -> None:
     text = sample_lines("a", 0, 1, 2, 3) + sample_lines("b", 1.5) + f"ended b {2 * SECOND_NS}\n"
     assert measures.overlap_s(read_samples(text)) > 0
 
 
-def test_a_writer_that_stopped_in_between_does_not_overlap() -> None:
+def test_primaries_that_alternate_without_concurrent_writes_do_not_overlap() -> None:
     text = (
         sample_lines("a", 0, 1)
         + f"ended a {SECOND_NS + 1}\n"
@@ -85,7 +85,7 @@ def test_a_writer_that_stopped_in_between_does_not_overlap() -> None:
     assert measures.overlap_s(read_samples(text)) == 0
 
 
-def test_each_pair_of_three_writers_counts() -> None:
+def test_overlap_of_three_primaries_is_summed_over_all_pairs() -> None:
     text = sample_lines("a", 0, 2) + sample_lines("b", 0, 2) + sample_lines("c", 0, 2)
     assert abs(measures.overlap_s(read_samples(text)) - 6) < 0.001
 
@@ -99,7 +99,7 @@ def test_time_writable_only_over_the_local_socket_is_measured_separately() -> No
     assert measures.writable_locally_s(network, local, 2 * SECOND_NS, 2 * SECOND_NS) == 0
 
 
-def test_fenced_after_is_the_time_a_member_kept_accepting_writes() -> None:
+def test_fencing_delay_is_how_long_the_member_kept_accepting_writes() -> None:
     samples = read_samples(sample_lines("a", 0, 3) + f"ended a {4 * SECOND_NS}\n" + sample_lines("b", 5, 6))
     assert abs((measures.fenced_after_s(samples, "a", 1 * SECOND_NS, 9 * SECOND_NS) or 0) - 2) < 0.001
     assert measures.fenced_after_s(samples, "b", 1 * SECOND_NS, 9 * SECOND_NS) == 0
@@ -196,6 +196,6 @@ def test_a_lost_row_counts_for_the_phase_in_which_writes_resumed() -> None:
     assert measures.lost_by_phase(ledger, frozenset(), []) == {}
 
 
-def test_a_split_brain_is_measured_from_the_heal_to_its_end() -> None:
+def test_split_brain_duration_is_measured_from_when_the_partition_heals() -> None:
     samples = read_samples(sample_lines("e1", 1, 12) + sample_lines("w1", 5, 20))
     assert [measures.overlap_after_s(samples, at_s * SECOND_NS) for at_s in (10, 13)] == [2.0, 0.0]

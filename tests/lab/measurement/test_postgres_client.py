@@ -172,7 +172,7 @@ def test_a_standby_is_not_writable_and_leaves_no_errors_in_its_log(tmp_path: Pat
         assert "ERROR" not in server.log()
 
 
-def test_restarted_sampler_closes_the_span_that_was_open_at_the_power_cut(tmp_path: Path, postgres_bin: Path) -> None:
+def test_sampler_restarted_after_a_power_cut_ends_the_unfinished_writable_period(tmp_path: Path, postgres_bin: Path) -> None:
     (tmp_path / "samples").write_text("took a 1 2\n")
     with (
         standalone_primary(postgres_bin) as server,
@@ -183,7 +183,7 @@ def test_restarted_sampler_closes_the_span_that_was_open_at_the_power_cut(tmp_pa
     assert running.samples().spans["a"][0] == measures.Span(1, 2, 1, 2)
 
 
-def test_frozen_sampler_reports_its_blind_time(tmp_path: Path, postgres_bin: Path) -> None:
+def test_frozen_sampler_reports_how_long_it_took_no_samples(tmp_path: Path, postgres_bin: Path) -> None:
     with (
         standalone_primary(postgres_bin) as server,
         client(tmp_path, Plan(str(tmp_path), members={"a": local_commit_conninfo(server)})) as running,

@@ -9,7 +9,7 @@ def sample(at_s: float, since_s: float, *, accepts_writes: bool) -> StatusSample
     return StatusSample(int(at_s * 1e9), int(since_s * 1e9), accepts_writes)
 
 
-def test_reported_outage_lasts_from_its_reported_start_to_the_first_report_of_recovery() -> None:
+def test_outage_is_measured_from_the_start_that_agents_report_to_their_first_report_of_recovery() -> None:
     samples = [
         sample(1, 0, accepts_writes=True),
         sample(3, 1.5, accepts_writes=False),

@@ -25,7 +25,7 @@ async def test_inner_timeout_is_not_mistaken_for_a_cancellation() -> None:
             await asyncio.Event().wait()
 
 
-async def test_outer_timeout_still_applies() -> None:
+async def test_outer_timeout_interrupts_a_cancellable_wait() -> None:
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0), CancellableWait().scope():
             await asyncio.Event().wait()

@@ -54,7 +54,7 @@ async def test_error_includes_the_engines_message() -> None:
         await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).start("job", 20.0)
 
 
-async def test_each_request_has_its_deadline() -> None:
+async def test_every_request_to_a_hung_docker_engine_times_out() -> None:
     async with hung() as port:
         engine = DockerEngine(f"tcp://127.0.0.1:{port}", 0.1)
         for request in (

@@ -40,7 +40,7 @@ class FakeEngine:
 
 
 @pytest.mark.parametrize("use_socket", [True, False])
-async def test_a_container_is_killed_and_twice_is_harmless(use_socket: bool) -> None:
+async def test_killing_a_container_stops_it_and_is_idempotent(use_socket: bool) -> None:
     engine = FakeEngine()
     with TemporaryDirectory() as directory:
         socket = Path(directory) / "docker.sock"

@@ -44,7 +44,7 @@ def test_signal_is_sent_only_if_the_start_time_matches(child: subprocess.Popen[b
     assert parent_of(child.pid) is None
 
 
-def test_oldest_age_is_that_of_the_oldest_existing_process(child: subprocess.Popen[bytes]) -> None:
+def test_oldest_process_age_ignores_pids_that_do_not_exist(child: subprocess.Popen[bytes]) -> None:
     own_age_s = oldest_age_s((os.getpid(),))
     child_age_s = oldest_age_s((child.pid, -1))
     assert own_age_s is not None

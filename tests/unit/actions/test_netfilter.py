@@ -41,7 +41,7 @@ def test_creating_the_table_sets_and_chains_is_idempotent(client: Netfilter) -> 
     assert "type filter hook input priority filter - 10; policy accept;" in ruleset()
 
 
-def test_missing_table_or_element_is_none(client: Netfilter) -> None:
+def test_lookup_of_a_missing_table_or_set_element_returns_none(client: Netfilter) -> None:
     assert client.count_in_table(TABLE) is None
     assert client.count_rules(TABLE, "in") is None
     assert client.find_element(TABLE, "open", 5432) is None

@@ -48,7 +48,7 @@ def test_privileges_are_empty_for_the_current_user_and_fail_for_an_unknown_one()
         privileges_for("nobody-here")
 
 
-async def test_a_port_is_waited_for() -> None:
+async def test_wait_for_port_returns_once_the_port_opens_or_times_out() -> None:
     port = free_port()
     waiting = asyncio.create_task(wait_for_port("127.0.0.1", port, 10))
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", port)

@@ -140,7 +140,7 @@ def test_sentinel_group_refuses_orders() -> None:
         make_groups(None, cache=FakeSentinelGroup()).plan("cache", FAILOVER)
 
 
-async def test_an_order_is_stored_only_as_it_was_confirmed_and_only_once(tmp_path: Path) -> None:
+async def test_forced_failover_is_stored_once_and_only_if_its_confirmed_plan_is_still_valid(tmp_path: Path) -> None:
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
     view = lost_primary(sync_set=())
     try:

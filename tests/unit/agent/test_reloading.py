@@ -37,7 +37,7 @@ async def test_changed_checks_and_priorities_are_read_from_the_file(file: Path) 
     assert reloaded.groups["pg-main"].members["pg2"].priority == 80
 
 
-async def test_a_bad_file_and_one_that_needs_a_restart_are_refused(file: Path) -> None:
+async def test_reload_refuses_an_invalid_file_and_a_change_that_needs_a_restart(file: Path) -> None:
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
     for text, message in ((BASE + "nonsense: 1\n", "unknown key"), (BASE.replace("8482", "8483"), "requires a restart")):

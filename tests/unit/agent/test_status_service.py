@@ -83,7 +83,7 @@ async def test_group_is_not_shown_before_its_first_decision(status_harness: Stat
     assert status_harness.service.readiness() == (False, f"group {SPEC.name} has not been evaluated yet")
 
 
-async def test_the_document_shows_the_group_as_it_is_now(status_harness: StatusHarness) -> None:
+async def test_status_reflects_the_latest_lease_read_without_waiting_for_a_decision(status_harness: StatusHarness) -> None:
     await status_harness.follow_pg2()
     document = status_harness.service.status()
     (group,) = document.groups
@@ -111,7 +111,7 @@ async def test_member_without_a_new_heartbeat_since_the_agent_started_has_no_age
     assert age_s() == 0.0
 
 
-async def test_busy_rule_is_not_shown(status_harness: StatusHarness) -> None:
+async def test_status_omits_a_rule_that_only_marks_a_resource_as_busy(status_harness: StatusHarness) -> None:
     await status_harness.follow_pg2()
     decision = status_harness.group.loop.decision
     assert decision is not None
@@ -202,7 +202,7 @@ async def test_coordinator_timeout_grows_with_the_renewal_interval(status_harnes
     assert status_harness.service.status().coordination.up
 
 
-async def test_a_loop_that_has_ended_is_not_ready(status_harness: StatusHarness) -> None:
+async def test_node_is_not_ready_after_its_control_loop_has_crashed(status_harness: StatusHarness) -> None:
     await status_harness.group.loop.start()
 
     async def broken(timeout_s: float) -> object:  # noqa: ARG001  # same signature as the real method

@@ -131,7 +131,9 @@ async def test_failed_aaaa_query_alone_is_unhealthy_only_if_ipv6_is_expected(
     ("code", "status"),
     [(dns.rcode.SERVFAIL, Status.DEGRADED), (dns.rcode.REFUSED, Status.DEGRADED), (dns.rcode.NXDOMAIN, Status.UNHEALTHY)],
 )
-async def test_only_nxdomain_is_final(code: dns.rcode.Rcode, status: Status, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_nxdomain_is_unhealthy_but_other_errors_fall_back_to_the_next_resolver(
+    code: dns.rcode.Rcode, status: Status, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with name_server(response_to) as port, name_server(lambda query: response_to(query, code), "127.0.0.2", port):
         monkeypatch.setattr("checks.dns.PORT", port)
         monkeypatch.setattr(dns.resolver, "Resolver", lambda: SimpleNamespace(nameservers=["127.0.0.2", "127.0.0.1"]))

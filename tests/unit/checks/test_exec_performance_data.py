@@ -40,7 +40,7 @@ MEASURES = st.builds(
 
 @settings(derandomize=True, database=None)
 @given(st.lists(MEASURES, max_size=4), st.sampled_from([" ", "  ", "\n", "\r\n"]), st.sampled_from(["", ";0", ";0;100"]))
-def test_measures_are_read_as_they_were_written(measures: list[Measure], separator: str, limits: str) -> None:
+def test_formatted_performance_data_round_trips(measures: list[Measure], separator: str, limits: str) -> None:
     def format_measure(measure: Measure) -> str:
         label = "'{}'".format(measure.label.replace("'", "''")) if set(measure.label) & set(" ='") else measure.label
         return f"{label}={measure.value!r}{measure.unit};{measure.warn};{measure.crit}{limits}"

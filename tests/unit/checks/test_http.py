@@ -14,7 +14,7 @@ def options_at(host: str, port: int) -> dict[str, object]:
 @pytest.mark.parametrize(
     ("value", "expected"), [(200, ("200",)), ("2XX", ("2xx",)), ([200, "3xx"], ("200", "3xx"))], ids=["one code", "one class", "a list"]
 )
-def test_expected_codes_may_be_one_or_many(value: object, expected: tuple[str, ...]) -> None:
+def test_expect_status_accepts_a_code_a_class_or_a_list(value: object, expected: tuple[str, ...]) -> None:
     assert HttpOptions.model_validate({"url": "http://x/", "expect_status": value}).expect_status == expected
 
 
@@ -39,7 +39,7 @@ def test_invalid_header_and_header_injection_are_refused(headers: dict[str, str]
         HttpOptions.model_validate({"url": "http://x/", "headers": headers})
 
 
-def test_headers_are_secrets() -> None:
+def test_header_values_are_hidden_in_repr_and_json() -> None:
     options = HttpOptions.model_validate({"url": "http://x/", "headers": {"Authorization": "Bearer secret"}})
     assert "secret" not in repr(options)
     assert "secret" not in options.model_dump_json()

@@ -56,7 +56,7 @@ async def serving(response: bytes, requests: list[tuple[bytes, list[bytes]]]) ->
 
 
 async def send_both_ways(url: str, method: str = "GET", headers: Mapping[str, str] | None = None) -> list[object]:
-    """Return what a session and an HttpRequest each report: the response or the failure, and the steps."""
+    """Send the request through a client session and through HttpRequest. Return the response or failure and logged steps of each."""
     client = HttpClient("the server", url, Tls())
     limit_bytes = 500_000
     reports = list[object]()
@@ -76,7 +76,7 @@ async def send_both_ways(url: str, method: str = "GET", headers: Mapping[str, st
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS", "POST"])
 @pytest.mark.parametrize("response", RESPONSES.values(), ids=RESPONSES)
-async def test_requests_retries_and_results_are_those_of_a_session(method: str, response: bytes) -> None:
+async def test_direct_request_sends_retries_and_returns_the_same_as_a_client_session(method: str, response: bytes) -> None:
     requests: list[tuple[bytes, list[bytes]]] = []
     async with serving(response, requests) as port:
         expected, actual = await send_both_ways(f"http://127.0.0.1:{port}", method)
@@ -87,7 +87,7 @@ async def test_requests_retries_and_results_are_those_of_a_session(method: str, 
 @pytest.mark.parametrize(
     "headers", [{"host": "web.example.test", "User-Agent": "probe", "X-Name": "Zoë"}, {"Accept-Encoding": "gzip", "content-type": "a/b"}]
 )
-async def test_the_path_and_custom_headers_are_encoded_as_in_a_session(headers: dict[str, str]) -> None:
+async def test_direct_request_encodes_path_and_headers_like_a_client_session(headers: dict[str, str]) -> None:
     requests: list[tuple[bytes, list[bytes]]] = []
     async with serving(OK, requests) as port:
         await send_both_ways(f"HTTP://127.0.0.1:{port}/a b/../ü%2F?q=1 2&r=%26#fragment", "POST", headers)
@@ -108,7 +108,7 @@ async def test_the_next_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "127.1"])
-async def test_a_refused_connection_or_an_ambiguous_address_fails_as_in_a_session(host: str) -> None:
+async def test_direct_request_reports_connection_failures_like_a_client_session(host: str) -> None:
     with refused() as port:
         expected, actual = await send_both_ways(f"http://{host}:{port}/")
     assert actual == expected

@@ -23,7 +23,7 @@ def _clear_kinds_cache() -> object:
     known_kinds.cache_clear()
 
 
-def test_kinds_are_the_files_that_define_a_check() -> None:
+def test_known_check_types_exclude_helper_modules() -> None:
     assert set(known_kinds()) >= {"http", "postgres", "tcp"}
     assert not {"base", "loading", "network", "units", "postgres_client", "postgres_facts"} & set(known_kinds())
 

@@ -23,7 +23,7 @@ class QueueFacts(Facts):
 
 
 async def outcome_of(measurements, facts, kind="my-queue", causes=()):
-    """Run a plugin, and pass its result from the worker to the agent."""
+    """Run a fake check plugin, and return its outcome after a round trip through the worker protocol."""
 
     class Plugin(Check):
         async def probe(self, timeout_s, log):  # noqa: ARG002

@@ -31,7 +31,7 @@ from tests.servers.misbehaving import answering, hung
     ("address", "expected"),
     [("192.0.2.1:443", ("192.0.2.1", 443)), ("db.example.test:5432", ("db.example.test", 5432)), ("[2001:db8::1]:80", ("2001:db8::1", 80))],
 )
-def test_an_address_is_host_and_port(address: str, expected: tuple[str, int]) -> None:
+def test_address_is_split_into_host_and_port(address: str, expected: tuple[str, int]) -> None:
     assert split_address(address) == expected
 
 
@@ -79,7 +79,7 @@ async def test_steps_of_a_probe_are_recorded_in_its_log() -> None:
     assert result.latency_s > 0
 
 
-async def test_timeout_during_a_lookup_only_alerts() -> None:
+async def test_timeout_during_a_dns_lookup_gives_an_alert_only_result() -> None:
     async def hang(local_reason: Reason | None) -> Result:
         progress.enter("waiting", local_reason=local_reason)
         await asyncio.Event().wait()
@@ -178,7 +178,7 @@ HOSTS = st.ip_addresses().map(str) | st.from_regex(r"[a-z][a-z0-9-]{0,5}(\.[a-z0
 
 @settings(derandomize=True, database=None)
 @given(HOSTS, st.integers(1, 65535))
-def test_an_address_is_read_as_it_was_written(host: str, port: int) -> None:
+def test_formatted_host_and_port_round_trip(host: str, port: int) -> None:
     text = f"[{host}]" if ":" in host else host
     assert split_address(f"{text}:{port}") == (host, port)
     assert parse_host(text) == host
@@ -188,7 +188,7 @@ def test_an_address_is_read_as_it_was_written(host: str, port: int) -> None:
 
 @settings(derandomize=True, database=None)
 @given(st.text("a1.:[]%/@ \n\0²-", max_size=10), st.text("0169+- _²", max_size=6))
-def test_any_other_text_is_an_address_or_refused(host_text: str, port_text: str) -> None:
+def test_arbitrary_text_is_either_parsed_as_an_address_or_refused(host_text: str, port_text: str) -> None:
     try:
         host, port = split_address(f"{host_text}:{port_text}")
     except ValueError as error:

@@ -71,7 +71,7 @@ async def test_certificate_expiry_and_names_are_checked(
     assert (result.status, message in result.sentence) == (status, True), result.sentence
 
 
-async def test_an_intermediate_ca_that_expires_first_counts(authority: trustme.CA, tmp_path: Path) -> None:
+async def test_intermediate_ca_that_expires_first_determines_the_reported_expiry(authority: trustme.CA, tmp_path: Path) -> None:
     child = authority.create_child_ca()
     expires_at = (dt.datetime.now(dt.UTC) + dt.timedelta(days=10)).replace(microsecond=0)
     old = x509.load_pem_x509_certificate(child.cert_pem.bytes())

@@ -157,7 +157,7 @@ class ConsulServer:
 
     @property
     def pid(self) -> int:
-        """The pid of the started process. It is Consul's own pid if `prefix` ends in an exec, as `ip netns exec` does."""
+        """The pid of the started process. With a command `prefix`, this is Consul's pid only if the prefix replaces itself by exec."""
         assert self._process is not None, "never started"
         return self._process.pid
 

@@ -86,7 +86,7 @@ async def test_a_name_that_a_wildcard_covers_is_created(primary: BindServer, lab
     assert answers(primary.address, primary.port, f"db.{parent}.{ZONE}", kind) == {target: 5}
 
 
-async def test_a_name_with_other_records_keeps_its_address_instead_of_becoming_an_alias(primary: BindServer) -> None:
+async def test_cname_update_is_refused_for_a_name_that_has_other_records(primary: BindServer) -> None:
     primary.update(f"add app.{ZONE} 5 A 192.0.2.77", f'add app.{ZONE} 5 TXT "v=spf1 -all"')
     with pytest.raises(ActionError, match=f"app.{ZONE} cannot be a CNAME because it has TXT records"):
         await make_endpoint(primary, name="app", addresses={"pg1": ("lb.east.invalid",)}).update(LEADER, GUARD)

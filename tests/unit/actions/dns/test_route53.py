@@ -58,7 +58,7 @@ async def test_only_the_primary_failover_record_is_updated(harness: Route53Harne
 
 
 @pytest.mark.slow
-async def test_conflict_with_a_record_that_was_not_read_is_reported(harness: Route53Harness) -> None:
+async def test_update_fails_if_a_conflicting_record_was_created_after_the_read(harness: Route53Harness) -> None:
     endpoint = harness.endpoint()
     blind_endpoint = _blind_endpoint(harness)
     await endpoint.update(LEADER, GUARD)

@@ -80,7 +80,7 @@ async def test_update_writes_only_differing_records_and_always_compares_the_epoc
         ({DB: records("192.0.2.11"), RW: records("192.0.2.11"), EPOCH_RECORD: records("6 pg1")}, "TXT is 6 pg1 at ns1, expected 7 pg1"),
     ],
 )
-async def test_state_names_the_wrong_record_and_its_server(record_sets: RecordSets, message: str) -> None:
+async def test_endpoint_state_reports_which_record_is_wrong_on_which_name_server(record_sets: RecordSets, message: str) -> None:
     state = await InMemoryZone(record_sets).read_state(LEADER)
     assert not state.is_current
     assert message in state.sentence

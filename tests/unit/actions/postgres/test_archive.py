@@ -17,7 +17,7 @@ def test_restore_command_age_is_zero_when_none_is_running(tmp_path: Path) -> Non
     ("command", "latest"),
     [("false", 10), ("no-such-program %f", 10), ("true", 10), ("case %f in 0000000[BCE].history) echo 100%% > %p;; *) false;; esac", 12)],
 )
-async def test_the_latest_timeline_is_the_last_before_a_gap(
+async def test_latest_archived_timeline_is_the_last_before_a_missing_history_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, latest: int
 ) -> None:
     monkeypatch.setattr(postgres_archive, "START_RESTORE_TIMEOUT_S", WAIT_LIMIT_S)

@@ -21,7 +21,7 @@ NAME = segment_name(1, 5, SIZE)
         pytest.param(5, True, History(0), 0, True, id="left for the archiver of a stopped server"),
     ],
 )
-def test_a_member_offers_only_complete_segments(tmp_path, first_page, is_ready, history, replayed_lsn, is_complete):
+def test_only_complete_wal_segments_are_offered_for_archiving(tmp_path, first_page, is_ready, history, replayed_lsn, is_complete):
     wal = tmp_path / "pg_wal"
     (wal / "archive_status").mkdir(parents=True)
     (wal / NAME).write_bytes((bytes(8) + (first_page * SIZE).to_bytes(8, sys.byteorder)).ljust(SIZE, b"\0"))

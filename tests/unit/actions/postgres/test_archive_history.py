@@ -46,7 +46,7 @@ def test_coverage_reports_restorable_periods_holes_and_missing_segments(case):
     assert result.missing == tuple(segment_name(*position, SIZE) for position in missing)
 
 
-def test_a_segment_that_was_archived_late_does_not_extend_its_period():
+def test_segment_archived_late_does_not_extend_the_restorable_period():
     archived = wal(1, 2, 5) | {segment_name(1, 3, SIZE): 999.0}
     assert pairs(coverage([backup(1, 2)], archived, History(1)).restorable) == [(20, 50)]
 

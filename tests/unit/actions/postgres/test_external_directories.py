@@ -23,7 +23,7 @@ def names(directory: Path) -> list[str]:
     return sorted(path.name for path in directory.iterdir())
 
 
-def test_copy_uses_a_different_directory_than_the_old_files() -> None:
+def test_base_backup_alternates_between_two_external_directories() -> None:
     first = external_directories.alternate_directory(Path("/fast"), "n1")
     second = external_directories.alternate_directory(first, "n1")
     assert (first, second) == (Path("/fast/quorate-n1-1"), Path("/fast/quorate-n1-2"))
@@ -53,7 +53,7 @@ def test_directory_created_by_an_earlier_copy_is_removed_entirely(data_dir: Path
     assert names(data_dir.parent / "fast") == ["PG_15_202209061", "PG_16_202307071", "mine"]
 
 
-def test_pg_wal_that_is_not_a_link_is_left_for_the_swap(data_dir: Path) -> None:
+def test_removing_linked_files_keeps_a_pg_wal_that_is_not_a_symlink(data_dir: Path) -> None:
     (data_dir / "pg_wal").unlink()
     (data_dir / "pg_wal").mkdir()
     (data_dir / "pg_wal/0001").touch()

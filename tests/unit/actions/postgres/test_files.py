@@ -39,16 +39,16 @@ def test_role_settings_round_trip(data_dir: Path, settings: Mapping[str, str]) -
     assert files.read_role_settings(data_dir) == {**dict.fromkeys(ALL_ROLE_SETTINGS, ""), **settings}
 
 
-def test_the_last_of_two_lines_wins_when_read(data_dir: Path) -> None:
+def test_last_occurrence_of_a_duplicate_role_setting_is_read(data_dir: Path) -> None:
     auto_conf(data_dir).write_text("primary_slot_name = 'old'\nprimary_slot_name = new # comment\n")
     assert files.read_role_settings(data_dir)["primary_slot_name"] == "new"
 
 
-def test_no_file_means_nothing_is_set(data_dir: Path) -> None:
+def test_missing_auto_conf_yields_no_role_settings(data_dir: Path) -> None:
     assert files.read_role_settings(data_dir) == dict.fromkeys(ALL_ROLE_SETTINGS, "")
 
 
-def test_a_line_break_is_refused(data_dir: Path) -> None:
+def test_role_setting_with_a_line_break_is_refused(data_dir: Path) -> None:
     with pytest.raises(ActionError, match="line break"):
         files.write_role_settings(data_dir, {"primary_conninfo": "a\nfsync = off"})
 
@@ -71,7 +71,7 @@ def test_durable_write_replaces_the_file_atomically_with_mode_0600(data_dir: Pat
     assert sorted(entry.name for entry in data_dir.iterdir()) == ["pg_wal", "x"]
 
 
-def test_links_are_not_followed(data_dir: Path, tmp_path: Path) -> None:
+def test_file_operations_do_not_follow_symlinks_in_the_data_directory(data_dir: Path, tmp_path: Path) -> None:
     victim = tmp_path / "victim"
     victim.write_text("untouched")
     auto_conf(data_dir).symlink_to(victim)
@@ -129,13 +129,13 @@ def test_newest_timeline_is_derived_from_wal_segments_not_history_files(data_dir
     assert files.newest_timeline(data_dir / "nowhere") == 0
 
 
-def test_a_history_is_read_oldest_first(data_dir: Path) -> None:
+def test_timeline_history_file_is_parsed_oldest_entry_first(data_dir: Path) -> None:
     write_history(data_dir, 3, "# why\n1\t0/3000000\tno recovery target specified\n\n2\t1/AB\tbefore 2000-01-01\n")
     assert files.read_history(data_dir, 3) == ((1, 0x3000000), (2, 0x1000000AB))
     assert files.read_history(data_dir, 2) == ()
 
 
-def test_placeholders_fill_gaps_without_overwriting_history_files(data_dir: Path) -> None:
+def test_placeholder_history_files_are_created_only_for_missing_timelines(data_dir: Path) -> None:
     (data_dir / "pg_wal" / "000000010000000000000002").touch()
     write_history(data_dir, 3, "1\t0/1\tx\n")
     assert files.create_placeholders(data_dir, 4) == (2, 4)
@@ -147,7 +147,7 @@ def test_placeholders_fill_gaps_without_overwriting_history_files(data_dir: Path
     assert files.known_histories(data_dir) == (3,)
 
 
-def test_placeholders_below_the_current_timeline_are_kept(data_dir: Path) -> None:
+def test_placeholder_history_files_below_the_current_timeline_are_kept(data_dir: Path) -> None:
     (data_dir / "pg_wal" / "000000010000000000000002").touch()
     files.create_placeholders(data_dir, 2)
     (data_dir / "pg_wal" / "000000030000000000000002").touch()
@@ -155,7 +155,7 @@ def test_placeholders_below_the_current_timeline_are_kept(data_dir: Path) -> Non
     assert files.known_histories(data_dir) == (2,)
 
 
-def test_placeholders_for_an_implausibly_high_timeline_are_refused(data_dir: Path) -> None:
+def test_placeholder_history_files_are_refused_for_an_implausibly_high_timeline(data_dir: Path) -> None:
     with pytest.raises(ActionError, match="too far ahead"):
         files.create_placeholders(data_dir, 1 << 30)
 
@@ -211,7 +211,10 @@ PARENT_SEGMENT = os.urandom(SWITCH_LSN % SEGMENT_BYTES) + b"what came after the 
 def begin_timeline(
     data_dir: Path, received: bytes, *, name: str = f"00000003{SEGMENT_SUFFIX}", history: str = "1\t0/400000\tx\n2\t{}\tx\n"
 ) -> Path:
-    """Write timeline 3, which forked from 2 at SWITCH_LSN, with only `received` of its first segment. Return that segment's path."""
+    """Create timeline 3, forked from timeline 2 at SWITCH_LSN, and return the path of its first segment.
+
+    The segment contains the bytes `received`, padded with zeros.
+    """
     wal = data_dir / "pg_wal"
     (wal / f"00000002{SEGMENT_SUFFIX}").write_bytes(PARENT_SEGMENT)
     (wal / "00000003.history").write_text(history.format(format_lsn(SWITCH_LSN)))
@@ -231,7 +234,7 @@ def test_missing_start_of_a_new_timeline_is_copied_from_its_parent(data_dir: Pat
     assert path.read_bytes() == PARENT_SEGMENT[:switch_offset].ljust(SEGMENT_BYTES, b"\0"), "nothing after the switch is copied"
 
 
-def test_first_segment_that_differs_from_the_parents_is_unchanged(data_dir: Path) -> None:
+def test_first_segment_of_a_timeline_is_not_overwritten_if_it_differs_from_the_parent_segment(data_dir: Path) -> None:
     """The new segment came complete from an archive, and the parent's segment was never received completely."""
     received = bytes(8192) + os.urandom(SEGMENT_BYTES - 8192)
     path = begin_timeline(data_dir, received)
@@ -239,7 +242,7 @@ def test_first_segment_that_differs_from_the_parents_is_unchanged(data_dir: Path
     assert path.read_bytes() == received
 
 
-def test_nothing_is_copied_when_no_wal_can_be_missing(data_dir: Path) -> None:
+def test_parent_timelines_wal_is_not_copied_if_the_first_segment_cannot_be_incomplete(data_dir: Path) -> None:
     path = begin_timeline(data_dir, b"")
     files.complete_first_segment(data_dir, SWITCH_LSN + 1)
     (second := path.with_name("000000030000000000000004")).touch()
@@ -257,7 +260,7 @@ def test_empty_segment_file_is_left_empty(data_dir: Path) -> None:
     assert path.read_bytes() == b""
 
 
-def test_later_segment_of_a_timeline_is_not_completed(data_dir: Path) -> None:
+def test_parent_timelines_wal_is_never_copied_into_a_later_segment(data_dir: Path) -> None:
     path = begin_timeline(data_dir, b"", name="000000030000000000000004")
     files.complete_first_segment(data_dir)
     assert not any(path.read_bytes())

@@ -70,7 +70,7 @@ def test_tls_applies_to_remote_connections_but_not_to_the_local_socket() -> None
     assert "sslmode" not in conninfo_to_dict(local.local_conninfo)
 
 
-def test_local_conninfo_is_the_socket() -> None:
+def test_local_conninfo_uses_the_unix_socket() -> None:
     parameters = conninfo_to_dict(instance().local_conninfo)
     assert (parameters["host"], parameters["port"], parameters["dbname"]) == ("/run/pg", "5432", "postgres")
 

@@ -12,7 +12,7 @@ from tests.guards import GUARD
 from tests.unit.actions.examples import instance
 
 
-def test_standby_settings_with_and_without_an_upstream() -> None:
+def test_standby_settings_have_conninfo_and_slot_only_with_an_upstream() -> None:
     assert standby_settings(instance(), None) == {"primary_conninfo": "", "primary_slot_name": ""}
     upstream = Upstream("n2", "192.0.2.12", 5432)
     settings = standby_settings(instance(), upstream, "slot")

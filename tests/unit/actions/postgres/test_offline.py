@@ -30,7 +30,7 @@ def write_record_length(directory: Path, lsn: int, length: int) -> None:
         file.write(length.to_bytes(4, "little"))
 
 
-def test_cleanly_stopped_primary_ends_after_its_shutdown_record(tmp_path: Path) -> None:
+def test_position_of_a_cleanly_stopped_primary_is_the_end_of_its_shutdown_record(tmp_path: Path) -> None:
     write_record_length(tmp_path, 0x3000028, 114)
     facts = parse_controldata(CONTROLDATA.format(state="shut down", recovered="0/0", timeline=0), tmp_path)
     assert facts == OfflineFacts(ControlState.SHUT_DOWN, "7710594993971055926", 2, 0x3000028, 0x30000A0, 2, 0x3000020)
@@ -38,12 +38,12 @@ def test_cleanly_stopped_primary_ends_after_its_shutdown_record(tmp_path: Path) 
     assert facts.initialised
 
 
-def test_standby_has_at_least_its_minimum_recovery_point(tmp_path: Path) -> None:
+def test_position_of_a_stopped_standby_is_at_least_its_minimum_recovery_point(tmp_path: Path) -> None:
     facts = parse_controldata(CONTROLDATA.format(state="shut down in recovery", recovered="0/4000000", timeline=3), tmp_path)
     assert (facts.timeline, facts.at_least_lsn, facts.clean) == (3, 0x4000000, True)
 
 
-def test_a_crashed_primary_has_at_least_its_checkpoint(tmp_path: Path) -> None:
+def test_position_of_a_crashed_primary_is_at_least_its_last_checkpoint(tmp_path: Path) -> None:
     facts = parse_controldata(CONTROLDATA.format(state="in production", recovered="0/0", timeline=0), tmp_path)
     assert (facts.at_least_lsn, facts.clean) == (0x3000028, False)
 

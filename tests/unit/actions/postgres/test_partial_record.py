@@ -24,7 +24,7 @@ def wal_file(data_dir: Path, timeline: int) -> Path:
 
 
 def receive(data_dir: Path, switch: int, length: int, pages: int = 8) -> None:
-    """Write the first `pages` pages of timeline 1's segment, with the start of a record of `length` bytes at `switch`."""
+    """Write a WAL segment of timeline 1 with `pages` valid pages, in which a record of `length` bytes starts at the LSN `switch`."""
     content = bytearray(SIZE)
     for page in range(pages):
         struct.pack_into("=HHIQI4x", content, page * PAGE, 0xD118, 2 * (page == 0), 1, SEGMENT_START + page * PAGE, 0)

@@ -43,7 +43,7 @@ def test_each_problem_lists_the_lines_that_fix_it(text, remedies):
 
 
 @pytest.mark.parametrize(("version", "count"), [((2, 54), 1), ((2, 55), 0), ((3, 0), 0)])
-def test_a_repository_host_needs_a_release_that_can_back_up_to_it(version, count):
+def test_repository_host_is_reported_as_a_problem_before_pgbackrest_2_55(version, count):
     assert len(config_of(f"{ONE_REPO}backup-host=other").problems(INSTANCE, version, from_standby=False)) == count
 
 

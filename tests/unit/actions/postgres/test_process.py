@@ -56,7 +56,7 @@ def test_another_users_shell_is_not_a_server_process(data_dir: Path) -> None:
         shell.wait()
 
 
-async def test_a_shell_of_the_servers_own_user_is_not_waited_for(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
+async def test_stop_does_not_wait_for_a_shell_in_the_data_directory(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
     """Otherwise a clean stop would take the whole stop_timeout."""
     server = process.current_postmaster(data_dir)
     assert server is not None

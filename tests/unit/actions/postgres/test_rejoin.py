@@ -48,7 +48,7 @@ def test_swap_leaves_only_the_new_files(data_dir: Path) -> None:
     assert not rejoin.staging_directory(data_dir).exists()
 
 
-def test_without_a_complete_copy_nothing_is_touched(data_dir: Path) -> None:
+def test_swap_keeps_the_old_data_if_the_base_backup_is_incomplete(data_dir: Path) -> None:
     (rejoin.staging_directory(data_dir) / rejoin.COMPLETE_MARKER).unlink()
     with pytest.raises(ActionError, match="was not removed"):
         rejoin.swap(data_dir)
@@ -87,7 +87,7 @@ def test_interrupted_swap_is_resumed(data_dir: Path, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.parametrize("wrote", [False, True])
-async def test_failed_rewind_is_known_to_have_written_even_after_long_output(tmp_path: Path, wrote: bool) -> None:
+async def test_failed_rewind_is_marked_unfinished_only_if_it_began_copying(tmp_path: Path, wrote: bool) -> None:
     pg_instance = instance(data_dir=tmp_path / "data", bin_dir=tmp_path)
     pg_instance.data_dir.mkdir()
     saved_files.save_own_files(pg_instance.data_dir)

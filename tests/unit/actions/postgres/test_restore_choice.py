@@ -15,7 +15,7 @@ SIZE = 1 << 24
 
 
 def backup(segment: int, timeline: int = 1) -> Backup:
-    """Return a backup in this segment. Segment N is archived at 100 N + 50 s, and a backup within it ends at 100 N s."""
+    """Return a backup taken in WAL segment number `segment`. It ends at `segment * 100` s, 50 s before that segment is archived."""
     start = segment * SIZE + 40
     return Backup(f"b{segment}", "full", segment * 100 - 5, segment * 100, segment_name(timeline, segment, SIZE), start, start + 200)
 
@@ -49,7 +49,7 @@ def test_backup_is_chosen_for_a_target_time(target_wall_s: float | None, expecte
         assert (source.backup.label, source.timeline, source.last_segment, source.highest_timeline) == (expected, 1, 8, 9)
 
 
-def test_a_hole_after_the_newest_backup_allows_only_an_earlier_target() -> None:
+def test_wal_gap_after_the_newest_backup_allows_only_targets_before_the_gap() -> None:
     arguments = (1, [backup(2)], archive(t1=(2, 3, 5)), History(1))
     assert choose_source(*arguments, Target(300)).backup.label == "b2"
     with pytest.raises(ActionError, match=segment_name(1, 4, SIZE)):
@@ -65,7 +65,9 @@ def test_timeline_without_archived_wal_is_not_chosen() -> None:
     [((2, 3), 4 * SIZE + 99, 3), ((2, 3), 4 * SIZE, 3), ((2, 3, 4), 4 * SIZE + 99, None), ((2,), 2 * SIZE + 50, None)],
     ids=["failover", "failover between segments", "the old timeline continues", "a fork within the backup"],
 )
-def test_a_lost_groups_timeline_is_not_guessed(old_segments: tuple[int, ...], fork_lsn: int, expected: int | None) -> None:
+def test_ambiguous_timeline_of_a_lost_group_requires_the_timeline_option(
+    old_segments: tuple[int, ...], fork_lsn: int, expected: int | None
+) -> None:
     arguments = ([backup(2)], archive(t1=old_segments, t3=(4, 5)), [History(1), History(3, ((1, fork_lsn),))])
     if expected is None:
         with pytest.raises(ActionError, match="--timeline"):
@@ -79,7 +81,9 @@ def test_a_lost_groups_timeline_is_not_guessed(old_segments: tuple[int, ...], fo
     [((2, 3), 0, (2,)), ((2, 3, 4, 5), 560, (2,)), ((2, 3, 4, 5), 400, (1, 2))],
     ids=["a failover with a repaired hole", "a restore", "a rehearsal beside production"],
 )
-def test_a_timeline_before_the_newest_backup_counts_if_it_has_continued(old_segments: tuple, started_wall_s: int, expected: tuple) -> None:
+def test_older_timeline_is_a_restore_candidate_if_it_kept_archiving_after_the_fork(
+    old_segments: tuple, started_wall_s: int, expected: tuple
+) -> None:
     archived = archive(t1=old_segments, t2=(4, 5)) | {history_name(2): started_wall_s}
     assert candidate_timelines([backup(2), backup(5, timeline=2)], archived) == expected
 
@@ -136,7 +140,7 @@ def test_most_complete_repository_is_chosen(first: dict, second: dict, expected:
 
 
 @pytest.mark.parametrize(("old_segments", "expected"), [((2, 3), None), ((2, 3, 4), 777.0)], ids=["failover", "restore"])
-def test_a_restore_is_recognised_by_the_wal_that_it_abandoned(old_segments: tuple[int, ...], expected: float | None) -> None:
+def test_past_restore_is_detected_from_wal_archived_beyond_the_timeline_fork(old_segments: tuple[int, ...], expected: float | None) -> None:
     archived = archive(t1=old_segments, t2=(4, 5), t3=(6,)) | {history_name(2): 777.0, history_name(3): 999.0}
     history = History(3, ((1, 4 * SIZE + 99), (2, 6 * SIZE + 99)))
     assert last_restore_wall_s(archived, history, SIZE) == expected

@@ -38,7 +38,7 @@ def test_invalid_target_is_rejected(text: str) -> None:
 
 
 @given(st.sampled_from(["", "name:", "xid:", "lsn:", "backup:", "2027-01-05 "]), st.text(max_size=70))
-def test_an_accepted_target_is_never_the_end_of_the_archive(prefix: str, rest: str) -> None:
+def test_parsed_target_is_never_treated_as_restore_to_latest(prefix: str, rest: str) -> None:
     with contextlib.suppress(ValueError):
         target = parse_target(prefix + rest)
         assert not target.is_latest

@@ -66,7 +66,7 @@ def test_discarding_without_saved_files_is_not_an_error(data_dir: Path) -> None:
     saved_files.discard_saved_files(data_dir)
 
 
-def test_draft_left_by_a_crash_is_not_mistaken_for_saved_files(data_dir: Path) -> None:
+def test_partial_copy_left_by_a_crash_is_not_mistaken_for_the_saved_files(data_dir: Path) -> None:
     draft = saved_files.saved_files_dir(data_dir).with_name("data.quorate-rewind-draft")
     draft.mkdir()
     (draft / "postgresql.conf").write_text("half")

@@ -27,11 +27,11 @@ FAILED = "LOG:  startup process (PID 7) exited with exit code 1"
         ([READY, "STATEMENT:  SELECT 'PANIC:  a client wrote this'"], ""),
     ],
 )
-def test_cause_is_only_the_message_that_ended_the_last_run(messages: list[str], cause: str) -> None:
+def test_exit_cause_is_the_log_message_that_ended_the_last_run(messages: list[str], cause: str) -> None:
     assert find_cause([f"2026-01-01 00:00:00 UTC [7] {message}" for message in messages]) == cause
 
 
-def test_a_failed_start_is_explained_by_its_own_lines(tmp_path: Path) -> None:
+def test_start_error_comes_only_from_log_lines_written_since_the_start(tmp_path: Path) -> None:
     pg_instance = instance(data_dir=tmp_path, log_file=tmp_path / "log")
     assert start_error(pg_instance) == ""
     pg_instance.log_file.write_text(f"{PANIC}\n{FATAL}\n{CLIENT}\nLOG:  shut down\n")
@@ -39,7 +39,7 @@ def test_a_failed_start_is_explained_by_its_own_lines(tmp_path: Path) -> None:
     assert start_error(pg_instance, len(PANIC) + len(FATAL) + 1) == "LOG:  shut down"
 
 
-def test_a_log_from_before_the_last_run_explains_nothing(tmp_path: Path) -> None:
+def test_log_older_than_the_last_run_yields_no_exit_cause(tmp_path: Path) -> None:
     pg_instance = instance(data_dir=tmp_path, log_file=tmp_path / "log")
     (tmp_path / "global").mkdir()
     (tmp_path / "global" / "pg_control").touch()

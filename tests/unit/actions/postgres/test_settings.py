@@ -32,7 +32,7 @@ class FakeSession:
         return cast("PostgresSession", self)
 
 
-def test_the_greater_of_received_and_replayed_is_the_position() -> None:
+def test_standby_position_is_the_greater_of_the_received_and_replayed_lsn() -> None:
     assert RecoveryStatus(in_recovery=True, received_lsn=5, replayed_lsn=7).position_lsn == 7
     assert RecoveryStatus(in_recovery=True, received_lsn=9, replayed_lsn=7).position_lsn == 9
 

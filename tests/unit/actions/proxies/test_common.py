@@ -117,7 +117,7 @@ async def fails(error: Exception) -> EndpointState:
     raise error
 
 
-async def test_combined_state_is_current_only_if_all_are() -> None:
+async def test_combined_state_is_current_only_if_every_proxy_is_current() -> None:
     both = await read_all([make_state(is_current=True, sentence="a", epoch=3), make_state(is_current=True, sentence="b", epoch=4)])
     assert both == EndpointState(is_current=True, epoch=4, sentence="a")
     assert await read_all([make_state(is_current=True, sentence="a"), make_state(is_current=False, sentence="b")]) == EndpointState(
@@ -125,7 +125,7 @@ async def test_combined_state_is_current_only_if_all_are() -> None:
     )
 
 
-async def test_unreachable_proxy_makes_the_state_not_current_and_raises_only_if_all_fail() -> None:
+async def test_one_unreachable_proxy_makes_the_state_outdated_and_all_unreachable_raises() -> None:
     state = await read_all([make_state(is_current=True, sentence="a"), fails(ActionError("b is away"))])
     assert state == EndpointState(is_current=False, sentence="b is away")
     with pytest.raises(ActionError, match="a is away; b is away"):

@@ -25,7 +25,7 @@ def endpoint(socket: str, **overrides: object) -> HAProxyEndpoint:
 
 
 def commands(servers: Mapping[str, tuple[int, int]], **overrides: object) -> list[str]:
-    """Return the commands needed for servers with these admin states and weights. Their configured weight is 10."""
+    """Return the HAProxy commands that make pg1 the leader. `servers` maps each name to its admin state and current weight."""
     current = [
         Server(name, is_up=True, admin_state=state, weight=weight, configured_weight=10) for name, (state, weight) in servers.items()
     ]
@@ -66,7 +66,7 @@ def test_weight_option_overrides_the_configured_weight() -> None:
     assert commands({"pg1": (0, 50)}, weight=50) == []
 
 
-def test_a_leader_without_a_server_is_an_error() -> None:
+def test_update_fails_if_the_backend_has_no_server_for_the_leader() -> None:
     with pytest.raises(ActionError, match="backend app has no server pg1"):
         commands({"pg2": (0, 10)})
 

@@ -58,7 +58,7 @@ def test_invalid_option_is_rejected_with_an_explanation(invalid: dict[str, objec
         endpoint(**invalid)
 
 
-def test_the_leader_is_the_only_server() -> None:
+def test_upstream_block_lists_only_the_leader() -> None:
     assert endpoint(port=6432, block="http", settings={"keepalive": "16"})._upstream(LEADER).splitlines() == [
         "upstream pg-main {",
         "    server [2001:db8::11]:6432;",
@@ -160,7 +160,7 @@ async def test_reload_without_effect_is_detected(nginx: NginxServer) -> None:
 
 
 @pytest.mark.slow
-async def test_two_upstreams_cannot_share_their_ports(nginx: NginxServer, tmp_path: Path) -> None:
+async def test_second_upstream_on_the_same_ports_is_reported_as_a_conflict(nginx: NginxServer, tmp_path: Path) -> None:
     await endpoint_for(nginx).update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"another server responds on .*: quorate app: "):
         await endpoint_for(nginx, upstream="other", path=str(tmp_path / "other.conf")).read_state(LEADER)

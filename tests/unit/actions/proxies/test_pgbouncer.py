@@ -19,7 +19,7 @@ def options(**overrides: object) -> PgBouncerOptions:
     return PgBouncerOptions.model_validate({**raw, **overrides})
 
 
-def test_the_include_names_the_leader_for_each_database() -> None:
+def test_include_file_points_each_database_to_the_leader() -> None:
     endpoint = PgBouncerEndpoint(options(settings={"app": "dbname=main pool_size=5"}, port=5433))
     assert endpoint._body(LEADER).splitlines() == [
         "[databases]",
@@ -101,7 +101,7 @@ class PgBouncerHarness(ProxyHarness):
         return any(self.reached_node() for _ in range(MAX_REFUSALS + 1))
 
     def tamper(self) -> None:
-        """Leave PgBouncer as an agent would that crashed between KILL and RESUME."""
+        """Simulate an agent that crashed between sending KILL and RESUME to PgBouncer."""
         self.pgbouncer.console(f'KILL "{DATABASE}"')
 
     def restart(self) -> None:

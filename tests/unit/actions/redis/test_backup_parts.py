@@ -30,12 +30,12 @@ def instance_in(directory: Path, configuration: str) -> RedisInstance:
 
 
 @pytest.mark.parametrize(("days", "deleted"), [((), ()), ((69.5, 80), ()), ((68.5, 69.5, 70, 80), (68.5, 69.5))])
-def test_pruning_waits_for_a_day_of_expired_snapshots(days: tuple[float, ...], deleted: tuple[float, ...]) -> None:
+def test_snapshots_are_pruned_only_once_the_oldest_has_been_expired_for_a_day(days: tuple[float, ...], deleted: tuple[float, ...]) -> None:
     assert expired(on_days(*days), 30 * DAY_S, 100 * DAY_S) == on_days(*deleted)
 
 
 @pytest.mark.parametrize(("target_s", "day"), [(None, 2), (2 * DAY_S, 2), (2 * DAY_S - 0.001, 1), (DAY_S - 1, None)])
-def test_no_snapshot_after_the_target_is_chosen(target_s: float | None, day: int | None) -> None:
+def test_newest_snapshot_at_or_before_the_target_time_is_chosen(target_s: float | None, day: int | None) -> None:
     assert newest_until([*map(Entry, on_days(1, 2))], target_s) == (day and Entry(on_days(day)[0]))
 
 
@@ -62,7 +62,7 @@ def test_an_invalid_listing_raises_only_value_error(output: str) -> None:
 
 
 @given(st.text(st.characters(exclude_characters="\n\0")), st.sampled_from("\"'"))
-def test_a_quoted_value_is_taken_literally(value: str, quote: str) -> None:
+def test_quoted_value_in_an_env_file_is_not_expanded(value: str, quote: str) -> None:
     text = f"# a comment\r\nRESTIC_PASSWORD=a=$b\r\n\nexport OTHER={quote}{value}{quote}"
     assert parse_variables(text) == {"RESTIC_PASSWORD": "a=$b", "OTHER": value}
 
@@ -73,7 +73,7 @@ def test_invalid_env_file_is_rejected(text: str, problem: str) -> None:
         parse_variables(text)
 
 
-def test_a_failure_shows_no_secret() -> None:
+def test_restic_error_message_masks_secrets() -> None:
     output = "retrying\nFatal: Head https://ann:hunter2@example.test/config with s3cret: refused\nrest:https://example.test\n"
     assert failure_message(output, {"AWS_SECRET_ACCESS_KEY": "s3cret"}) == "Head https://***@example.test/config with ***: refused"
 
@@ -87,11 +87,11 @@ def test_a_failure_shows_no_secret() -> None:
         ('{"message": 1', '{"message": 1'),
     ],
 )
-def test_a_failure_is_plain_text(output: str, failure: str) -> None:
+def test_restic_json_error_is_converted_to_plain_text(output: str, failure: str) -> None:
     assert failure_message(output, {"B2_ACCOUNT_KEY": 'a"<b'}) == failure
 
 
-def test_included_files_decide_what_redis_loads(tmp_path: Path) -> None:
+def test_persistence_settings_are_read_from_included_config_files(tmp_path: Path) -> None:
     (tmp_path / "local.inc").write_text('APPENDONLY yes\ndbfilename "my dump.rdb"\nrequirepass it\'s\n')
     persistence = read_persistence(instance_in(tmp_path, f"appendonly no\n# dbfilename old\ninclude {tmp_path}/*.inc\n"))
     assert (persistence.is_append_only, persistence.dump_name, persistence.lines) == (True, "my dump.rdb", ('dbfilename "my dump.rdb"',))

@@ -15,7 +15,7 @@ NEW_GROUP = Search(is_new_group=True)
 
 
 def with_backups(catalog: Catalog, members: str, *days: int) -> Catalog:
-    """Return the catalog with a snapshot for each day, labelled with that day. Empty `members` means that release 0.2.0 made them."""
+    """Return the catalog with a snapshot added for each of `days`. If `members` is empty, the snapshots are those of release 0.2.0."""
     lineage = catalog.lineage_of(frozenset(members)) if members else "first"
     assert lineage is not None
     return Catalog((*catalog.entries, *(Entry(Snapshot(day * DAY_S, 1, 1, 1, str(day)), frozenset(members), lineage) for day in days)))
@@ -44,7 +44,7 @@ SUCCESSOR = with_backups(with_new_group(PRODUCTION, "xyz", 3), "xyz", 4)
 SIDE_BY_SIDE = with_backups(with_backups(SUCCESSOR, "abc", 5), "xyz", 6)
 
 
-def test_a_group_may_replace_its_members_one_by_one() -> None:
+def test_group_keeps_its_snapshots_when_its_members_are_replaced_gradually() -> None:
     catalog = with_backups(with_backups(PRODUCTION, "cde", 3), "efg", 4)
     assert (chosen_day("ghi", Search(target_wall_s=2 * DAY_S), catalog), catalog.lineage_of(frozenset("xyz"))) == (2, None)
 
@@ -73,17 +73,17 @@ def test_a_group_may_replace_its_members_one_by_one() -> None:
         ("abc", Search(), [replace(PRODUCTION, unreadable=("3",)), with_backups(PRODUCTION, "abc", 3)], 3),
     ],
 )
-def test_snapshot_to_restore_is_chosen_by_lineage_and_search(
+def test_snapshot_to_restore_is_chosen_by_group_lineage_and_search_options(
     members: str, search: Search, catalogs: list[Catalog], day: int | str | None
 ) -> None:
     assert chosen_day(members, search, *catalogs) == day
 
 
-def test_a_successor_deletes_nothing_for_seven_days_and_never_the_snapshots_of_a_running_group() -> None:
+def test_recreated_group_prunes_inherited_snapshots_only_after_seven_days_and_only_if_their_owner_is_gone() -> None:
     assert [deleted_days(SUCCESSOR, "xyz", day) for day in (9.99, 10)] == [[], [1, 2, 3, 4]]
     assert [deleted_days(SIDE_BY_SIDE, lineage, 10) for lineage in ("xyz", "first")] == [[3, 4, 6], [1, 2, 5]]
 
 
-def test_a_rehearsal_does_not_lock_out_a_group_of_the_first_release() -> None:
+def test_group_from_release_0_2_keeps_its_snapshots_if_it_backs_up_after_a_test_restore() -> None:
     rehearsed = with_backups(with_new_group(with_backups(Catalog(), "", 1), "xyz", 2), "xyz", 3)
     assert [catalog.lineage_of(frozenset("abc")) for catalog in (rehearsed, with_backups(rehearsed, "", 4))] == [None, "first"]

@@ -44,7 +44,7 @@ def test_last_replicaof_directive_decides_whether_the_file_is_sealed(tmp_path: P
     assert is_sealed(file)
 
 
-def test_a_seal_keeps_all_other_lines_and_the_files_mode_and_follows_its_link(tmp_path: Path) -> None:
+def test_sealing_preserves_the_config_files_other_lines_mode_and_symlink(tmp_path: Path) -> None:
     (tmp_path / "real.conf").write_text("port 1\nreplicaof 192.0.2.1 1\n\n# end")
     (tmp_path / "real.conf").chmod(0o604)
     link = tmp_path / "redis.conf"
@@ -111,7 +111,7 @@ def test_write_waits_for_an_older_writer_that_hangs(tmp_path: Path, monkeypatch:
     assert is_sealed(file)
 
 
-def test_recorded_role_identifies_the_process(tmp_path: Path) -> None:
+def test_role_file_stores_the_pid_and_start_time_of_the_server(tmp_path: Path) -> None:
     assert recorded_process(tmp_path) is None
     record_role(tmp_path, "leader", Process(os.getpid(), 77))
     assert recorded_process(tmp_path) == Process(os.getpid(), 77)

@@ -28,7 +28,7 @@ def network() -> Iterator[None]:
 @pytest.mark.parametrize(
     ("remaining_s", "kernel_s"), [(None, None), (0.01, 1), (0.99, 1), (1.0, 1), (1.01, 2), (1.99, 2), (4.2, 5), (0.0, 1)]
 )
-def test_a_lifetime_is_rounded_up(remaining_s: float | None, kernel_s: int | None) -> None:
+def test_address_lifetime_is_rounded_up_to_whole_seconds(remaining_s: float | None, kernel_s: int | None) -> None:
     assert address_lifetime_s(remaining_s) == kernel_s
 
 

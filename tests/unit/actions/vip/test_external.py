@@ -59,7 +59,7 @@ async def test_slow_assignment_does_not_block_and_is_started_once(vip: SlowVip) 
     assert vip.started == ["bring"]
 
 
-async def test_after_a_failure_vip_is_present_only_once_it_is_observed(vip: SlowVip) -> None:
+async def test_vip_is_not_reported_present_after_a_failed_assignment_until_a_retry_succeeds(vip: SlowVip) -> None:
     await vip.assign(GUARD, lambda: 5.0)
     vip.fault = "no such router"
     vip.may_finish.set()
@@ -75,7 +75,7 @@ async def test_after_a_failure_vip_is_present_only_once_it_is_observed(vip: Slow
     assert await vip.is_present()
 
 
-async def test_after_an_unknown_state_vip_is_present_only_once_it_is_observed(vip: SlowVip) -> None:
+async def test_vip_in_an_unknown_state_raises_until_it_is_observed_again(vip: SlowVip) -> None:
     vip.assigned = None
     with pytest.raises(ActionError, match="nobody can say"):
         await vip.is_present()

@@ -21,7 +21,7 @@ VIP = IPv4Address("192.0.2.100")
 VIP6 = IPv6Address("2001:db8::64")
 
 
-def test_an_arp_probe_byte_by_byte() -> None:
+def test_arp_probe_has_the_expected_bytes() -> None:
     assert arp_probe(MAC, VIP).hex(" ", 2) == (
         "ffff ffff ffff 0200 0000 0001 0806 "  # broadcast, from our MAC address, ARP
         "0001 0800 0604 0001 "  # Ethernet, IPv4, 6 and 4 bytes, request
@@ -30,14 +30,14 @@ def test_an_arp_probe_byte_by_byte() -> None:
     )
 
 
-def test_arp_announcements_byte_by_byte() -> None:
+def test_arp_announcements_have_the_expected_bytes() -> None:
     request, reply = arp_announcements(MAC, VIP)
     header = "ffff ffff ffff 0200 0000 0001 0806 0001 0800 0604 "
     assert request.hex(" ", 2) == header + "0001 0200 0000 0001 c000 0264 0000 0000 0000 c000 0264"
     assert reply.hex(" ", 2) == header + "0002 0200 0000 0001 c000 0264 ffff ffff ffff c000 0264"
 
 
-def test_a_neighbour_probe_byte_by_byte() -> None:
+def test_neighbour_probe_has_the_expected_bytes() -> None:
     assert neighbour_probe(MAC, VIP6).hex(" ", 2) == (
         "3333 ff00 0064 0200 0000 0001 86dd "
         "6000 0000 0018 3aff "  # version 6, 24 bytes, ICMPv6, hop limit 255
@@ -47,7 +47,7 @@ def test_a_neighbour_probe_byte_by_byte() -> None:
     )
 
 
-def test_a_neighbour_announcement_byte_by_byte() -> None:
+def test_neighbour_announcement_has_the_expected_bytes() -> None:
     assert neighbour_announcement(MAC, VIP6).hex(" ", 2) == (
         "3333 0000 0001 0200 0000 0001 86dd "
         "6000 0000 0020 3aff "
@@ -107,5 +107,5 @@ def test_another_hosts_neighbour_advertisement_is_a_conflict() -> None:
         b"",
     ],
 )
-def test_own_echo_other_address_or_solicitation_is_not_a_conflict(message: bytes) -> None:
+def test_own_unrelated_or_malformed_neighbour_message_is_not_a_conflict(message: bytes) -> None:
     assert neighbour_conflict(message, VIP6, LOCAL_MACS) is None

@@ -51,7 +51,7 @@ def states(haproxy):
     return [row["status"] for row in rows]
 
 
-async def test_a_server_that_an_operator_drains_stays_so_until_it_is_set_to_ready(haproxy):
+async def test_server_drained_by_an_operator_stays_drained_until_set_to_ready(haproxy):
     haproxy.run_command("set server app/b2 state drain")
     await weights_of(haproxy).update({"blue": 0, "green": 100})
     assert states(haproxy) == ["MAINT", "MAINT", "no check"]
@@ -83,7 +83,7 @@ async def test_failures_without_a_5xx_are_counted(haproxy, sides, fault, errors,
     assert (await proxy.counters(None)).sides["green"] == Counters(10, errors, client_errors=client_errors)
 
 
-async def test_mistakes_in_the_setup_are_named(haproxy):
+async def test_haproxy_misconfiguration_is_reported_with_its_cause(haproxy):
     assert (await weights_of(haproxy, servers={"blue": ["b1"], "green": ["g7"]}).read()).missing.keys() == {"green"}
     with pytest.raises(ActionError, match="did not return the state of backend shop"):
         await weights_of(haproxy, backend="shop").read()

@@ -52,7 +52,7 @@ async def test_requests_are_counted_in_the_access_log_across_a_rotation(nginx, s
         assert (await proxy.counters(0.3 if fault == "slow" else None)).sides == {"blue": Counters(), "green": counters}
 
 
-async def test_an_attempt_that_nginx_repeats_on_the_other_side_is_an_error(nginx, sides):
+async def test_request_retried_on_the_other_side_counts_as_an_error_of_the_first_side(nginx, sides):
     proxy = weights_of(nginx)
     await proxy.update({"blue": 5, "green": 95})
     nginx.reload()
@@ -71,7 +71,7 @@ async def test_a_file_that_nginx_rejects_is_restored(nginx):
     assert (nginx.file.read_text(), await weights_of(nginx).read()) == (before, ProxyState({"blue": 100, "green": 0}))
 
 
-async def test_a_stopped_nginx_starts_with_the_file(nginx):
+async def test_weights_written_while_nginx_is_stopped_apply_when_it_starts(nginx):
     nginx.kill()
     nginx.file.unlink()
     with pytest.raises(ActionError, match="nothing is listening"):

@@ -67,7 +67,7 @@ async def test_an_outage_is_reported_exactly_when_no_working_router_leads_to_the
         await eventually_async(is_reported, what=dynamic)
 
 
-async def test_the_requests_of_a_side_with_its_own_router_are_not_divided_by_weight(traefik, sides):
+async def test_requests_through_a_sides_own_router_are_counted_directly_instead_of_by_weight(traefik, sides):
     direct = ROUTER | {"rule": "PathPrefix(`/blue`)", "service": "blue"}
     traefik.change(traefik.services({name: side.port for name, side in sides.items()}, {"shop": ROUTER, "direct": direct}))
     proxy = weights_of(traefik)
@@ -76,7 +76,7 @@ async def test_the_requests_of_a_side_with_its_own_router_are_not_divided_by_wei
     assert (await proxy.counters(None)).sides["blue"] == Counters(10, by_weight=0)
 
 
-async def test_mistakes_in_the_setup_are_named(traefik, tmp_path):
+async def test_traefik_misconfiguration_is_reported_with_its_cause(traefik, tmp_path):
     with pytest.raises(ActionError, match="was not written by quorate"):
         await weights_of(traefik, path=traefik.dynamic_file).update({"blue": 100, "green": 0})
     with pytest.raises(ActionError, match="file provider watches"):

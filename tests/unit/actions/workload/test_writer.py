@@ -67,7 +67,7 @@ def test_the_outage_is_the_longest_gap_that_ends_after_the_fault(times: tuple[fl
     ("times", "is_steady"),
     [((), False), ((0, 5, 6, 7, 8), True), ((6, 7, 8), False), ((3, 6, 7, 8), False), ((5, 6, 8), False), ((4, 5, 6), False)],
 )
-def test_writes_are_steady_without_a_gap_in_the_period_or_at_its_ends(times: tuple[float, ...], is_steady: bool) -> None:
+def test_writes_count_as_steady_only_if_the_whole_period_has_no_long_gap(times: tuple[float, ...], is_steady: bool) -> None:
     assert ledger(*times).is_steady(5, 8, 1.0) is is_steady
 
 
@@ -80,14 +80,14 @@ def test_writes_are_steady_without_a_gap_in_the_period_or_at_its_ends(times: tup
         ("hostaddr=127.0.0.1", ["127.0.0.1:5432"]),
     ],
 )
-def test_each_host_of_a_connection_string_is_a_server(dsn: str, expected: list[str]) -> None:
+def test_multi_host_connection_string_yields_one_server_per_host(dsn: str, expected: list[str]) -> None:
     assert [server.name for server in servers_of(dsn)] == expected
     assert "secret" not in repr(servers_of(dsn))
 
 
 @pytest.mark.parametrize("engine", SERVERS)
 @pytest.mark.parametrize("fault", ["refused", "silent", "lookup hangs"])
-async def test_a_failed_attempt_ends_and_is_repeated(engine: str, fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_refused_or_hanging_write_attempt_fails_and_is_retried(engine: str, fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
     lookups = []
     released = threading.Event()
 
@@ -107,7 +107,7 @@ async def test_a_failed_attempt_ends_and_is_repeated(engine: str, fault: str, mo
     released.set()
 
 
-async def test_only_successful_requests_are_acknowledged_and_no_number_is_used_twice() -> None:
+async def test_only_successful_http_requests_are_acknowledged_and_write_ids_are_never_reused() -> None:
     statuses = iter([200, 200, 503, 200, 302])  # the first request of each connection only opens it
 
     async def respond(_: web.Request) -> web.Response:
@@ -120,7 +120,7 @@ async def test_only_successful_requests_are_acknowledged_and_no_number_is_used_t
     assert list(writer.ledger.acknowledged) == [1, 3]
 
 
-async def test_only_rows_that_were_acknowledged_and_are_gone_are_missing(postgres: PostgresServer) -> None:
+async def test_writer_reports_acknowledged_rows_that_are_no_longer_in_the_table(postgres: PostgresServer) -> None:
     servers = (SERVERS["postgres"]("127.0.0.1", free_port()), *servers_of(postgres.socket_dsn()))
     await Writer(servers, 1, SystemClock()).reset()
     async with running(*servers) as writer:
@@ -134,7 +134,7 @@ async def test_only_rows_that_were_acknowledged_and_are_gone_are_missing(postgre
         await writer.missing()
 
 
-async def test_a_stalled_server_is_left_with_few_abandoned_connections(postgres: PostgresServer) -> None:
+async def test_writer_abandons_only_a_few_connections_to_a_slow_server(postgres: PostgresServer) -> None:
     await Writer(servers_of(postgres.socket_dsn()), 1, SystemClock()).reset()
     postgres.psql("CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.2); RETURN NEW; END'")
     postgres.psql("CREATE TRIGGER stall BEFORE INSERT ON quorate_drill FOR EACH ROW EXECUTE FUNCTION stall()")

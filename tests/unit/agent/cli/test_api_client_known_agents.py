@@ -39,6 +39,6 @@ def test_agent_addresses_are_read_without_full_validation(tmp_path: Path, monkey
         "nodes: {a: ",
     ],
 )
-def test_unusual_or_invalid_file_needs_full_validation(tmp_path: Path, text: str) -> None:
+def test_quick_read_of_agent_addresses_returns_none_for_an_unusual_or_invalid_file(tmp_path: Path, text: str) -> None:
     assert read_known_agents(write_config(tmp_path, text)) is None
     assert read_known_agents(tmp_path / "absent.yaml") is None

@@ -40,7 +40,7 @@ def test_invalid_file_raises_configuration_error_with_all_problems(command: str)
     assert result.stdout == ""
 
 
-def test_the_file_may_come_from_the_environment() -> None:
+def test_config_path_is_read_from_the_quorate_config_variable() -> None:
     assert runner.invoke(app, ["check"], env={"QUORATE_CONFIG": FILE}).exit_code == 0
     missing = runner.invoke(app, ["check"], env={"QUORATE_CONFIG": "/none/quorate.yaml"}).exception
     assert isinstance(missing, ConfigurationError)
@@ -68,7 +68,7 @@ def test_show_prints_the_effective_configuration(options: list[str], reader) -> 
     assert tree["defaults"]["every"] == "5s"
 
 
-def test_wrong_usage_exits_with_2_which_main_turns_into_64() -> None:
+def test_invalid_option_gives_the_parsers_usage_exit_code_2() -> None:
     assert runner.invoke(app, ["show", "--output", "xml", FILE]).exit_code == 2
 
 
@@ -79,7 +79,7 @@ def test_each_command_has_an_example(command: str) -> None:
 
 @pytest.mark.parametrize("command", ["check", "show"])
 @pytest.mark.parametrize("option", ["-c", "--config"])
-def test_the_file_may_be_an_option_as_in_other_commands(command: str, option: str) -> None:
+def test_config_option_is_accepted_instead_of_the_file_argument(command: str, option: str) -> None:
     environment = {"QUORATE_CONFIG": BAD}
     result = runner.invoke(app, [command, option, FILE], env=environment)
     assert (result.exit_code, result.stdout) == (0, runner.invoke(app, [command, FILE], env=environment).stdout)

@@ -7,7 +7,7 @@ from agent.cli.main import run
 
 
 @pytest.mark.parametrize("args", ["kill --repo 1", "switchover --allow-data-loss", "restore --now", "restore --repo 0", "reboot"])
-def test_an_option_of_another_drill_is_a_usage_error(args: str) -> None:
+def test_option_that_belongs_to_another_drill_type_is_a_usage_error(args: str) -> None:
     assert run(["drill", "main", *args.split(), "--config", "/nonexistent/quorate.yaml"]) == EXIT_USAGE
 
 

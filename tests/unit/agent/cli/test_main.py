@@ -133,7 +133,7 @@ def test_help_imports_no_slow_libraries() -> None:
     assert (process.returncode, process.stderr) == (0, "")
 
 
-def test_exit_codes_of_a_real_process(tmp_path: Path) -> None:
+def test_real_process_exits_0_on_success_64_on_bad_usage_and_78_on_bad_config(tmp_path: Path) -> None:
     def code(*argv: str) -> int:
         return subprocess.run([sys.executable, "-m", "agent", *argv], capture_output=True, timeout=240, check=False).returncode
 

@@ -159,7 +159,7 @@ def test_request_records_the_sudo_user(quorate: Run, config: Path, fake_agent: F
         ("resume", "disk full"),
     ],
 )
-def test_command_fails_unless_clients_can_use_the_group(
+def test_switchover_and_resume_fail_unless_clients_can_write_afterwards(
     command: str, problem: str, quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def go_wrong() -> None:
@@ -183,7 +183,7 @@ def test_command_fails_unless_clients_can_use_the_group(
 
 
 @pytest.mark.parametrize(("loses_writes", "is_stated"), [(False, False), (True, True), (None, True)])
-def test_the_confirmation_states_the_loss_of_a_sentinel_switchover(
+def test_confirmation_prompt_warns_if_a_sentinel_switchover_may_lose_writes(
     loses_writes: bool | None, is_stated: bool, quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sentinel = SentinelStatus("s", answers=True, agrees=True, master="m", epoch=1, tilted=False, problem="", age_s=0.0)

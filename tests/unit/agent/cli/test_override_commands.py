@@ -61,7 +61,7 @@ def change_pg2(fake_agent: FakeAgent, **changes: Any) -> None:
         (True, "", CONFIRM_FLAGS, "done"),
     ],
 )
-def test_only_a_confirmed_plan_is_submitted(
+def test_forced_failover_is_submitted_only_after_confirmation(
     quorate: Run,
     config: Path,
     fake_agent: FakeAgent,
@@ -123,7 +123,7 @@ def test_agent_without_the_plan_endpoint_is_reported_as_too_old(
     ],
 )
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_signal_during_submission_withdraws_any_order_except_a_rebuild(
+def test_signal_during_submission_cancels_a_forced_failover_but_not_a_reinit(
     quorate: Run,
     config: Path,
     fake_agent: FakeAgent,
@@ -146,7 +146,7 @@ def test_signal_during_submission_withdraws_any_order_except_a_rebuild(
     assert (exit_code, result["outcome"]) == (code, outcome)
 
 
-def test_the_result_names_a_diverged_member(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
+def test_failover_result_suggests_reinit_for_a_diverged_member(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
     change_pg2(fake_agent, healthy=False, diverged=Divergence("it has more"))
     code, result = run_json(quorate, config, *FAILOVER, *CONFIRM_FLAGS)
     assert (code, [line.rpartition(": ")[2] for line in result["notes"]]) == (0, ["quorate reinit pg-main pg2 --rewind"])
@@ -160,7 +160,7 @@ def test_the_result_names_a_diverged_member(quorate: Run, config: Path, fake_age
         ({"leader": "pg2", "epoch": 5, "writes": WritesStatus(taken=True, node="pg2", for_s=1.0)}, 1),
     ],
 )
-def test_a_new_lease_is_not_yet_success(
+def test_failover_does_not_succeed_until_the_named_member_accepts_writes(
     quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any], code: int
 ) -> None:
     monkeypatch.setattr(override_progress, "REQUEST_TIMEOUT_S", 0.1 if code == 3 else 60.0)
@@ -170,7 +170,7 @@ def test_a_new_lease_is_not_yet_success(
 
 @pytest.mark.parametrize("args", [FAILOVER, ("recover", "pg-main", "--to", "pg1"), REINIT])
 @pytest.mark.parametrize("problem", ["sync_timeout", "out of memory", "dns db"])
-def test_an_order_has_failed_unless_clients_can_use_the_group(
+def test_failover_recover_and_reinit_fail_unless_clients_can_write_afterwards(
     quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch, args: tuple[str, ...], problem: str
 ) -> None:
     unrouted = tuple(
@@ -198,7 +198,7 @@ def test_strict_mode_fails_at_once_if_no_standby_can_stream(quorate: Run, config
 
 
 @pytest.mark.parametrize("changes", [{"upstream": "pg3"}, {"is_reachable": False}])
-def test_a_rebuilt_member_must_be_known_to_stream_from_the_leader(
+def test_reinit_does_not_succeed_until_the_member_streams_from_the_leader(
     quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any]
 ) -> None:
     monkeypatch.setattr(override_progress, "REQUEST_TIMEOUT_S", 1.0)

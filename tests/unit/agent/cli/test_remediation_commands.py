@@ -72,7 +72,7 @@ def test_the_operator_sees_every_command_that_an_approval_covers(args: list[str]
     assert [line.partition(": ")[2] for line in lines[1:]] == ["run /bin/fix 'two words' --password=********", "restart container shop"]
 
 
-def test_a_pause_reaches_each_coordinator_or_fails(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
+def test_pause_is_sent_to_every_coordinator_and_fails_if_one_is_unreachable(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
     other = FakeAgent()
     with running_agent(other) as port:
         config.write_text(config.read_text().replace('api: "127.0.0.1:1"', f'api: "localhost:{port}"'))

@@ -74,7 +74,7 @@ def test_verdict_line_states_the_outcome_of_the_run(ending: RunResult, expected:
     assert expected in console.file.getvalue()
 
 
-def test_mutants_are_counted() -> None:
+def test_mutant_summary_shows_how_many_were_caught() -> None:
     caught = MutantResult("a", "single-vip", caught=True, runs=3, seed=2, sentence="x")
     assert "1 mutants, all caught" in render_text(view.mutants([caught]))
 

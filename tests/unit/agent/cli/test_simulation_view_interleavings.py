@@ -48,7 +48,7 @@ def test_json_output_has_violations_and_depth(explorer_results: list[Exploration
     assert (output["violations"], output["interleavings"][0]["depth"]) == (1, 14)
 
 
-def test_only_a_complete_exploration_is_labelled_all() -> None:
+def test_table_shows_the_depth_as_all_only_for_a_complete_exploration() -> None:
     table = simulation_view.table([explored(), explored(is_complete=True)])
     assert list(table.columns[1].cells) == ["14 steps", "all"]
 

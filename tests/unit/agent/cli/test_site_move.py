@@ -164,12 +164,12 @@ def test_a_plan_that_changes_during_the_prompt_stops_all_groups(
     assert (run_json(quorate, configure(), *RECOVER)[0], west.orders) == (1, {})
 
 
-def test_the_longest_wait_is_reported(quorate: Run, configure: Configure, west: WestAgent) -> None:
+def test_refusal_with_the_longest_retry_delay_is_reported(quorate: Run, configure: Configure, west: WestAgent) -> None:
     west.plans = {"one": refused_plan("nine", retry_after_s=9), "two": refused_plan("ten", retry_after_s=10)}
     assert run_json(quorate, configure(), *RECOVER, *CONFIRM_FLAGS)[2]["sentence"] == "nothing was changed, because ten"
 
 
-def test_refusals_suggest_the_command_for_the_site(quorate: Run, configure: Configure, west: WestAgent) -> None:
+def test_refusal_suggests_the_equivalent_command_with_the_site_option(quorate: Run, configure: Configure, west: WestAgent) -> None:
     sites = (
         SiteStatus("east", ("pg1", "pg3"), is_active=True, is_reachable=False, coordinator_up=False),
         SiteStatus("west", ("pg2",), is_active=False, is_reachable=True, coordinator_up=True),
@@ -244,5 +244,5 @@ def test_bad_arguments_get_one_usage_error(quorate: Run, configure: Configure, a
     assert (command_result.code, command_result.out, [message in line for line in command_result.err.splitlines()]) == (64, "", [True])
 
 
-def test_a_configuration_without_sites_has_no_site_to_move_to(quorate: Run, dead_config: Path) -> None:
+def test_site_switchover_is_a_usage_error_if_no_sites_are_configured(quorate: Run, dead_config: Path) -> None:
     assert quorate(*SWITCHOVER, "--config", dead_config).code == 64

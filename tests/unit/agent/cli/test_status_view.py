@@ -53,7 +53,7 @@ def test_healthy_group_omits_details_and_fits_80_columns() -> None:
     ]
 
 
-def test_unseen_cluster_has_an_unknown_node_count() -> None:
+def test_node_count_is_shown_as_unknown_for_a_cluster_without_results() -> None:
     single_cluster = replace(ha(), enabled=False, secondary=None, primary=CloudspacePlace(), available_nodes=(None,), differences=())
     expected = "HA disabled. primary cluster: node count unknown"
     assert expected in text(replace(document(), ha=single_cluster)).splitlines()

@@ -48,7 +48,7 @@ def config_text(engine: str, keys: str, coordination: str = "consul: {}") -> str
         ("sentinel", f"drills: {{switchover: {{{WEEKLY}}}, client: {{host: cache}}}}", None),
     ],
 )
-def test_a_drill_that_could_never_run_is_one_error(
+def test_drill_that_could_never_run_is_reported_as_a_single_error(
     problems: Callable[[str], tuple[str, ...]], engine: str, keys: str, error_path: str | None
 ) -> None:
     errors = problems(config_text(engine, keys))

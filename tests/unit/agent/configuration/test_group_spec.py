@@ -20,7 +20,7 @@ def test_group_is_converted_to_a_spec_for_the_decision_core(configuration: Confi
 
 
 @pytest.mark.parametrize(("yaml_text", "layers"), [("[]", set()), ("[seal, watchdog]", {FenceLayer.SEAL, FenceLayer.WATCHDOG})])
-def test_explicit_fence_list_sets_exactly_these_required_fences(base: str, yaml_text: str, layers: set[FenceLayer]) -> None:
+def test_explicit_fence_list_determines_the_required_fences(base: str, yaml_text: str, layers: set[FenceLayer]) -> None:
     text = base.replace("engine: postgres", f"engine: postgres\n    fence: {yaml_text}")
     assert group_spec_of(parse(text, "f", {}), "pg-main").required_fences == layers
 
@@ -80,7 +80,7 @@ def test_unknown_group_error_suggests_the_closest_name(configuration: Configurat
         (None, {}, "PG2.example.test", "pg2"),
     ],
 )
-def test_a_node_is_named_by_option_environment_or_host(
+def test_local_node_name_comes_from_the_option_then_the_environment_then_the_host_name(
     configuration: Configuration, option: str | None, environment: dict[str, str], hostname: str, node: str
 ) -> None:
     assert local_node_name(configuration, option, environment, hostname) == node

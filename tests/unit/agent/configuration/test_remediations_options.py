@@ -44,6 +44,6 @@ def test_invalid_remediation_values_are_rejected(validate: Callable[[object], ob
         validate(value)
 
 
-def test_url_loses_its_trailing_slash_and_confirm_accepts_a_count_or_there() -> None:
+def test_alertmanager_url_is_normalised_and_valid_confirm_values_are_accepted() -> None:
     assert validate_alertmanager_url("http://192.0.2.11:9093/") == "http://192.0.2.11:9093"
     assert (validate_confirmation("there"), validate_confirmation(2)) == ("there", 2)

@@ -63,14 +63,14 @@ def test_invalid_site_routing_is_rejected_at_its_key(entry: str, overrides: dict
     assert problem in line
 
 
-def test_a_member_may_be_named_after_its_site_only_without_sites() -> None:
+def test_node_name_equal_to_a_site_name_is_rejected_only_if_sites_are_enabled() -> None:
     with pytest.raises(ConfigurationError, match="west is also the name of a node"):
         parse_routing(dns("west: [192.0.2.1]"), west_node="west")
     configuration = parse_routing(dns("west: [192.0.2.1]"), sites="", consul="{}", west_node="west")
     assert local_leader(configuration, "pg", "west").site is None
 
 
-def test_each_site_maintains_its_own_entries_and_those_without_a_site() -> None:
+def test_node_manages_routing_entries_for_its_own_site_and_entries_without_a_site() -> None:
     configuration = parse_routing(
         "vip: {address: 192.0.2.100/24, site: east, routes: [{to: default, via: 192.0.2.1}]}",
         "vip: {address: 198.51.100.100/24, site: west, routes: [{to: default, via: 198.51.100.1}]}",

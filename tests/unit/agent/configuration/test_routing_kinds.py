@@ -17,7 +17,7 @@ from agent.configuration.routing_kinds import OptionsOf
 HAPROXY = {"sockets": ["/run/haproxy/admin.sock"], "backend": "pg-main", "others": "drain"}
 
 
-def test_each_proxy_type_has_a_key_after_vip_hook_and_dns() -> None:
+def test_routing_entry_has_keys_for_vip_hook_dns_and_each_proxy_type() -> None:
     assert tuple(FollowsLeaderEntry.model_fields) == ("vip", "hook", "dns", *known_kinds(Package.PROXIES))
 
 

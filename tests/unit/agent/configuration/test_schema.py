@@ -58,7 +58,7 @@ def test_schema_selects_check_options_by_type() -> None:
         assert set(definition["properties"]["level"]["enum"]) == {level.value for level in load_kind(kind).levels}
 
 
-def test_durations_and_sizes_are_text_with_a_unit_and_so_are_their_defaults() -> None:
+def test_schema_describes_durations_sizes_and_their_defaults_as_strings_with_units() -> None:
     document = schema()
     lease = document["$defs"]["Lease"]["properties"]
     assert lease["ttl"]["type"] == "string"

@@ -8,7 +8,7 @@ from agent.configuration.instances import Login
 from agent.configuration.secrets import masked, read_login
 
 
-def test_a_login_without_password_has_none() -> None:
+def test_login_without_a_password_is_read_with_none_as_its_password() -> None:
     assert read_login(Login(user="a")) == ("a", None)
 
 

@@ -85,7 +85,7 @@ def test_shown_site_configuration_is_valid_and_hides_the_token(text: str) -> Non
 
 
 @pytest.mark.parametrize(("text", "expected"), [(TWO_SITES, ("w1",)), (THREE_SITES, ("e1", "w1"))])
-def test_a_gate_counts_the_nodes_that_share_the_coordinator(text: str, expected: tuple[str, ...]) -> None:
+def test_gate_uses_only_nodes_that_share_the_local_nodes_coordinator(text: str, expected: tuple[str, ...]) -> None:
     configuration = parse(edited(text, {"groups:": GATE.replace("ON", "e1, w1")}), "f", {})
     (gate,) = gate_specs(configuration, nodes_sharing_coordinator(configuration, "w2"))
     assert [component.nodes for component in components_of(gate.requirement)] == [expected]

@@ -63,7 +63,7 @@ def test_invalid_traffic_split_gives_one_error_at_its_key(lines, key):
     assert [problem.split(": ")[1] for problem in raised.value.problems] == [f"traffic.shop{key}"], raised.value.problems
 
 
-def test_sides_need_known_checks_and_by_nodes_needs_cloudspaces():
+def test_unknown_check_of_a_side_and_balancing_by_nodes_without_cloudspaces_are_rejected():
     with pytest.raises(ConfigurationError, match=r"sides.green.needs\[0\]: unknown check gren"):
         split(HAPROXY, file=FILE.replace("[green]", "[gren]"))
     with pytest.raises(ConfigurationError, match=r"sides.blue.needs: .* cloudspace"):

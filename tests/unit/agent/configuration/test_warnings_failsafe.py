@@ -31,7 +31,7 @@ def configuration(
         (configuration(members="a"), ""),
     ],
 )
-def test_reason_why_failsafe_mode_is_unavailable(config: Configuration, expected_reason: str) -> None:
+def test_failsafe_off_reason_names_the_missing_peer_key_or_the_disabled_setting(config: Configuration, expected_reason: str) -> None:
     assert failsafe_off_reason(config, "pg") == expected_reason
 
 

@@ -43,7 +43,7 @@ def test_report_has_a_receive_time_only_if_it_changed_while_being_watched() -> N
     assert later["n1"].age_s(at(8)) == 5
 
 
-def test_outdated_and_unreadable_reports_are_ignored_but_a_restart_is_not() -> None:
+def test_outdated_and_unreadable_reports_are_ignored_but_one_from_a_restarted_agent_is_accepted() -> None:
     before = merge_reports({}, snapshot(n1=health_report(4)), at(3))
     assert merge_reports(before, snapshot(n1=health_report(2)), at(9)) == before, "the store was restored to an earlier state"
     assert merge_reports(before, snapshot(n1=health_report(1, "life-2")), at(9))["n1"].received_at == at(9), "the agent restarted"

@@ -90,7 +90,7 @@ async def test_exchange_survives_a_coordinator_outage_and_then_recovers(
         await faulty_coordinator.close()
 
 
-async def test_in_a_large_fleet_one_read_covers_many_reports(tmp_path: Path) -> None:
+async def test_reads_of_health_reports_are_rate_limited_by_fleet_size(tmp_path: Path) -> None:
     coordinator = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
     others = [f"other{number}" for number in range(50)]
     listener = ReportingNode("n1", coordinator)

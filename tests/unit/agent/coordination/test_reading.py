@@ -62,7 +62,7 @@ def test_missing_unreadable_and_valid_lease_keys_are_distinguished() -> None:
     assert record.index == 50
 
 
-def test_forced_epochs_count_from_when_they_were_first_seen() -> None:
+def test_forced_takeover_is_dated_from_when_its_epoch_was_first_read() -> None:
     def forced(*epochs: int) -> dict[str, Entry]:
         return {lease_key(GROUP): Entry(encode_record(first_record(forced_epochs=epochs)), 9, "s1")}
 
@@ -152,7 +152,7 @@ def test_repeated_old_heartbeat_does_not_count_as_fresh() -> None:
     assert reading.members["pg2"].heartbeat_at == NOW.after(4)
 
 
-def test_current_incarnation_is_accepted_again_after_a_late_heartbeat_of_the_previous_one() -> None:
+def test_late_heartbeat_from_a_previous_agent_run_does_not_hide_the_current_run() -> None:
     """A new reader does not know the previous incarnation, so it mistakes a late heartbeat from it for a restart."""
 
     def heartbeat_from(incarnation: str, number: int, index: int) -> dict[str, Entry]:

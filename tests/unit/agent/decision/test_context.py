@@ -71,7 +71,7 @@ def test_paused_leader_ignores_the_watchdogs_stale_deadline() -> None:
     assert seconds(ctx.deadline) == 4.7
 
 
-def test_one_clock_ends_the_leaders_lease_but_expiry_for_others_needs_both() -> None:
+def test_holders_deadline_passes_on_either_clock_but_others_wait_for_both_clocks() -> None:
     ctx = context({**HOLDER, "held_lease": {"sent": "4.9s ago"}, "lease": {"moved": "5.6s ago"}})
     ahead = Instant(ctx.now.boot_ns + NANOSECONDS // 5, ctx.now.raw_ns)
     late = type(ctx)(ctx.view, ctx.memory, ctx.engine, ahead)
@@ -149,7 +149,7 @@ def test_lease_is_free_when_released_or_expired_with_a_quorum(given: Mapping[str
     assert (ctx.is_expired, ctx.is_lease_free) == (expired, is_free)
 
 
-def test_lease_is_free_since_the_release_was_read_or_the_expiry_was_noticed() -> None:
+def test_lease_counts_as_free_from_when_its_release_or_expiry_was_seen() -> None:
     assert seconds(context({"lease": {"state": "vacated", "moved": "2s ago"}}, lease_free_since=-1.0).lease_free_since) == -2.0
     assert seconds(context({"lease": {"moved": "9s ago"}}, lease_free_since=-1.0).lease_free_since) == -1.0
     assert context({"lease": "none"}).lease_free_since is None

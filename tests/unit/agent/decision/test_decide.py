@@ -54,7 +54,7 @@ def test_nothing_is_promoted_while_a_safeguard_forbids_it(case: Case) -> None:
 
 @PROPERTY_SETTINGS
 @given(scenes())
-def test_memory_independent_properties_do_not_depend_on_the_memory(case: Case) -> None:
+def test_cached_properties_declared_memory_independent_are_equal_with_an_empty_memory(case: Case) -> None:
     ctx = context(case)
     other = ctx.with_memory(Memory())
     for name in MEMORY_INDEPENDENT_PROPERTIES - ({"ranking", "forecast_ranking", "rejoin_step"} if ctx.record is None else set()):
@@ -88,7 +88,7 @@ def test_lease_of_another_node_is_taken_only_after_expiry_or_by_force(case: Case
 
 @PROPERTY_SETTINGS
 @given(scenes(), st.lists(st.integers(0, 10**9), max_size=5))
-def test_nothing_changes_by_time_alone_before_the_wake_up(case: Case, extra_ns: list[int]) -> None:
+def test_decision_for_the_same_view_does_not_change_before_its_wake_up_time(case: Case, extra_ns: list[int]) -> None:
     view = case[0].view
     now = case[0].now
     first = decision_for(case)
@@ -100,7 +100,7 @@ def test_nothing_changes_by_time_alone_before_the_wake_up(case: Case, extra_ns: 
 
 
 def offsets_until(now: Instant, wake_up: Instant, extra_ns: list[int]) -> list[int]:
-    """Return the offsets at which to decide again: one every 50 ms, the last one before the wake-up, and a few random ones."""
+    """Return the time offsets before the wake-up at which to repeat the decision: every 50 ms, the latest possible, and `extra_ns`."""
     end_ns = max(0, wake_up.boot_ns - now.boot_ns - CLOCK_SLACK_NS)
     return sorted({*range(0, end_ns, 50_000_000), *(n for n in extra_ns if n < end_ns), end_ns})
 
@@ -108,7 +108,7 @@ def offsets_until(now: Instant, wake_up: Instant, extra_ns: list[int]) -> list[i
 # ------------------------------------------------------------------ the reason and the memory of a decision
 
 
-def test_reason_comes_from_the_first_rule_that_is_not_a_busy_rule() -> None:
+def test_decision_reason_skips_rules_that_only_mark_a_resource_as_busy() -> None:
     late = scene({"node": "pg1", "held_lease": {"sent": "9s ago"}, "in_flight": ["RenewLease"]})
     assert decide(Memory(), late.view, late.now).reason == next(rule.sentence for rule in TABLE if rule.name == "fence-late")
     quiet = scene()

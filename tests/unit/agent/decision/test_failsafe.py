@@ -46,7 +46,7 @@ def attempt_for(record: LeaseRecord, ago_s: float = 0.1) -> Attempt:
 
 
 @pytest.mark.parametrize("n", range(1, 8))
-def test_k_votes_and_enough_promises_always_share_a_voter(n: int) -> None:
+def test_required_promises_leave_too_few_voters_for_a_takeover_quorum(n: int) -> None:
     """Check every set of acknowledging voters, given that a voter never both votes and acknowledges."""
     voters = range(n)
     k = votes_needed(n)
@@ -57,7 +57,7 @@ def test_k_votes_and_enough_promises_always_share_a_voter(n: int) -> None:
 
 
 @pytest.mark.parametrize("n", range(1, 8))
-def test_one_promise_fewer_would_leave_a_quorum_of_votes(n: int) -> None:
+def test_takeover_quorum_is_possible_with_one_promise_fewer_than_required(n: int) -> None:
     k = votes_needed(n)
     assert n - (rules.promises_needed(n, k) - 1) >= k
 
@@ -75,7 +75,7 @@ VOTERS = st.frozensets(st.sampled_from("abcdefg"), min_size=1)
 
 
 @given(st.lists(VOTERS, min_size=1, max_size=3), st.dictionaries(st.sampled_from("abcdefg"), st.integers(0, 5)), st.data())
-def test_extension_starts_at_the_latest_time_that_leaves_no_quorum_unbound(
+def test_lease_extension_starts_at_the_latest_time_at_which_promises_block_every_quorum(
     sets: list[frozenset[str]], rounds: dict[str, int], data: st.DataObject
 ) -> None:
     """This must hold for every record that a takeover could be based on.
@@ -98,7 +98,7 @@ def test_extension_starts_at_the_latest_time_that_leaves_no_quorum_unbound(
     assert newer.boot_ns <= since.boot_ns or not suffices(newer)
 
 
-def test_extension_starts_at_the_earlier_time_on_each_clock() -> None:
+def test_lease_extension_start_takes_the_minimum_of_each_clock_separately() -> None:
     drifted = {"a": Instant(5, 9), "b": Instant(6, 8)}
     assert rules.extension_start(drifted, [(frozenset({"a", "b"}), 1)]) == Instant(5, 8)
 
@@ -106,7 +106,7 @@ def test_extension_starts_at_the_earlier_time_on_each_clock() -> None:
 # ------------------------------------------------------------------ the leader
 
 
-def test_lease_is_extended_from_the_oldest_request_counted() -> None:
+def test_lease_is_extended_from_the_send_time_of_the_oldest_promise_needed() -> None:
     """In round 1, pg2 replies and pg3's reply is lost. In round 2, pg3 replies and pg2 is gone."""
     first = rules.with_promise(rules.with_round(HELD_LEASE, at(0)), "pg2", at(0))
     assert (first.extended_at, first.deadline) == (at(0), at(2))
@@ -168,7 +168,7 @@ def test_committed_renewal_keeps_the_promises_and_the_later_deadline_applies() -
     assert reconcile(held_lease, replace(renewed, epoch=8), 902) is None
 
 
-def test_request_carries_the_longest_wait_that_may_apply() -> None:
+def test_failsafe_request_carries_the_longest_takeover_wait_that_may_apply() -> None:
     longer = attempt_for(replace(RECORD, sequence=41, nonce="x", terms=Terms(6.0, 0.3)))
     request = rules.build_request(with_attempt(HELD_LEASE, longer), "n2")
     assert request == PromiseRequest("pg", 7, "n2", "pg1", Terms(6.0, 0.3).takeover_wait_s, knows_conditions=True)
@@ -275,7 +275,7 @@ def test_fencing_confirmation_ends_the_promise_once_a_later_epoch_is_read() -> N
     assert not rules.is_ended_by(promise, RECORD, "pg3", {"pg1": receipt}), "the last read still shows the promised epoch"
 
 
-def test_promise_assumed_after_state_loss_ends_when_no_other_node_holds_the_lease() -> None:
+def test_promise_assumed_after_state_loss_ends_once_the_lease_is_released_or_held_locally() -> None:
     unknown = Promise(None, "", 1.0, NOW)
     assert unknown.stored_form is None
     assert not rules.is_ended_by(unknown, RECORD, "pg2")
@@ -308,7 +308,7 @@ def test_renewal_without_failsafe_changes_needs_no_disk_write() -> None:
     "change",
     [{"voters": ("pg1", "pg2")}, {"votes_needed": 1}, {"terms": Terms(9.0, 0.3)}, {"paused": True}, {"prior_wait_s": 9.0}],
 )
-def test_failsafe_change_is_stored_before_it_is_sent_and_until_it_is_decided(change: dict[str, object]) -> None:
+def test_record_that_changes_failsafe_settings_stays_on_disk_until_its_outcome_is_known(change: dict[str, object]) -> None:
     changed = replace(RECORD, sequence=41, nonce="r41", **change)  # type: ignore[arg-type]
     stored = rules.records_to_store_before((RECORD,), changed)
     assert stored == (RECORD, changed)
@@ -344,7 +344,7 @@ def test_lease_is_not_restored_from_unsuitable_stored_records(stored: tuple[Leas
     assert rules.restored_lease(stored, "pg1", at(1.5), NOW) is None
 
 
-def test_stored_record_newer_than_the_one_read_counts_as_a_pending_attempt() -> None:
+def test_saved_lease_record_newer_than_the_coordinators_counts_as_a_pending_write() -> None:
     later = replace(RECORD, sequence=41, nonce="r41", voters=("pg1", "pg4"))
     assert rules.restored_attempts((RECORD, later), RECORD, at(1.5)) == (Attempt(later, at(-0.5)),)
     assert rules.restored_attempts((RECORD, later), replace(RECORD, sequence=42), at(1.5)) == ()

@@ -223,7 +223,7 @@ def test_pending_renewal_does_not_extend_the_deadline() -> None:
     assert with_attempt(HELD, attempt(8, 1)).deadline == ZERO.after(5)
 
 
-def test_shorter_ttl_applies_once_it_is_sent_but_a_longer_one_does_not() -> None:
+def test_unconfirmed_ttl_change_can_shorten_the_deadline_but_not_extend_it() -> None:
     """The shorter ttl counts from when it was sent. No node can see it earlier, and the last renewal may be older than the new ttl."""
     assert with_attempt(HELD, attempt(8, 1, ttl_s=2)).deadline == ZERO.after(3)
     assert with_attempt(HELD, attempt(8, 4, ttl_s=2)).deadline == ZERO.after(5)
@@ -275,7 +275,7 @@ def test_reading_the_confirmed_record_again_changes_only_the_index() -> None:
     assert reconcile(held_lease, MINIMAL_RECORD, 105) == replace(held_lease, index=105)
 
 
-def test_lease_is_dated_from_the_attempt_whose_nonce_is_in_the_record() -> None:
+def test_deadline_counts_from_the_write_attempt_whose_nonce_was_committed() -> None:
     held_lease = HELD
     for number in (1, 2, 3):
         held_lease = with_attempt(held_lease, attempt(7 + number, number))
@@ -299,7 +299,7 @@ def test_reading_a_record_that_this_agent_did_not_write_ends_the_held_lease(fore
     assert reconcile(HELD, foreign, 101) is None
 
 
-def test_a_refused_attempt_is_forgotten() -> None:
+def test_refused_write_is_removed_from_the_pending_attempts() -> None:
     held_lease = with_attempt(with_attempt(HELD, attempt(8, 1, ttl_s=2)), attempt(9, 2))
     assert without_attempt(held_lease, "n8") == replace(held_lease, attempts=(attempt(9, 2),))
 
@@ -315,7 +315,7 @@ def test_observers_wait_starts_at_the_first_read() -> None:
     assert observe(None, MINIMAL_RECORD, 100, ZERO) == ObservedLease(3, 7, 100, ZERO, wait_s, wait_s, MINIMAL_RECORD.nonce)
 
 
-def test_unchanged_record_does_not_restart_the_wait() -> None:
+def test_unchanged_lease_record_does_not_restart_the_takeover_wait() -> None:
     assert observe(FIRST_OBSERVATION, MINIMAL_RECORD, 100, ZERO.after(3)) == FIRST_OBSERVATION
 
 
@@ -328,15 +328,15 @@ def test_unchanged_record_does_not_restart_the_wait() -> None:
         replace(MINIMAL_RECORD, sequence=6),
     ],
 )
-def test_changed_record_restarts_the_wait(changed: LeaseRecord) -> None:
+def test_changed_lease_record_restarts_the_takeover_wait(changed: LeaseRecord) -> None:
     assert observe(FIRST_OBSERVATION, changed, 101, ZERO.after(3)).since == ZERO.after(3)
 
 
-def test_lower_index_restarts_the_wait() -> None:
+def test_lower_coordinator_index_restarts_the_takeover_wait() -> None:
     assert observe(FIRST_OBSERVATION, MINIMAL_RECORD, 99, ZERO.after(3)) == replace(FIRST_OBSERVATION, index=99, since=ZERO.after(3))
 
 
-def test_different_nonce_restarts_the_wait_even_with_the_same_numbers() -> None:
+def test_new_nonce_restarts_the_takeover_wait_even_with_the_same_epoch_and_sequence() -> None:
     """Found by the simulator: a recreated key had the same epoch and sequence as a renewal that was not known to have committed."""
     recreated = replace(MINIMAL_RECORD, nonce="another")
     assert observe(FIRST_OBSERVATION, recreated, 101, ZERO.after(3)) == replace(
@@ -345,7 +345,7 @@ def test_different_nonce_restarts_the_wait_even_with_the_same_numbers() -> None:
 
 
 @pytest.mark.parametrize("index", [100, 105])
-def test_wait_continues_if_the_leader_has_not_written(index: int) -> None:
+def test_takeover_wait_continues_if_the_leader_has_not_written(index: int) -> None:
     """Consul holds an election for 3 s and drops the dead leader's session. That time counts for a node that saw the lease before."""
     assert observe(FIRST_OBSERVATION, MINIMAL_RECORD, index, ZERO.after(3)) == replace(FIRST_OBSERVATION, index=index)
 

@@ -87,7 +87,7 @@ def test_fencing_confirmation_does_not_end_another_wait(receipt: Receipt, debt: 
     assert not receipt.ends_wait(debt)
 
 
-def test_two_agent_runs_are_recognised_as_the_same_boot() -> None:
+def test_incarnations_are_compared_by_their_boot_id() -> None:
     assert is_same_boot("boot1-life1", "boot1-life2")
     assert not is_same_boot("boot1-life1", "boot2-life1")
 

@@ -8,7 +8,7 @@ class Counter:
 
     @once
     def answer(self) -> int:
-        """What it is."""
+        """Count the call, and return 42 the first time."""
         self.calls += 1
         return 41 + self.calls
 

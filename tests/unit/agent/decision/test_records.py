@@ -36,7 +36,7 @@ def test_first_epoch_is_higher_than_any_that_a_node_reports() -> None:
     assert record.epoch == 7
 
 
-def test_takeover_uses_an_unseen_epoch_and_inherits_waits_and_promotions() -> None:
+def test_takeover_record_has_a_new_epoch_and_inherits_fencing_waits_and_promotions() -> None:
     given = {"lease": {"state": "vacated", "debts": [[5, "pg3", 4.0]], "paused": False, "heir": "pg2"}, "group": {"durability": "sync"}}
     record = records.takeover_record(context({**given, "highest_epoch": 11}), "why")
     assert (record.epoch, record.holder, record.state, record.heir, record.cause) == (12, "pg2", LeaseState.HELD, None, "why")
@@ -109,7 +109,7 @@ def test_takeover_during_a_rolling_change_records_the_majoritys_settings(others:
         assert records.takeover_record(context({"lease": {"shared": recorded}, "members": members}), "").shared == (shared or recorded)
 
 
-def test_takeover_does_not_record_settings_that_this_node_never_had() -> None:
+def test_takeover_never_records_shared_settings_that_the_new_leader_never_had() -> None:
     """The new leader itself would not be eligible under them."""
     given = {"lease": {"shared": "long ago"}, "members": {"pg2": {"shared": [NEW_SETTINGS, OLD_SETTINGS]}, "pg3": {"shared": ["long ago"]}}}
     assert records.takeover_record(context(given), "").shared == NEW_SETTINGS
@@ -338,7 +338,7 @@ def _leader_context(confirmed: Terms, configured: Terms, *, confirmed_sent_s: fl
     return Context(view, ctx.memory, ctx.engine, ctx.now)
 
 
-def test_shorter_ttl_advertises_the_longer_wait_until_the_watchdog_is_rearmed() -> None:
+def test_lease_record_keeps_the_old_takeover_wait_after_a_ttl_decrease_until_the_watchdog_is_rearmed() -> None:
     """If the agent dies after sending a shorter ttl, its watchdog is still armed with the longer one."""
     long = Terms(6.0, 0.5)
     short = Terms(2.0, 0.5)
@@ -355,5 +355,5 @@ def test_shorter_ttl_advertises_the_longer_wait_until_the_watchdog_is_rearmed() 
     assert records.wanted_record(restarted).prior_wait_s == long.takeover_wait_s, "it has only adopted the watchdog's deadline"
 
 
-def test_longer_ttl_needs_no_prior_wait() -> None:
+def test_increasing_the_ttl_records_no_prior_takeover_wait() -> None:
     assert records.wanted_record(_leader_context(Terms(2.0, 0.5), Terms(6.0, 0.5), confirmed_sent_s=0.0, armed_s=2.0)).prior_wait_s == 0.0

@@ -19,13 +19,13 @@ def test_rule_names_are_unique_and_every_rule_has_a_sentence() -> None:
 
 
 @pytest.mark.parametrize("resource", [c for c in Resource if c is not Resource.LEASE])
-def test_only_fencing_rules_precede_the_busy_rule_of_a_resource(resource: Resource) -> None:
+def test_only_fencing_rules_can_fire_while_their_resource_is_busy(resource: Resource) -> None:
     names = [rule.name for rule in TABLE if rule.resource is resource]
     busy = names.index(f"{resource.value}-busy")
     assert all("fence" in name or name in ("adopt-unformed", "routes-drop") for name in names[:busy])
 
 
-def test_only_recovery_and_site_rules_precede_lease_frozen() -> None:
+def test_only_recovery_and_site_rules_come_before_the_lease_frozen_rule() -> None:
     first = [rule.name for rule in TABLE if rule.resource is Resource.LEASE][:5]
     assert first == ["recover", "recovery-holds-lease", "follow-site", "lease-frozen", "lease-busy"]
 

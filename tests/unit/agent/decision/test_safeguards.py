@@ -71,7 +71,7 @@ def test_each_safeguard_alone_blocks_the_promotion(change: Mapping[str, Any], se
     assert any(sentence in reason for reason in promotion_blockers(context(merge(ELECTED, change))))
 
 
-def test_elapsed_fencing_wait_must_be_recorded_and_a_missing_seal_does_not_block() -> None:
+def test_promotion_is_blocked_by_an_unrecorded_fencing_wait_end_but_not_by_a_missing_seal() -> None:
     elapsed = context(merge(ELECTED, {"lease": {"debts": [[6, "pg3", 4.0]]}, "held_lease": {"began": "4s ago"}}))
     assert (elapsed.pending_debts, context().pending_debts) == ((), ())
     assert len(promotion_blockers(elapsed)) == 1, "the record must first show that the wait has ended"

@@ -80,7 +80,7 @@ async def test_promise_is_stored_and_binding_before_the_reply_is_sent(harness: N
     assert (promise.epoch, promise.holder) == (1, "pg2")
 
 
-async def test_promise_counts_from_the_reply_however_slow_the_disk_is(
+async def test_promise_period_starts_at_the_reply_even_after_a_slow_disk_write(
     harness: NodeHarness, failsafe_voter: FailsafeVoter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await write_and_read_lease(harness)
@@ -152,7 +152,7 @@ async def test_release_read_during_the_disk_write_cancels_the_promise(
     assert "ended while" in reply.reason
 
 
-async def test_a_promise_never_gets_shorter(harness: NodeHarness, failsafe_voter: FailsafeVoter) -> None:
+async def test_later_request_with_a_shorter_wait_does_not_shorten_the_promise(harness: NodeHarness, failsafe_voter: FailsafeVoter) -> None:
     await write_and_read_lease(harness)
     await failsafe_voter.handle_request(request(wait_s=60.0))
     await failsafe_voter.handle_request(request(wait_s=1.0))
@@ -182,9 +182,9 @@ Step = Callable[[], Awaitable[object]]
 
 
 async def interleave(harness: NodeHarness, monkeypatch: pytest.MonkeyPatch, point: str, step: Step) -> list[object]:
-    """Run `step` once, at the given point of the next operation: before or after its disk write or its request.
+    """Run `step` once at `point` in the next operation, such as just before its disk write or just after its coordinator request.
 
-    Return a list that then contains the step's result or refusal.
+    Return a list that receives the step's result, or its CoordinationRefused exception.
     """
     results: list[object] = []
 
@@ -236,7 +236,7 @@ async def test_request_during_a_vote_gets_no_promise(
     assert not results[0].promised, results[0]
 
 
-async def test_request_before_the_vote_is_marked_gets_a_promise_and_blocks_the_vote(
+async def test_failsafe_request_arriving_just_before_a_vote_gets_a_promise_and_blocks_the_vote(
     harness: NodeHarness, failsafe_voter: FailsafeVoter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The request arrives after the vote writer's fresh read, and before it marks the vote in memory."""
@@ -250,7 +250,7 @@ async def test_request_before_the_vote_is_marked_gets_a_promise_and_blocks_the_v
 
 
 @pytest.mark.parametrize("point", DISK_POINTS)
-async def test_a_vote_while_a_promise_is_written_is_refused(
+async def test_vote_is_refused_while_a_promise_is_being_saved(
     harness: NodeHarness, failsafe_voter: FailsafeVoter, monkeypatch: pytest.MonkeyPatch, point: str
 ) -> None:
     await write_and_read_lease(harness)
@@ -273,7 +273,7 @@ async def test_request_during_a_takeover_gets_no_promise(
 
 
 @pytest.mark.parametrize("point", DISK_POINTS)
-async def test_a_takeover_while_a_promise_is_written_is_refused(
+async def test_takeover_is_refused_while_a_promise_is_being_saved(
     harness: NodeHarness, failsafe_voter: FailsafeVoter, monkeypatch: pytest.MonkeyPatch, point: str
 ) -> None:
     await write_and_read_lease(harness)
@@ -368,7 +368,7 @@ async def test_restarted_agent_treats_a_withdrawal_as_pending_until_it_is_read_b
     assert (await failsafe_voter.handle_request(request())).promised
 
 
-async def test_a_newer_vote_on_disk_is_not_replaced_by_one_that_was_read(harness: NodeHarness) -> None:
+async def test_newer_vote_on_disk_is_not_overwritten_by_an_older_one_from_the_coordinator(harness: NodeHarness) -> None:
     await write_and_read_lease(harness)
     await vote_writer.cast_vote(harness.context, replace(DOWN, down=False))
     await harness.read()
@@ -425,7 +425,7 @@ async def test_takeover_with_an_unknown_outcome_blocks_promises_until_the_lease_
 # ------------------------------------------------------------------ after an agent restart
 
 
-async def test_restarted_agent_counts_its_promise_in_full_from_its_start(harness: NodeHarness) -> None:
+async def test_restarted_agent_restarts_the_full_period_of_its_saved_promise(harness: NodeHarness) -> None:
     now = harness.clock.now()
     restore_saved_state(harness.runtime_state, GroupState(promise=StoredPromise(4, "pg2", 9.0)), now)
     assert harness.runtime_state.promise == Promise(4, "pg2", 9.0, now)
@@ -438,7 +438,7 @@ async def test_restarted_agent_remembers_its_pending_vote_and_takeover(harness: 
     assert not (await failsafe_voter.handle_request(request())).promised
 
 
-async def test_lost_state_blocks_promises_votes_and_takeovers_until_earlier_ones_must_have_ended(
+async def test_state_loss_blocks_promises_votes_and_takeovers_until_none_can_still_be_pending(
     harness: NodeHarness, failsafe_voter: FailsafeVoter
 ) -> None:
     restore_saved_state(harness.runtime_state, GroupState(lost=True), harness.clock.now())

@@ -173,7 +173,7 @@ async def test_highest_seen_record_is_written_to_disk(group: LoopHarness) -> Non
     await eventually_async(lambda: group.node.state_dir.load(SPEC.name).highest == HighWaterMark(4, 7), 5)
 
 
-async def test_overtaken_read_is_not_mistaken_for_a_restored_coordinator(group: LoopHarness) -> None:
+async def test_out_of_order_read_is_not_mistaken_for_a_restored_coordinator(group: LoopHarness) -> None:
     """An older response that arrives after a newer one shows a record below the highest seen."""
     await group.write_lease(first_record(holder="pg2", sequence=1))
     gate = asyncio.Event()
@@ -264,7 +264,7 @@ async def test_restarted_agent_adopts_its_lease_with_the_watchdogs_deadline(grou
         ({}, None, 30),
     ],
 )
-async def test_lease_is_not_adopted_unless_it_is_held_armed_and_from_an_earlier_run(
+async def test_restarted_agent_adopts_only_its_own_earlier_lease_with_an_armed_watchdog(
     group: LoopHarness, changes: dict[str, object], armed_epoch: int | None, armed_s: float
 ) -> None:
     deadline = group.node.clock.now().after(armed_s)
@@ -346,7 +346,7 @@ async def test_watchdog_is_not_released_while_its_deadline_may_be_needed(group: 
     ("state", "call"),
     [(ServiceState.STANDBY, ["stand"]), (ServiceState.DOWN, ["close"]), (ServiceState.PRIMARY, []), (ServiceState.HUNG, [])],
 )
-async def test_port_without_the_lease_is_open_for_a_standby_and_closed_if_it_is_down(
+async def test_port_of_a_non_leader_is_open_for_a_standby_and_closed_for_a_stopped_service(
     group: LoopHarness, state: ServiceState, call: list[str]
 ) -> None:
     """Readers may reach a proven standby. A stopped service that is started manually gets no clients."""

@@ -106,7 +106,7 @@ async def test_repeated_successful_probe_of_the_leader_does_not_wake_the_loop(gr
         assert group.loop._wakeup.is_set() is wakes, (node, writable, elapsed_s)
 
 
-async def test_patience_for_a_leader_restarts_with_each_epoch(group: LoopHarness) -> None:
+async def test_grace_period_for_an_unwritable_leader_restarts_with_each_epoch(group: LoopHarness) -> None:
     """Found by the simulator: a leader that reacquired its lease was voted unusable at once, based on probes from the previous epoch."""
     since = []
     for epoch in (1, 1, 2, 2):

@@ -74,7 +74,7 @@ def test_read_that_began_before_the_last_write_is_discarded() -> None:
     assert apply(runtime_state, snapshot(9), min_index=8)
 
 
-def test_response_older_than_a_write_before_the_request_means_a_restored_coordinator() -> None:
+def test_read_that_misses_an_earlier_committed_write_indicates_a_restored_coordinator() -> None:
     runtime_state = state_with(committed_index=9)
     assert apply(runtime_state, snapshot(8, first_record()), min_index=9)
     assert runtime_state.went_back
@@ -84,7 +84,7 @@ def test_response_older_than_a_write_before_the_request_means_a_restored_coordin
     assert not runtime_state.went_back
 
 
-def test_lower_index_counts_as_a_gap_in_reading() -> None:
+def test_decreasing_coordinator_index_resets_the_connected_since_time() -> None:
     """One response is from before a restore and the next from after it. Hardly any time passed, but the store went back."""
     runtime_state = state_with()
     for tenths, index in enumerate((40, 41, 26, 27)):
@@ -92,7 +92,7 @@ def test_lower_index_counts_as_a_gap_in_reading() -> None:
     assert runtime_state.view(NOW.after(0.3)).coordination.connected_since == NOW.after(0.2)
 
 
-def test_a_closed_order_is_open_again_only_if_it_returns_to_the_standby_site() -> None:
+def test_closed_recovery_order_reopens_only_if_it_disappears_and_reappears_in_the_standby_site() -> None:
     """In the standby site, a read that still shows the order may be older than the write that closed it."""
     group = replace(SPEC, sites=Sites({"pg1": "west", "pg2": "east", "pg3": "east"}, active="east"))
     order = Order(OrderRequest(OrderKind.RECOVER, "pg1"), 2, identity="0a1b2c3d")
@@ -120,7 +120,7 @@ def test_record_below_the_highest_seen_means_a_restored_coordinator(epoch: int, 
     assert (runtime_state.highest_seen.epoch, runtime_state.highest_seen.sequence) == highest
 
 
-def test_foreign_store_counts_as_restored_whatever_its_epoch() -> None:
+def test_store_with_another_identity_counts_as_restored_whatever_its_epoch() -> None:
     runtime_state = state_with(is_foreign_store=True)
     apply(runtime_state, snapshot(7, first_record(epoch=9)))
     assert runtime_state.went_back
@@ -182,7 +182,7 @@ def test_missing_or_unreadable_key_does_not_end_the_held_lease() -> None:
     assert runtime_state.view(NOW).lease.record is None
 
 
-def test_read_from_a_restored_coordinator_settles_neither_the_lease_nor_a_takeover() -> None:
+def test_read_from_a_restored_coordinator_leaves_the_held_lease_and_a_pending_takeover_unchanged() -> None:
     runtime_state = state_with(held_lease=local_lease(), highest_seen=HighWaterMark(1, 5), undecided_takeover_index=3)
     apply(runtime_state, snapshot(8, first_record(holder="pg2")))
     assert (runtime_state.held_lease, runtime_state.undecided_takeover_index) == (local_lease(), 3)
@@ -279,7 +279,7 @@ def test_unsealed_server_that_may_accept_writes_before_the_bootstrap_is_unmanage
     assert not runtime_state.is_unmanaged_primary
 
 
-def test_service_without_data_that_runs_before_the_bootstrap_is_unmanaged_too() -> None:
+def test_stateless_service_running_before_the_bootstrap_is_an_unmanaged_primary() -> None:
     """Such a service always counts as sealed."""
     runtime_state = state_with(group=replace(SPEC, engine="service"))
     runtime_state.apply_service_poll(ServiceView(ServiceState.PRIMARY, sealed=True), NOW)

@@ -51,7 +51,7 @@ def test_agent_advances_the_job_record_according_to_what_it_observes(before: Job
     assert (changed and (changed.runner, changed.current_step and changed.current_step.name, changed.outcome)) == after
 
 
-def test_a_failed_undo_keeps_the_first_outcome_and_both_causes() -> None:
+def test_failed_undo_keeps_the_jobs_original_outcome_and_reports_both_errors() -> None:
     refused = rules.failed(job(schedule="daily"), JobOutcome.REFUSED, "one", "a", 0)
     changed = rules.failed(refused, JobOutcome.FAILED, "two", "a", 0)
     assert (changed.outcome, changed.current_step, "one" in changed.sentence, "two" in changed.sentence) == ("skipped", None, True, True)
@@ -85,7 +85,7 @@ def test_a_move_to_the_other_site_aborts_a_job_that_can_be_undone(before: Job, s
 
 
 @pytest.mark.parametrize(("success_wall_s", "has_failed", "missed"), [(150.0, True, 2), (250.0, True, 1), (350.0, False, 0)])
-def test_a_success_in_one_site_clears_only_the_earlier_failures_of_the_other(
+def test_successful_job_in_one_site_clears_only_earlier_failures_in_the_other_site(
     success_wall_s: float, missed: int, *, has_failed: bool
 ) -> None:
     failure = job(identity="e", ended_wall_s=310.0)

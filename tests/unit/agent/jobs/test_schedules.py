@@ -23,7 +23,7 @@ def unix(text: str) -> int:
         ("0 10 * * 3#1", "2027-01-05T12:00Z", ["2026-12-02T10:00+01", "2027-01-06T10:00+01"]),
     ],
 )
-def test_schedule_has_one_latest_time_for_every_moment_across_dst_changes(cron: str, start: str, times: list[str]) -> None:
+def test_previous_and_next_scheduled_times_are_consistent_across_dst_changes(cron: str, start: str, times: list[str]) -> None:
     schedule = Schedule("g", "backup", cron, "Europe/Berlin")
     scheduled_times = []
     for wall_s in range(unix(start), unix(start) + 2 * 86400 - 3600, 600):

@@ -22,7 +22,7 @@ def history_of(*runs):
     return history
 
 
-def test_a_day_has_the_worst_status_and_the_mean_latency_of_each_period() -> None:
+def test_daily_history_shows_the_worst_status_and_mean_latency_of_each_period() -> None:
     history = history_of(
         (Status.UNHEALTHY, 2.0, PERIODS),
         (Status.HEALTHY, 0.25, PERIODS - 1),
@@ -40,14 +40,14 @@ def test_runs_outside_the_last_day_do_not_count(shift_s: float) -> None:
     assert day_of(history_of((Status.HEALTHY, 0.1, 0)).ring("web"), NOW_S + shift_s) == Day(None, "-" * PERIODS, (None,) * PERIODS)
 
 
-def test_the_stored_size_does_not_depend_on_the_runs() -> None:
+def test_history_file_size_does_not_depend_on_the_number_of_check_runs() -> None:
     month = ((Status.HEALTHY, 0.1, periods_ago) for periods_ago in range(30 * PERIODS, 0, -1))
     busy = history_of(*month, *[(Status.HEALTHY, 0.125, 0)] * 70_000)
     assert len(busy.encode()) == len(history_of().encode()) == len(MAGIC) + 784 + 4
     assert day_of(busy.ring("web"), NOW_S).latencies_s[-1] == 0.125
 
 
-def test_a_damaged_file_is_never_misread() -> None:
+def test_truncated_or_corrupt_history_file_is_rejected() -> None:
     content = history_of((Status.HEALTHY, 0.1, 0)).encode()
     random = Random(1)  # noqa: S311 - test data
     assert decode(content)

@@ -37,6 +37,6 @@ def test_healthy_checks_are_omitted_first_if_the_value_is_too_large() -> None:
 
 
 @pytest.mark.parametrize("text", [b"", b"[]", b"{", b" " * MAX_UNPACKED_BYTES + b'{"node": "pg2", "wall_s": 1}'], ids=len)
-def test_an_unreadable_value_is_treated_as_absent(text: bytes) -> None:
+def test_unreadable_stored_overview_is_treated_as_empty(text: bytes) -> None:
     for value in (text[:50], base64.b64encode(zlib.compress(text))):
         assert unpack("pg2", value, is_current=True) == NodeOverview("pg2")

@@ -12,7 +12,7 @@ START = Instant(10**15, 10**15)
 
 
 def ticks(table: Timetable, for_s: float, fraction: float = 0.0, late_s: float = 0.0) -> list[float]:
-    """Return the times within `for_s` at which a tick was popped, if each is popped `late_s` after it is due."""
+    """Simulate `for_s` seconds and return the times at which a check ran. Each run is handled `late_s` after it is due."""
     now = START
     tick_times = []
     while (now.boot_ns - START.boot_ns) / NANOSECONDS <= for_s:

@@ -66,7 +66,7 @@ def test_outage_is_notified_after_the_short_delay_and_a_check_after_a_longer_one
     assert stages_of(due_after({WEB_FAILURE: 60.0})) == [("web", "began")]
 
 
-def test_condition_that_has_lasted_a_while_is_included_in_another_notification() -> None:
+def test_pending_problem_is_sent_early_along_with_another_notification() -> None:
     assert stages_of(due_after({WEB_FAILURE: 5.0, WRITE_OUTAGE: 10.0})) == [("main", "began"), ("web", "began")]
     assert stages_of(due_after({WEB_FAILURE: 4.9, WRITE_OUTAGE: 10.0})) == [("main", "began")]
     fresh = PendingEvent(LEADER_CHANGE, at(NOW_S))
@@ -77,7 +77,7 @@ def test_condition_that_has_lasted_a_while_is_included_in_another_notification()
     ]
 
 
-def test_resolution_is_sent_by_the_node_that_notified_or_by_another_if_it_is_gone() -> None:
+def test_resolution_is_sent_by_the_node_that_sent_the_alert_unless_it_is_unreachable() -> None:
     resolved = replace(WRITE_OUTAGE, is_failing=False)
     mine, theirs = (NotifiedProblem(node, WALL_S - 100) for node in ("pg1", "pg2"))
     over = due_after({resolved: 10.0}, {resolved.key: (mine, at(0))})
@@ -201,7 +201,7 @@ def test_each_problem_is_notified_and_resolved_once_despite_delays_and_node_fail
     assert stages.count(Stage.BEGAN) <= outages + (death_second < 900), "a node that takes over may notify once more"
 
 
-def test_a_degraded_check_is_notified_again_once_when_it_stays_unhealthy() -> None:
+def test_degraded_check_that_becomes_unhealthy_is_notified_exactly_once_more() -> None:
     degraded = replace(WEB_FAILURE, is_down=False)
     critical = replace(WEB_FAILURE, level=Level.BAD)
     phases = [(100, degraded), (5, critical), (20, degraded), (30, critical), (30, degraded), (30, critical)]

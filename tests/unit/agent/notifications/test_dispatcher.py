@@ -151,7 +151,7 @@ def event(audit: EventLog, kind: EventKind) -> Event:
     return audit.note(kind, "main", 3, "pg2 leads")
 
 
-async def test_leader_change_is_notified_once_and_not_at_all_after_a_notified_outage(pair: NodePair) -> None:
+async def test_leader_change_is_notified_once_unless_its_outage_was_already_notified(pair: NodePair) -> None:
     """In a Sentinel group, every node logs the change of leader."""
     audit = EventLog(pair.clock, structlog.get_logger())
     for node in pair.nodes:

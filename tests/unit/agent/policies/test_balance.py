@@ -28,7 +28,7 @@ def test_a_side_that_flaps_stays_at_0():
     assert east_weights(*((east, UP) for east in (DOWN, up(20)) * 5)) == [0] * 10
 
 
-def test_weights_change_only_if_one_side_is_healthy_and_the_other_is_known():
+def test_weights_are_kept_if_both_sides_are_down_or_one_is_unknown():
     assert east_weights((UP, DOWN), (DOWN, DOWN), (DOWN, UNKNOWN), (UNKNOWN, UP), (DOWN, up(1)), (up(1), up(2))) == [
         100,
         100,

@@ -27,7 +27,7 @@ def comparison(new, old):
         ((20, 30), (400, 0), "errors"),  # Prometheus extrapolates each query by itself
     ],
 )
-def test_only_a_significant_excess_is_a_regression(new, old, expected):
+def test_only_a_statistically_significant_increase_in_errors_is_a_regression(new, old, expected):
     assert regression(comparison(new, old), MARGINS) == expected
 
 
@@ -41,7 +41,7 @@ def test_binomial_tail_equals_the_exact_sum(at_least, trials, probability):
     assert binomial_tail(at_least, trials, probability) == pytest.approx(exact, rel=1e-6)
 
 
-def test_268_clean_requests_prove_a_version_but_no_traffic_does_not():
+def test_new_version_needs_268_error_free_requests_to_count_as_proven():
     assert [is_proven(comparison((n, 0), (300, 0)), MARGINS) for n in (0, 267, 268)] == [False, False, True]
     assert not is_proven(comparison((5000, 0), (0, 0)), MARGINS)
     assert [requests_for_proof(comparison((n, 0), (n, 0)), MARGINS) for n in (0, 100)] == [268, 268]

@@ -58,7 +58,9 @@ def reports(**by_check: ComponentHealth) -> dict[str, dict[str, ComponentHealth]
 
 
 @given(st.lists(health_states, min_size=1, max_size=6), st.data())
-def test_k_of_n_is_healthy_unhealthy_or_unknown(parts: list[ComponentHealth], data: st.DataObject) -> None:
+def test_at_least_k_of_n_requirement_is_unknown_only_if_unknown_components_could_change_it(
+    parts: list[ComponentHealth], data: st.DataObject
+) -> None:
     """Each unknown component may be healthy or not. The result is certain only if it is the same in all these cases."""
     at_least = data.draw(st.integers(1, len(parts)))
     healthy_count = sum(part.is_healthy is True for part in parts)
@@ -68,7 +70,9 @@ def test_k_of_n_is_healthy_unhealthy_or_unknown(parts: list[ComponentHealth], da
 
 
 @given(st.lists(health_states, min_size=1, max_size=5), st.data())
-def test_combined_duration_is_supported_by_enough_components(parts: list[ComponentHealth], data: st.DataObject) -> None:
+def test_combined_health_duration_is_no_longer_than_that_of_the_deciding_components(
+    parts: list[ComponentHealth], data: st.DataObject
+) -> None:
     at_least = data.draw(st.integers(1, len(parts)))
     combined = combine(at_least, parts)
     if combined.is_healthy:
@@ -80,7 +84,7 @@ def test_combined_duration_is_supported_by_enough_components(parts: list[Compone
 
 
 @pytest.mark.parametrize(("nodes", "needed"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)])
-def test_more_than_half_of_the_nodes_have_to_agree(nodes: int, needed: int) -> None:
+def test_component_health_needs_agreement_from_a_majority_of_its_nodes(nodes: int, needed: int) -> None:
     assert majority(nodes) == needed
     names = tuple(f"n{number}" for number in range(nodes))
     check = Component("east", names)
@@ -179,5 +183,5 @@ def test_rolling_restart_of_agents_does_not_close_the_gate() -> None:
     assert decide_gate(spec, {"east": both}, None, NOW).state is GateState.CLOSED, "a node without an earlier decision cannot know that"
 
 
-def test_each_component_counts_once() -> None:
+def test_component_repeated_in_nested_requirements_is_listed_once() -> None:
     assert components_of(Requirement(2, (EAST, Requirement(1, (WEST, EAST, Requirement(1, (POOL,))))))) == (EAST, WEST, POOL)

@@ -70,7 +70,7 @@ def test_step_passes_waits_or_rolls_back_as_expected(rules, view, outcome):
         ({"counts": MANY_ERRORS, "is_old_healthy": False}, Outcome.WAIT),
     ],
 )
-def test_the_drain_never_passes_while_the_new_side_fails(view, outcome):
+def test_drain_step_never_passes_while_the_new_side_is_failing(view, outcome):
     assert evaluate_drain(replace(RULES, percent=100), replace(CLEAN, **view), drain_s=30).outcome is outcome
 
 

@@ -29,7 +29,7 @@ def with_blue_health(health):
     return HEALTHY | {"blue": SideState(health)}
 
 
-def test_initial_weights_apply_only_once_the_coordinator_shows_no_record():
+def test_initial_weights_apply_only_after_the_coordinator_confirms_that_none_are_stored():
     assert (state_after(None).weights, state_after(CoordinatorState()).weights) == ({}, BLUE)
     assert state_after(CoordinatorState(highest_serial=7)).weights == {}
 
@@ -37,13 +37,13 @@ def test_initial_weights_apply_only_once_the_coordinator_shows_no_record():
 @pytest.mark.parametrize(
     "shared", [None, CoordinatorState(), CoordinatorState(TrafficRecord(3, "blue", BLUE))], ids=["down", "emptied", "restored"]
 )
-def test_the_weights_on_disk_outlast_the_coordinator(shared):
+def test_locally_saved_weights_are_kept_if_the_coordinator_is_down_empty_or_restored(shared):
     state = state_after(ON_GREEN)
     assert next_state(SPEC, state, shared, HEALTHY, 1000) == state
     assert shared is None or record_problem(SPEC, state, shared)
 
 
-def test_weights_for_other_sides_are_not_applied():
+def test_stored_weights_are_ignored_after_the_sides_are_renamed():
     renamed = SplitSpec(("blue", "red"), "blue")
     assert next_state(renamed, state_after(ON_GREEN), ON_GREEN, HEALTHY, 0).weights == {}
     assert record_problem(renamed, SplitState(), ON_GREEN)
@@ -60,7 +60,7 @@ def test_invalid_stored_weights_are_reported_and_never_reach_a_proxy(active, wei
     assert record_problem(SPEC, state, shared)
 
 
-def test_a_node_falls_back_after_30_s_and_never_follows_that_rollout_again():
+def test_node_reverts_a_rollout_after_30_s_without_the_coordinator_and_never_rejoins_it():
     state = state_after(CANARY)
     assert next_state(SPEC, state, CANARY, HEALTHY, 29.9).weights == QUARTER
     state = next_state(SPEC, state, CANARY, HEALTHY, 30)
@@ -75,11 +75,11 @@ def test_the_weights_of_a_rollout_that_has_ended_are_withdrawn_at_once():
 
 
 @pytest.mark.parametrize(("health", "silent_s", "weights"), [(False, 99, QUARTER), (None, 1, QUARTER), (None, 30, BLUE), (True, 1, BLUE)])
-def test_no_fallback_onto_a_side_that_is_or_may_soon_be_known_as_unhealthy(health, silent_s, weights):
+def test_traffic_is_not_reverted_to_an_unhealthy_side_and_waits_briefly_if_its_health_is_unknown(health, silent_s, weights):
     assert next_state(SPEC, state_after(CANARY), replace(CANARY, open_job=""), with_blue_health(health), silent_s).weights == weights
 
 
-def test_an_override_replaces_balance_until_it_is_released():
+def test_manual_weights_override_automatic_balancing_until_they_are_released():
     spec = replace(SPEC, balance_hold_s=60)
     state = next_state(spec, state_after(None, spec), CoordinatorState(TrafficRecord(1, "blue", BLUE)), with_blue_health(health=False), 0)
     released = CoordinatorState(TrafficRecord(2, "blue", {}))
@@ -100,7 +100,7 @@ def test_a_proxy_is_never_given_a_side_that_it_does_not_know(wanted, actual, mis
     assert routable_weights(wanted, actual, missing) == expected
 
 
-def test_an_operators_weights_are_completed_or_refused():
+def test_partial_manual_weights_are_completed_to_100_and_invalid_ones_are_refused():
     assert [complete_weights(SPEC, given) for given in ({"green": 25}, {"blue": 0}, {"green": 25, "blue": 75})] == [QUARTER, GREEN, QUARTER]
     for given in ({}, {"blue": 0, "green": 0}, {"blue": 101}, {"blue": -1}, {"blue": 3, "green": 1}, {"red": 100}):
         with pytest.raises(ValueError, match=r"side|100"):

@@ -82,7 +82,7 @@ async def test_alert_label_that_matches_no_node_is_logged(wires: FaultyCoordinat
     assert not await runs(wires)
 
 
-async def test_a_truncated_payload_is_reported_and_its_alerts_count(wires: FaultyCoordinator) -> None:
+async def test_truncated_payload_is_logged_and_its_remaining_alerts_are_processed(wires: FaultyCoordinator) -> None:
     agent = ReceivingAgent(wires)
     matches = await agent.intake.receive(AlertMessage(message(SHOP).alerts, is_truncated=True))
     assert list(matches.lost) == agent.logged(EventKind.ALERT_IGNORED) == [TRUNCATED]

@@ -17,7 +17,7 @@ def former_leader_timeline() -> FailoverTimeline:
     return timeline
 
 
-def test_timeline_is_handed_over_once_when_the_next_leader_appears() -> None:
+def test_former_leader_hands_over_its_failover_steps_once_when_the_next_leader_appears() -> None:
     timeline = former_leader_timeline()
     next_lease = lease(replace(record(), epoch=4, holder="pg2"))
     assert timeline.pop_handover(lease(replace(record(), state=LeaseState.VACATED))) is None

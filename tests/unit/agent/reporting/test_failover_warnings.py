@@ -26,7 +26,7 @@ def warnings(**standby: object) -> list[str]:
     ],
     ids=["the same", "an older agent", "unreachable"],
 )
-def test_no_warning_for_a_matching_older_or_unreachable_standby(standby: dict[str, object]) -> None:
+def test_no_warning_if_the_standby_matches_has_an_older_agent_or_is_unreachable(standby: dict[str, object]) -> None:
     assert warnings(**standby) == []
 
 

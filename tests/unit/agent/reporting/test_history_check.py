@@ -40,7 +40,7 @@ def test_unknown_timelines_are_not_inconsistent() -> None:
     assert contradictions((BOOTSTRAP, replace(CRASHED, timeline=None), SWITCHOVER)) == ()
 
 
-def test_a_recovery_may_skip_epochs_and_orders_within_an_epoch_are_ignored() -> None:
+def test_epoch_jump_after_recovery_and_entries_within_one_epoch_are_not_contradictions() -> None:
     recovered = replace(SWITCHOVER, epoch=1_800_000_000, reason=HistoryReason.RECOVERED, previous_leader=None)
     within = (replace(recovered, reason=reason) for reason in (HistoryReason.LEASE_REWRITTEN, HistoryReason.REINIT))
     assert contradictions((BOOTSTRAP, recovered, *within)) == ()

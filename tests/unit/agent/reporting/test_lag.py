@@ -14,7 +14,7 @@ def test_lag_is_the_age_of_the_oldest_position_that_the_standby_lacks() -> None:
     assert watch.lag_s(Position(1, 0), at(20)) == 19.0
 
 
-def test_other_timelines_cannot_be_compared() -> None:
+def test_lag_is_unknown_for_a_position_on_another_timeline() -> None:
     watch = LagWatch()
     assert watch.lag_s(Position(1, 1), at(0)) is None
     watch.note(Position(1, 100), at(0))
@@ -29,7 +29,7 @@ def test_a_lag_that_began_before_the_first_sample_is_unknown() -> None:
     assert (watch.lag_s(Position(1, 99), at(5)), watch.lag_s(Position(1, 100), at(5))) == (None, 0.0)
 
 
-def test_samples_are_bounded_and_give_a_lower_bound_for_a_larger_lag() -> None:
+def test_lag_older_than_the_retained_samples_is_reported_as_a_lower_bound() -> None:
     watch = LagWatch()
     for second in range(3 * MAX_SAMPLES):
         watch.note(Position(1, second + 1), at(second))

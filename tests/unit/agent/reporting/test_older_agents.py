@@ -17,7 +17,7 @@ from tests.unit.agent.reporting.samples import document
         ({"problem": "any other wording", "is_reachable": False}, False),
     ],
 )
-def test_reachability_is_derived_from_the_message_only_if_the_agent_omits_it(fields, is_reachable):
+def test_reachability_is_inferred_from_the_problem_text_only_if_the_field_is_missing(fields, is_reachable):
     status = json.loads(to_json(document()))
     member = status["groups"][0]["members"][0]
     del member["is_reachable"]

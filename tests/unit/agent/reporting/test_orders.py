@@ -63,7 +63,7 @@ def test_repairing_a_leader_that_does_not_start_comes_before_the_override() -> N
     assert (verdict.step.command, verdict.alternative.command) == ("journalctl -u quorate-agent", "quorate recover pg-main --to pg2")
 
 
-def test_an_open_order_is_shown_and_nothing_else_is_suggested() -> None:
+def test_pending_forced_failover_is_shown_and_no_further_command_is_suggested() -> None:
     order = Order(OrderRequest(OrderKind.FAILOVER, "pg3"), 3, identity="o1", who="anna")
     status = status_of(replace(lost_primary(sync_set=()), orders=(OpenOrder(order, 9, NOW),)))
     assert status.verdict is not None
@@ -80,7 +80,7 @@ def test_members_keep_their_roles_while_the_coordinator_is_empty() -> None:
     assert usable_roles(view, NOW).replica
 
 
-def test_a_diverged_member_gets_no_readers() -> None:
+def test_diverged_member_does_not_serve_as_a_read_replica() -> None:
     view = as_standby(with_current_agents(healthy()))
     assert (usable_roles(view, NOW).replica, usable_roles(with_member(view, "pg2", diverged=Divergence("")), NOW).replica) == (True, False)
 
@@ -92,7 +92,7 @@ def test_rebuild_progress_is_formatted_without_a_usable_total(done: int, total: 
     assert progress_text(RebuildProgress("copying", done, total)) == text
 
 
-def test_a_refusal_replaces_the_advice_to_power_off_a_host_that_is_still_the_primary() -> None:
+def test_power_off_is_not_advised_while_a_standby_still_streams_from_the_old_primary() -> None:
     verdict = status_of(with_member(ORPHANED, "pg2", upstream="pg1", receiving=True)).verdict
     assert verdict is not None
     assert ("streaming from pg1" in verdict.step.words, "powered off" in verdict.step.words, verdict.step.command) == (True, False, "")

@@ -7,7 +7,7 @@ from checks.base import Status
 from tests.unit.agent.reporting.samples import NOW
 
 
-def test_a_report_counts_only_if_it_arrived_while_this_agent_ran() -> None:
+def test_health_report_is_ignored_unless_it_arrived_after_this_agent_started() -> None:
     full = ReportedCheck(Status.UNHEALTHY, 90.0, "it is full", "warning", ("disk_full",))
     report = NodeHealthReport(7, "life", ill={"disk": full}, healthy_checks=11, version="0.2.0")
     node = OtherNode("pg2", page="http://pg2/")

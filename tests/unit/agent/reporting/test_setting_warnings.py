@@ -15,7 +15,7 @@ LARGE = with_settings(Inventory(pending_restart=("shared_buffers",)), {"work_mem
 
 
 @pytest.mark.parametrize(("other", "is_listed"), [(SMALL, False), (Inventory(), False), (None, False), (LARGE, True)])
-def test_a_heartbeat_lists_settings_only_while_they_differ(other: Inventory | None, is_listed: bool) -> None:
+def test_heartbeat_includes_server_settings_only_while_another_member_has_different_ones(other: Inventory | None, is_listed: bool) -> None:
     published = for_heartbeat(SMALL, [replace(leading_view().members["pg2"], inventory=other)])
     assert published == (SMALL if is_listed else replace(SMALL, settings=None))
 
@@ -33,6 +33,6 @@ def test_status_reports_the_settings_of_reachable_members(age_s: float, expected
 
 
 @pytest.mark.parametrize(("count", "warnings"), [(MAX_SETTINGS, MAX_DETAILED + 1), (MAX_SETTINGS + 1, 1)])
-def test_many_differences_make_few_warnings(count: int, warnings: int) -> None:
+def test_number_of_warnings_is_bounded_however_many_settings_differ(count: int, warnings: int) -> None:
     many = with_settings(Inventory(), {f"setting_{number}": "on" for number in range(count)})
     assert len(setting_warnings("g", {"pg1": SMALL, "pg2": many})) == warnings

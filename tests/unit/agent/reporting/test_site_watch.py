@@ -18,7 +18,7 @@ COMMAND = "quorate recover --site west --assume-down east"
 
 
 def west_after(watch: GroupWatch, seconds: float, written_lsn: int, received_lsn: int | None, *, streams: bool = True) -> SiteStatus:
-    """Return the status of site west as the primary sees it. If `received_lsn` is None, its agent has sent nothing since the start."""
+    """Return the status of site west as the primary sees it after `seconds`. If `received_lsn` is None, west sends no new heartbeat."""
     now = NOW.after(seconds)
     view = replace(in_two_sites(), node="pg1")
     view = with_member(view, "pg1", heartbeat_at=now, position=Position(2, written_lsn))
@@ -40,7 +40,7 @@ def test_the_lag_of_a_site_grows_unless_a_member_keeps_up(received: int | None, 
     assert (west.is_reachable, west.lag_s, west.lag_bytes) == expected
 
 
-def test_a_group_without_sites_has_none() -> None:
+def test_status_lists_no_sites_for_a_group_configured_without_them() -> None:
     group = status_of(healthy())
     assert (group.sites, {member.site for member in group.members}) == ((), {""})
 
@@ -77,7 +77,7 @@ def test_site_is_not_reported_lost_without_sufficient_evidence(view: View) -> No
 @pytest.mark.parametrize(
     "view", [without_active_site(), without_active_site(8.0), with_member(without_active_site(8.0), "pg3", receiving=True)]
 )
-def test_lost_site_pages_once_with_the_recovery_command_even_before_it_is_allowed(view: View) -> None:
+def test_lost_site_raises_one_urgent_alert_that_includes_the_recovery_command(view: View) -> None:
     failed = Observation("pg1", 3, writable=False, since=NOW.after(-8.0), probed_at=NOW, sentence="timed out")
     document = replace(document_of(replace(view, observation=failed)), checks=())
     (condition,) = alert_conditions(document, {})
@@ -90,7 +90,7 @@ def test_lost_site_pages_once_with_the_recovery_command_even_before_it_is_allowe
     assert not [line for line in lines if line.startswith(("quorate_group_writable", "quorate_site_lag"))]
 
 
-def test_members_that_lack_only_their_coordinator_are_shown_as_running() -> None:
+def test_members_are_shown_as_healthy_if_only_their_sites_coordinator_is_down() -> None:
     group = status_of(without_active_site(silent=()))
     assert group.writes is not None
     assert (group.writes.taken, {member.healthy for member in group.members}, len(group.blocking)) == (True, {True}, 1)

@@ -35,7 +35,7 @@ def test_full_disk_does_not_suggest_setting_the_weights() -> None:
         replace(SHOP, proxies=(ProxyStatus("edge1", {}, 0, is_reporting=True, problem="no router", outage="no router"),)),
     ],
 )
-def test_an_outage_pages_once(split: TrafficStatus) -> None:
+def test_traffic_outage_raises_exactly_one_urgent_alert(split: TrafficStatus) -> None:
     conditions = alert_conditions(replace(document(), traffic=(split,)), {})
     (outage,) = (condition for condition in conditions if condition.subject == "shop" and condition.is_failing)
     assert (outage.event, outage.level, outage.is_urgent) == ("traffic.outage", Level.BAD, True)

@@ -40,7 +40,7 @@ def test_server_that_was_not_checked_recently_serves_no_role() -> None:
         assert "checked recently" in usable_roles(replace(view, service=service), NOW).sentence
 
 
-def test_a_streaming_standby_is_a_replica_and_sync_when_in_the_set() -> None:
+def test_streaming_standby_serves_as_replica_and_as_sync_only_if_it_is_in_the_sync_set() -> None:
     serves = usable_roles(standby_view(), NOW)
     assert (serves.leader, serves.replica, serves.sync, serves.lag_bytes) == (False, True, True, 0x48)
     without_sync_set = replace(standby_view(), lease=lease(replace(record(), sync_set=None)))

@@ -74,7 +74,7 @@ def test_worst_verdict_decides_the_exit_code() -> None:
     assert [EXIT_CODES[worst_of(levels)] for levels in ((), (Level.GOOD, Level.FAIR), (Level.UNKNOWN, Level.BAD))] == [0, 1, 2]
 
 
-def test_every_step_names_a_blocker_and_a_command() -> None:
+def test_every_suggested_next_step_belongs_to_a_known_blocker_and_has_a_command() -> None:
     assert set(STEPS) <= set(Blocker)
     assert all(step.words and step.command for step in STEPS.values())
 

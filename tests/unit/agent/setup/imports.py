@@ -118,7 +118,7 @@ class Imported:
 
     @property
     def remarks(self) -> set[str]:
-        """Return the settings that any remark names."""
+        """Return the names of all settings that the import's remarks mention."""
         return {setting for _, remark in self.draft.remarks for setting in remark.setting.split(", ")}
 
     @property

@@ -28,7 +28,7 @@ def complete_draft(init_options: InitOptions, directory: Path) -> Draft:
     return draft
 
 
-def test_members_witnesses_consul_and_an_address_are_added(patroni: Path, tmp_path: Path) -> None:
+def test_init_options_add_members_witnesses_consul_and_a_vip_to_the_imported_file(patroni: Path, tmp_path: Path) -> None:
     init_options = InitOptions("pg1", sources=(patroni,), members=("pg2=192.0.2.12",), witnesses=("w1=192.0.2.13", "w2=192.0.2.14"))
     group = complete_draft(init_options, tmp_path).groups()["shop"]
     assert [*group["members"]] == ["pg1", "pg2"]

@@ -43,7 +43,7 @@ def test_wal_on_another_file_system_is_checked_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("data_dir", "expected"), [("/proc", [True, False]), ("/proc/1", [False, False])])
-def test_only_a_known_mount_point_must_stay_mounted(data_dir: str, expected: list[bool], tmp_path: Path) -> None:
+def test_storage_check_requires_a_mount_only_for_a_known_local_mount_point(data_dir: str, expected: list[bool], tmp_path: Path) -> None:
     checks = checks_of(tmp_path, "postgres", ["a", "b"], data_dir=data_dir)
     assert [check.options.mounted for check in checks.values() if check.type == "storage"] == expected
 

@@ -40,7 +40,7 @@ def test_election_timeout_is_read_with_or_without_a_unit(tmp_path: Path, value: 
     assert imported(tmp_path, f"{STACK}LEADER_ELECTION_TIMEOUT={value}").keys["groups"]["postgres"]["lease"]["ttl"] == ttl
 
 
-def test_a_stack_without_postgres_has_no_lease(tmp_path: Path) -> None:
+def test_election_timeout_is_not_imported_for_a_stack_without_postgres(tmp_path: Path) -> None:
     result = imported(tmp_path, REDIS + "LEADER_ELECTION_TIMEOUT=5")
     assert ("LEADER_ELECTION_TIMEOUT" in result.remarks, result.problems) == (True, ())
 
@@ -55,12 +55,14 @@ def test_servers_on_one_host_get_a_node_each(tmp_path: Path) -> None:
     ("line", "master", "warnings"),
     [("REDIS_SENTINEL_MASTER_NAME=cache", "cache", set()), ("REDIS_TLS=true", "mymaster", {"REDIS_MASTER_NAME", "REDIS_TLS"})],
 )
-def test_a_guessed_master_name_and_lost_tls_are_warnings(tmp_path: Path, line: str, master: str, warnings: set[str]) -> None:
+def test_import_warns_of_a_guessed_master_name_and_of_dropped_tls_settings(
+    tmp_path: Path, line: str, master: str, warnings: set[str]
+) -> None:
     result = imported(tmp_path, REDIS + line)
     assert (result.group["sentinel"]["master"], result.warnings) == (master, warnings)
 
 
-def test_verified_tls_is_kept_without_the_applications_certificate(tmp_path: Path) -> None:
+def test_tls_verification_is_imported_but_the_applications_client_certificate_is_not(tmp_path: Path) -> None:
     result = imported(tmp_path, "DATABASE_PRIMARY_URL=postgres://db/shop?sslmode=verify-full&sslrootcert=/ca&sslcert=/app")
     assert result.group["postgres"]["tls"] == {"mode": "verify-full", "ca": "/ca"}
 

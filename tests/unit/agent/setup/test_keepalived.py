@@ -93,7 +93,7 @@ def test_imported_check_gives_the_same_result_as_in_keepalived(tmp_path: Path, s
 
 
 @pytest.mark.parametrize(("address", "names"), [(None, ("here", "node-192-0-2-12")), ("192.0.2.12", ("node-192-0-2-11", "here"))])
-def test_the_files_of_two_hosts_make_two_members(tmp_path: Path, address: str | None, names: tuple[str, str]) -> None:
+def test_keepalived_files_of_two_hosts_are_imported_as_two_members(tmp_path: Path, address: str | None, names: tuple[str, str]) -> None:
     first_file = instance("priority 150", "nopreempt", "interface eth0", "unicast_src_ip 192.0.2.11", "unicast_peer { 192.0.2.12 }")
     second_file = instance("priority 90", "interface ens3", "unicast_src_ip 192.0.2.12", "unicast_peer { 192.0.2.11 }")
     result = imported(tmp_path, first_file, second_file, address=address)
@@ -112,7 +112,7 @@ def test_multicast_hosts_get_their_addresses_from_the_options(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_a_vip_beside_a_database_of_the_same_name_follows_its_leader(tmp_path: Path, order: int) -> None:
+def test_keepalived_vip_is_attached_to_the_database_group_of_the_same_name(tmp_path: Path, order: int) -> None:
     first = SAMPLES["keepalived"].replace("front", "shop")
     second = first.replace("192.0.2.12", "192.0.2.13").replace("192.0.2.11", "192.0.2.12").replace("150", "90")
     result = imported(tmp_path, *(SAMPLES["patroni"], first)[::order], second, node="pg1")

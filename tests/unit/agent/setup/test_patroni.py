@@ -113,7 +113,7 @@ def test_group_settings_keep_their_meaning(tmp_path: Path, text: str, key: str, 
         ("watchdog: {mode: required}", "{}", "watchdog.mode"),
     ],
 )
-def test_a_safety_property_that_is_lost_is_a_warning(tmp_path: Path, overrides: str, dcs: str, setting: str) -> None:
+def test_import_warns_of_each_safety_setting_that_is_not_carried_over(tmp_path: Path, overrides: str, dcs: str, setting: str) -> None:
     assert imported(tmp_path, patroni_file(1, overrides, dcs)).warnings == {"bootstrap.dcs", setting}
 
 
@@ -145,7 +145,7 @@ def test_the_strictest_tls_applies_between_members_and_to_the_checks(tmp_path: P
     assert result.keys["checks"]["pg1-shop-alive"]["dsn"].endswith(" sslmode=verify-full sslrootcert='/my ca.pem'")
 
 
-def test_priorities_keep_their_order(tmp_path: Path) -> None:
+def test_imported_failover_priorities_keep_their_relative_order(tmp_path: Path) -> None:
     files = [patroni_file(number, f"tags: {{failover_priority: {priority}}}") for number, priority in enumerate((-1, 1, 2, 10, 30, 5000))]
     result = imported(tmp_path, *files)
     ineligible, *others = result.group["members"].values()

@@ -75,7 +75,9 @@ def test_repmgr_priorities_are_scaled_or_become_nofailover(tmp_path: Path, prior
         ("db:5432,db:5433", "db", {"main": "db", "main-2": "db"}),
     ],
 )
-def test_each_partner_is_a_member(tmp_path: Path, partners: str, network_name: str, addresses: dict[str, str]) -> None:
+def test_each_repmgr_partner_node_is_imported_as_a_member(
+    tmp_path: Path, partners: str, network_name: str, addresses: dict[str, str]
+) -> None:
     result = imported(tmp_path, f"REPMGR_PARTNER_NODES={partners}\nREPMGR_NODE_NAME=main\nREPMGR_NODE_NETWORK_NAME={network_name}")
     assert (result.addresses, [*result.group["members"]], result.problems) == (addresses, [*addresses], ())
 
@@ -100,12 +102,14 @@ def test_the_files_of_all_containers_make_one_group(tmp_path: Path) -> None:
         ("POSTGRESQL_USERNAME=shop\nPOSTGRESQL_PASSWORD=app", None),
     ],
 )
-def test_the_superuser_is_never_the_applications_user(tmp_path: Path, variables: str, password: str | None) -> None:
+def test_admin_login_uses_the_postgres_superuser_and_never_the_application_user(
+    tmp_path: Path, variables: str, password: str | None
+) -> None:
     result = imported(tmp_path, IMAGE + variables)
     assert (result.group["postgres"]["admin"]["user"], result.draft.secrets.get("admin.password")) == ("postgres", password)
 
 
-def test_a_password_file_of_the_image_is_used(tmp_path: Path) -> None:
+def test_repmgr_password_file_variable_becomes_the_replication_password_file(tmp_path: Path) -> None:
     login = imported(tmp_path, IMAGE + "REPMGR_PASSWORD_FILE=/run/secrets/repmgr").group["postgres"]["replication"]
     assert login == {"user": "repmgr", "password_file": "/run/secrets/repmgr"}
 

@@ -69,7 +69,7 @@ def test_tls_files_are_imported_and_an_unknown_bind_address_is_a_warning(tmp_pat
     assert imported(tmp_path, text + "\ntls-auth-clients no").group["sentinel"]["tls"] == {"ca": "/CA"}
 
 
-def test_servers_on_one_host_get_a_node_each_whichever_is_the_master(tmp_path: Path) -> None:
+def test_servers_on_one_host_become_separate_nodes_whichever_is_the_master(tmp_path: Path) -> None:
     files = (
         f"port {sentinel_port}\nsentinel monitor m 127.0.0.1 {master} 2\nsentinel known-replica m 127.0.0.1 {replica}"
         for sentinel_port, master, replica in ((26379, 6379, 6380), (26380, 6380, 6379))
@@ -78,7 +78,7 @@ def test_servers_on_one_host_get_a_node_each_whichever_is_the_master(tmp_path: P
     assert ([member["port"] for member in result.group["members"].values()], result.problems) == ([6379, 6380], ())
 
 
-def test_only_the_first_file_has_this_hosts_address(tmp_path: Path) -> None:
+def test_local_address_option_applies_only_to_the_first_sentinel_conf(tmp_path: Path) -> None:
     text = "sentinel monitor m 192.0.2.11 6379 2\nsentinel known-replica m 192.0.2.12 6379\n"
     result = imported(
         tmp_path, text, text + "port 1", text + "sentinel announce-ip 192.0.2.13\nsentinel announce-port 2", address="192.0.2.11"

@@ -19,7 +19,7 @@ from tests.unit.agent.setup.imports import SAMPLES, Imported, imported, refusal
 
 
 def with_key_case(case: Callable[[str], str]) -> Callable[[str], str]:
-    """Return a function that applies `case` to the first word of each line that has a value or opens a block."""
+    """Return a function that converts the letter case of each key in a configuration text with `case`."""
     return lambda text: re.sub(r"(?m)^ *(?!pg-)[A-Za-z_]+(?=[ :=])", lambda match: case(match[0]), text)
 
 
@@ -45,7 +45,7 @@ def outcome(result: Imported) -> object:
 
 
 @pytest.mark.parametrize("name", SAMPLES)
-def test_file_in_another_encoding_or_layout_imports_the_same_or_names_the_cause(tmp_path: Path, name: str) -> None:
+def test_reformatted_file_imports_identically_and_an_unsupported_encoding_is_reported(tmp_path: Path, name: str) -> None:
     expected = outcome(imported(tmp_path, SAMPLES[name]))
     assert "ü" in str(expected)
     for variant, save in EQUIVALENT_VARIANTS.items():
@@ -109,7 +109,7 @@ PIECES = (
 
 @st.composite
 def damaged(draw: st.DrawFn) -> str:
-    """Generate a sample in which a few words or separators are replaced by special pieces or by words of any sample."""
+    """Generate a sample configuration in which up to three tokens are replaced by special strings or by words from the samples."""
     parts = re.findall(r"[\w.-]+|.", draw(st.sampled_from([*SAMPLES.values()])), re.DOTALL)
     words = sorted(set(re.findall(r"[\w.-]+", "".join(SAMPLES.values()))))
     for _ in range(draw(st.integers(1, 3))):
@@ -119,7 +119,7 @@ def damaged(draw: st.DrawFn) -> str:
 
 @settings(derandomize=True, max_examples=300)
 @given(st.lists(damaged(), min_size=1, max_size=2))
-def test_damaged_files_give_a_result_or_one_printable_line(texts: list[str]) -> None:
+def test_damaged_files_are_either_imported_or_rejected_with_one_printable_line(texts: list[str]) -> None:
     problems: tuple[str, ...] = ("imported",)
     with tempfile.TemporaryDirectory() as directory:
         try:
@@ -143,7 +143,7 @@ for path in sorted(pathlib.Path(sys.argv[1]).iterdir()):
 
 
 def limit_resources() -> None:
-    """Set limits that are far above what a linear parser needs, and far below what a quadratic one would."""
+    """Set CPU and memory limits that a linear-time parser easily meets and a quadratic one exceeds."""
     resource.setrlimit(resource.RLIMIT_CPU, (60, 60))
     resource.setrlimit(resource.RLIMIT_DATA, (512 << 20, 512 << 20))
 

@@ -34,7 +34,7 @@ def test_plans_cover_both_service_modes_and_all_redis_save_intervals() -> None:
     assert {run.draw(seed, engine=EngineName.REDIS).saves_every_s for seed in SEEDS} == {None, 2.0, 10.0}
 
 
-def test_plan_round_trips_with_its_engine_which_is_taken_from_its_spec() -> None:
+def test_plan_survives_serialisation_and_takes_its_engine_from_its_group_spec() -> None:
     plan = run.draw(3, engine=EngineName.REDIS)
     assert codec.loads(Plan, codec.dumps(plan)) == plan
     assert engines.engine_parts(plan) is engines.REDIS

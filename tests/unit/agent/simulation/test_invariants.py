@@ -72,7 +72,7 @@ def test_takeover_without_votes_is_a_violation() -> None:
     assert_violates("quorate-action", lambda: world.invariants.on_commit(Commit(before, after, world.now_s)))
 
 
-def test_voters_must_be_alive_when_a_takeover_is_sent_rather_than_committed() -> None:
+def test_voter_liveness_is_checked_when_a_takeover_is_sent_and_not_when_it_commits() -> None:
     """A Consul server without a majority may hold the request for a long time, and commit it once the majority is back."""
 
     def take_over(silent_s: float) -> None:
@@ -108,7 +108,7 @@ def test_promotion_while_another_node_still_believes_it_leads_is_a_violation() -
     assert_violates("fence-before-promote", lambda: world.invariants.on_promotion(other, agent))
 
 
-def test_late_promotion_is_allowed_while_the_new_leader_still_waits_for_its_fencing() -> None:
+def test_former_leaders_late_promotion_is_no_violation_during_the_new_leaders_fencing_wait() -> None:
     world = healthy_world()
     leader = world.primary()
     other = world.hosts[non_leader_name(world)]

@@ -43,7 +43,7 @@ def test_a_write_is_acknowledged_before_any_replica_has_it() -> None:
     assert leader.acknowledged_lsn == leader.lsn > server_of(any_replica(world)).lsn
 
 
-def test_restart_loses_unsaved_writes_and_without_a_snapshot_the_replication_id() -> None:
+def test_restart_loses_unsaved_writes_and_keeps_the_replication_id_only_with_a_snapshot() -> None:
     for saves_every_s in (None, 2.0):
         world = redis_world(saves_every_s)
         world.run_until(world.now_s + 2.5)
@@ -120,7 +120,7 @@ def test_role_of_a_process_that_the_agent_did_not_record_is_unknown() -> None:
     assert replica.seems_active is None
 
 
-def test_promotion_while_receiving_and_synchronous_standbys_are_refused() -> None:
+def test_promoting_a_replicating_server_and_setting_sync_standbys_are_both_refused() -> None:
     world = redis_world()
     host = any_replica(world)
     agent, _ = replace_agent(host)

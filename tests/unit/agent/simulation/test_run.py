@@ -12,7 +12,7 @@ from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import plan_of
 
 
-def test_quiet_restores_logging_hooks_and_the_garbage_collector() -> None:
+def test_quiet_context_restores_logging_hooks_and_garbage_collection_on_exit() -> None:
     log_config = structlog.get_config()
     hook = sys.unraisablehook
     was_gc_enabled = gc.isenabled()

@@ -27,9 +27,9 @@ def world_of(*faults: FaultEvent, **changes: object) -> World:
 
 
 def watchdog_only_plan(seed: int = 1) -> Plan:
-    """Return a plan in which only the watchdog can fence, because the leader is isolated as its agent dies.
+    """Return a simulation plan in which only the watchdog can fence: the leader's agent is killed and its host is isolated.
 
-    It has these two faults and a third that has no effect.
+    The plan also contains a harmless third fault, a step of the wall clock.
     """
     essential_faults = (fault("kill_agent_for_long", at_s=5.0, length_s=12.0), fault("isolate", at_s=5.1, length_s=12.0))
     spec = replace(base_spec(), terms=Terms(2.0, 0.3), renew_s=0.4, patience_s=2.0)

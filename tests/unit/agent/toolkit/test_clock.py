@@ -29,7 +29,7 @@ def test_nonces_are_16_hex_digits_and_differ() -> None:
     assert all(re.fullmatch(r"[0-9a-f]{16}", nonce) for nonce in nonces)
 
 
-def test_fractions_lie_in_0_to_1_and_differ() -> None:
+def test_random_fractions_are_spread_between_0_and_1() -> None:
     fractions = [SystemClock().fraction() for _ in range(1000)]
     assert all(0 <= fraction < 1 for fraction in fractions)
     assert min(fractions) < 0.1

@@ -9,7 +9,7 @@ instants = st.builds(Instant, st.integers(0, 10**18), st.integers(0, 10**18))
 durations_s = st.floats(0, 10**6)
 
 
-def test_after_shifts_both_clocks_forwards_or_backwards() -> None:
+def test_adding_seconds_to_an_instant_shifts_both_clocks() -> None:
     assert Instant(1, 2).after(1.5) == Instant(1_500_000_001, 1_500_000_002)
     assert Instant(10**9, 2 * 10**9).after(-1) == Instant(0, 10**9)
 
@@ -18,7 +18,7 @@ def test_earlier_takes_the_minimum_of_each_clock_separately() -> None:
     assert Instant(1, 9).earlier(Instant(5, 2)) == Instant(1, 2)
 
 
-def test_a_holder_counts_the_faster_clock_and_an_observer_the_slower() -> None:
+def test_lease_holder_measures_elapsed_time_by_the_faster_clock_and_an_observer_by_the_slower() -> None:
     since = Instant(0, 0)
     now = Instant(3 * 10**9, 2 * 10**9)
     assert holder_elapsed_s(since, now) == 3
@@ -45,5 +45,5 @@ def test_remaining_is_zero_exactly_when_the_deadline_has_passed(since: Instant, 
 
 
 @given(instants, instants)
-def test_an_observer_never_counts_more_than_a_holder(since: Instant, now: Instant) -> None:
+def test_observers_elapsed_time_never_exceeds_the_lease_holders(since: Instant, now: Instant) -> None:
     assert observer_elapsed_s(since, now) <= holder_elapsed_s(since, now)

@@ -37,7 +37,7 @@ def test_a_memory_file_is_not_inherited() -> None:
         assert (os.pread(file.fileno(), 9, 0), os.get_inheritable(file.fileno())) == (b"abc", False)
 
 
-def test_a_cached_file_is_read_from_its_beginning() -> None:
+def test_nonblocking_read_of_a_cached_file_starts_at_offset_0() -> None:
     buffer = bytearray(7)
     with open(__file__, "rb") as file:  # noqa: PTH123 - reads its own source
         expected = file.read(7)

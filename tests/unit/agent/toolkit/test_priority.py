@@ -30,7 +30,10 @@ show()
 
 
 def niceness(before: str) -> list[int]:
-    """Return the niceness of the calling thread, a new thread, a child process, and the calling thread afterwards."""
+    """Run a script that starts with the code `before`, and return the niceness values that it prints.
+
+    They are those of its calling thread, a new thread, a child process, and the calling thread after the priority is restored.
+    """
     process = subprocess.run([sys.executable, "-c", SCRIPT.format(before=before)], capture_output=True, text=True, timeout=240, check=True)
     return [int(line) for line in process.stdout.split()]
 
@@ -54,5 +57,5 @@ def test_a_priority_that_the_operator_chose_is_kept_and_inherited(chosen: int) -
     assert niceness(f"os.setpriority(os.PRIO_PROCESS, 0, {chosen})") == [chosen] * 4
 
 
-def test_without_the_privilege_nothing_changes() -> None:
+def test_priority_is_unchanged_without_the_privilege_to_raise_it() -> None:
     assert niceness(f"{RESET_PRIORITY}; resource.setrlimit(resource.RLIMIT_NICE, (0, 0)); os.setuid(65534)") == [0] * 4

@@ -58,7 +58,7 @@ def test_file_paths_and_ordinary_keys_are_not_secret(key: str) -> None:
     ],
     ids=range(7),
 )
-def test_the_secret_is_the_first_line(tmp_path: Path, content: bytes, secret: str) -> None:
+def test_only_the_first_line_of_a_secret_file_is_read(tmp_path: Path, content: bytes, secret: str) -> None:
     file = tmp_path / "secret"
     file.write_bytes(content)
     assert (read_secret(file), read_secret(file, trim=True)) == (secret, secret.strip())

@@ -44,7 +44,7 @@ def block_post_until_entered(worker: Worker) -> threading.Event:
     return entered
 
 
-async def test_timeout_cancels_an_unclaimed_job_and_a_queued_one(worker: Worker) -> None:
+async def test_timeout_cancels_a_queued_job_and_one_that_has_not_begun_its_change(worker: Worker) -> None:
     release = threading.Event()
     steps = []
     entered = block_post_until_entered(worker)
@@ -67,7 +67,7 @@ async def test_timeout_cancels_an_unclaimed_job_and_a_queued_one(worker: Worker)
     assert steps == ["stopped before its change"]
 
 
-async def test_timeout_does_not_cancel_a_job_that_has_claimed_its_ticket(worker: Worker) -> None:
+async def test_timeout_does_not_cancel_a_job_that_has_begun_its_change(worker: Worker) -> None:
     release = threading.Event()
     entered = block_post_until_entered(worker)
 

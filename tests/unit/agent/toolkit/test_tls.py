@@ -91,7 +91,7 @@ async def test_a_ca_without_key_usage_is_accepted_from_inline_data(tmp_path: Pat
     assert "PRIVATE" not in repr(tls)
 
 
-async def test_both_sides_reload_their_files_and_survive_a_half_written_one(tmp_path: Path) -> None:
+async def test_client_and_server_reload_tls_files_and_keep_the_old_ones_if_a_reload_fails(tmp_path: Path) -> None:
     old = trustme.CA()
     new = trustme.CA()
     ca_file = tmp_path / "ca.pem"

@@ -32,7 +32,7 @@ async def test_cancelled_wait_leaves_no_timer_behind() -> None:
     assert not wakeup.is_set()
 
 
-async def test_a_future_outlives_the_timeout_and_the_cancellation_of_its_waiter() -> None:
+async def test_timeout_or_cancellation_of_a_waiter_does_not_cancel_the_future() -> None:
     future = asyncio.get_running_loop().create_future()
     waiter = asyncio.create_task(wait_for_future(future, None))
     await wait_for_future(future, 0.001)

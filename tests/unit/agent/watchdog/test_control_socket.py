@@ -74,7 +74,7 @@ def server(tmp_path: Path) -> Iterator[SocketServer]:
         yield SocketServer(tmp_path, stack)
 
 
-def test_a_request_is_answered(server: SocketServer) -> None:
+def test_valid_request_is_passed_to_the_handler_and_answered(server: SocketServer) -> None:
     assert server.request(server.connect(), encode(Adopt("g"))) == Done()
     assert [request for _, request in server.requests] == [Adopt("g")]
 

@@ -78,7 +78,7 @@ def test_remaining_time_is_that_of_the_nearer_clock() -> None:
     assert rules.remaining_ns(at(5), Moment(at(4).boot_ns, at(1).raw_ns)) == NANOSECONDS
 
 
-def test_deadline_is_extended_within_its_epoch_without_proof() -> None:
+def test_extending_a_deadline_in_the_same_epoch_needs_no_read_only_proof() -> None:
     extended = try_arm(armed(5), deadline_at(6, nonce="m"), at(1))
     assert isinstance(extended, GroupState)
     assert extended.deadline == deadline_at(6, nonce="m")
@@ -99,7 +99,7 @@ def test_passed_deadline_cannot_be_extended() -> None:
     assert try_arm(armed(5), deadline_at(9), at(5)) is Refusal.PASSED
 
 
-def test_a_passed_deadline_latches_until_the_service_is_proven_fenced() -> None:
+def test_expired_deadline_blocks_rearming_until_the_service_is_fenced() -> None:
     latched = rules.expire(armed(5), at(5))
     assert latched.latched
     assert rules.must_hold(latched, at(0))
@@ -115,7 +115,7 @@ def test_expire_changes_nothing_before_the_deadline() -> None:
         assert rules.expire(state, at(4)) == state
 
 
-def test_after_the_fence_the_same_epoch_needs_proof_again() -> None:
+def test_rearming_after_a_fence_needs_proof_that_the_service_is_read_only() -> None:
     fenced = rules.mark_fenced(rules.expire(armed(5), at(5)))
     assert try_arm(fenced, deadline_at(9), at(6)) is Refusal.NOT_PROVEN
 
@@ -127,24 +127,24 @@ def test_a_newer_epoch_is_armed_only_for_a_service_proven_not_writable() -> None
     assert state.highest_epoch == 2
 
 
-def test_an_older_epoch_is_refused_even_with_proof() -> None:
+def test_arming_for_an_older_epoch_is_refused_even_for_a_read_only_service() -> None:
     assert try_arm(armed(5, epoch=3), deadline_at(6, epoch=2), at(1), proven_not_writable=True) is Refusal.OLDER_EPOCH
     released = rules.disarm(armed(5, epoch=3), at(1), proven_not_writable=True)
     assert isinstance(released, GroupState)
     assert try_arm(released, deadline_at(6, epoch=2), at(1), proven_not_writable=True) is Refusal.OLDER_EPOCH
 
 
-def test_a_deadline_already_over_is_refused() -> None:
+def test_arming_with_a_deadline_in_the_past_is_refused() -> None:
     assert try_arm(FRESH, deadline_at(5), at(5), proven_not_writable=True) is Refusal.ALREADY_OVER
 
 
 @pytest.mark.parametrize("far", [at(601), Moment(at(601).boot_ns, at(5).raw_ns), Moment(at(5).boot_ns, at(601).raw_ns)])
-def test_a_deadline_absurdly_far_ahead_is_refused(far: Moment) -> None:
+def test_arming_with_a_deadline_too_far_in_the_future_is_refused(far: Moment) -> None:
     assert try_arm(FRESH, Deadline(1, far, "n"), at(0), proven_not_writable=True) is Refusal.TOO_FAR
     assert try_arm(armed(5), Deadline(1, far, "n"), at(0)) is Refusal.TOO_FAR
 
 
-def test_release_needs_proof_and_keeps_the_service_read_only() -> None:
+def test_disarming_needs_a_read_only_service_and_keeps_it_read_only() -> None:
     assert rules.disarm(armed(5), at(1), proven_not_writable=False) is Refusal.NOT_PROVEN
     assert rules.disarm(armed(5), at(5), proven_not_writable=True) is Refusal.PASSED
     assert rules.disarm(rules.begin_fence(armed(5)), at(1), proven_not_writable=True) is Refusal.LATCHED

@@ -126,7 +126,7 @@ def test_keepalive_is_sent_four_times_per_timeout(feeder: Feeder, pipe: FakeDevi
     assert feeder.report.endswith("without a keepalive, later than a lease of g ends")
 
 
-def test_objection_withholds_keepalives_and_is_logged_once(feeder: Feeder, pipe: FakeDevice, lines: list[str]) -> None:
+def test_withheld_keepalives_are_logged_once_and_resume_when_the_problem_ends(feeder: Feeder, pipe: FakeDevice, lines: list[str]) -> None:
     feeder.use(UseDevice(pipe.path, 4))
     feeder.feed_if_due(at(100), "", "")
     assert pipe.read_written() == device.KEEPALIVE

@@ -74,7 +74,9 @@ def test_a_server_that_is_ready_in_production_is_writable(tmp_path: Path, start_
 
 
 @pytest.mark.parametrize("state", [state for state in DbState if state not in {DbState.IN_PRODUCTION, DbState.IN_ARCHIVE_RECOVERY}])
-def test_any_other_state_is_unknown(tmp_path: Path, start_process: StartProcess, state: DbState) -> None:
+def test_writability_is_unknown_unless_the_server_is_in_production_or_archive_recovery(
+    tmp_path: Path, start_process: StartProcess, state: DbState
+) -> None:
     write_control(tmp_path, state)
     write_lock(tmp_path, start_process("/usr/bin/postgres"), "ready")
     assert writability(tmp_path) is None

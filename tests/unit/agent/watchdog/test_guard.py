@@ -161,7 +161,7 @@ def test_without_a_deadline_a_standby_is_left_alone_and_a_primary_is_killed(
     enforce_until(enforcer, lambda: not service_pids(str(data_dir), UID))
 
 
-def test_orphans_that_no_lock_file_names_are_found(
+def test_orphaned_server_processes_are_killed_even_without_a_lock_file(
     enforcer: Guard, data_dir: Path, start_process: StartProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)
@@ -312,7 +312,7 @@ def test_fence_does_not_complete_while_proc_cannot_be_read(enforcer: Guard, data
     enforce_until(enforcer, lambda: phase(enforcer) == "held")
 
 
-def test_registering_again_keeps_what_is_armed(enforcer: Guard, data_dir: Path) -> None:
+def test_registering_a_group_again_keeps_its_deadline_armed(enforcer: Guard, data_dir: Path) -> None:
     enforcer.register(registration(data_dir))
     arm(enforcer, 5)
     assert enforcer.register(registration(data_dir)) == Done()
@@ -360,9 +360,7 @@ def test_requests_for_an_unregistered_group_are_refused(enforcer: Guard) -> None
     assert enforcer.fence_result("g", host.read_clocks()) == Fenced(0, 0)
 
 
-def test_primary_of_a_group_restored_after_a_restart_is_killed_without_a_deadline(
-    enforcer: Guard, data_dir: Path, start_process: StartProcess
-) -> None:
+def test_restarted_watchdog_kills_a_primary_that_has_no_deadline(enforcer: Guard, data_dir: Path, start_process: StartProcess) -> None:
     mark_in_production(data_dir, start_process(data_dir))
     enforcer.restore({"g": Target(str(data_dir), UID, 0.5)}, {})
     enforce_until(enforcer, lambda: not service_pids(str(data_dir), UID))

@@ -44,7 +44,7 @@ def test_keepalives_are_sent_while_a_reset_would_still_precede_the_lease_end(now
 
 
 @pytest.mark.parametrize("now", [Moment(at(103).boot_ns, at(100).raw_ns), Moment(at(100).boot_ns, at(103).raw_ns)])
-def test_the_clock_that_is_ahead_counts(now: Moment) -> None:
+def test_keepalives_are_withheld_as_soon_as_either_clock_nears_the_deadline(now: Moment) -> None:
     assert keepalive_objection("g", group(105.0), now, at(4).raw_ns) == UNRENEWED
 
 
@@ -52,7 +52,7 @@ def test_group_that_was_never_armed_needs_no_reset() -> None:
     assert objection(group(None), 1000, 4) == ""
 
 
-def test_one_short_deadline_does_not_make_the_device_count_as_too_slow() -> None:
+def test_device_timeout_is_compared_with_the_longest_lease_of_the_epoch() -> None:
     guarded = group(101.0)  # the last deadline had a second left, but the longest in this epoch had five
     assert longest_lease_and_budget_ns(guarded) == at(5.5).raw_ns
     assert objection(guarded, 100.0, 4) == UNRENEWED

@@ -122,7 +122,7 @@ def test_parents_come_before_their_children(start: Start, tmp_path: Path) -> Non
     assert all(ranks[process._parent(pid)] < rank for pid, rank in ranks.items() if pid != root.pid)
 
 
-def test_a_whole_tree_is_dead_within_its_budget(start: Start, tmp_path: Path) -> None:
+def test_whole_process_tree_is_killed_within_the_time_budget(start: Start, tmp_path: Path) -> None:
     start(sys.executable, "-c", TREE)
     eventually(lambda: len(service_pids(str(tmp_path), UID)) == 8)
     started = time.monotonic()
@@ -131,7 +131,7 @@ def test_a_whole_tree_is_dead_within_its_budget(start: Start, tmp_path: Path) ->
     assert service_pids(str(tmp_path), UID) == ()
 
 
-def test_a_tree_that_forks_while_it_is_killed_ends(start: Start, tmp_path: Path) -> None:
+def test_process_tree_that_keeps_forking_is_killed_completely(start: Start, tmp_path: Path) -> None:
     for _ in range(3):
         start(sys.executable, "-c", FORKING)
     eventually(lambda: len(service_pids(str(tmp_path), UID)) >= 3)
@@ -164,7 +164,7 @@ def test_a_stopped_process_is_killed(start: Start, tmp_path: Path) -> None:
     assert service.wait(5) == -signal.SIGKILL
 
 
-def test_a_zombie_does_not_count(start: Start, tmp_path: Path) -> None:
+def test_zombie_does_not_count_as_a_service_process(start: Start, tmp_path: Path) -> None:
     service = start()
     os.kill(service.pid, signal.SIGKILL)
     eventually(lambda: process._stat_fields(service.pid)[0] == b"Z")
@@ -210,7 +210,7 @@ assert kill_tree(sys.argv[1], os.getuid(), 2).killed == 1
 """
 
 
-def test_one_free_file_descriptor_is_enough(start: Start, tmp_path: Path) -> None:
+def test_service_is_killed_even_with_only_one_free_file_descriptor(start: Start, tmp_path: Path) -> None:
     service = start()
     subprocess.run([sys.executable, "-c", ONE_DESCRIPTOR, tmp_path], check=True, timeout=240, cwd=Path(__file__).parents[4])
     assert service.wait(5) == -signal.SIGKILL
@@ -232,7 +232,7 @@ def test_scan_does_not_stat_unrelated_working_directories(start: Start, tmp_path
     assert service_pids(str(tmp_path), UID) == (service.pid,)
 
 
-def test_on_a_broken_disk_the_service_is_still_seen(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_service_process_is_found_even_if_its_disk_returns_io_errors(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a shutdown, XFS fails every call with EIO, while Postgres may keep running from memory. It must still be found."""
     inner = tmp_path / "inner"
     inner.mkdir()
@@ -250,7 +250,7 @@ def test_on_a_broken_disk_the_service_is_still_seen(start: Start, tmp_path: Path
 
 
 @pytest.mark.parametrize("broken", ["its own disk", "the neighbour's"])
-def test_a_neighbour_with_the_same_inode_on_another_disk_is_spared(
+def test_process_whose_directory_has_the_same_inode_on_another_disk_is_not_matched(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, broken: str
 ) -> None:
     """Disks that are formatted the same way give their directories the same inode numbers."""

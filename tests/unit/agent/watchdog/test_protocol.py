@@ -120,7 +120,7 @@ def test_a_fence_budget_outside_its_bounds_is_refused(budget: str) -> None:
 
 
 @given(st.binary(max_size=300))
-def test_random_bytes_raise_only_malformed(data: bytes) -> None:
+def test_decoding_random_bytes_raises_a_malformed_message_error(data: bytes) -> None:
     with pytest.raises(Malformed):
         decode_request(data)
     with pytest.raises(Malformed):

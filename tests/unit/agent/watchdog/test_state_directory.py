@@ -121,7 +121,7 @@ def test_corrupt_groups_file_is_reported(tmp_path: Path, text: str, sentence: st
         '{"is": "fence_now", "group": "b"}',
     ],
 )
-def test_one_broken_entry_does_not_leave_the_others_unguarded(tmp_path: Path, entry: str) -> None:
+def test_invalid_entry_in_the_groups_file_is_reported_and_the_others_are_loaded(tmp_path: Path, entry: str) -> None:
     (tmp_path / GROUPS_FILE).write_text(f'{{"groups": [{entry}, {VALID_ENTRY}]}}')
     state_dir = StateDirectory(str(tmp_path))
     groups, (problem,) = state_dir.read_groups()
@@ -189,7 +189,7 @@ def test_invalid_pause_entry_is_ignored_and_reported(tmp_path: Path) -> None:
     state_dir.close()
 
 
-def test_the_device_is_read_back(tmp_path: Path) -> None:
+def test_saved_watchdog_device_is_loaded_and_a_corrupt_file_is_reported(tmp_path: Path) -> None:
     state_dir = StateDirectory(str(tmp_path))
     assert state_dir.read_device() == (None, [])
     state_dir.save_device(UseDevice("/dev/watchdog", 4))
@@ -238,7 +238,7 @@ def test_addresses_are_saved_and_default_to_none_in_an_older_file(tmp_path: Path
     state_dir.close()
 
 
-def test_target_kind_is_saved_except_for_postgres_which_older_watchdogs_read(tmp_path: Path) -> None:
+def test_target_kind_is_omitted_for_postgres_so_that_older_watchdogs_can_read_the_file(tmp_path: Path) -> None:
     state_dir = StateDirectory(str(tmp_path))
     groups = {"pg": Target("/data", 5, 0.5), "edge": Target("", 5, 0.5, ("192.0.2.100/24",), "addresses")}
     state_dir.save_groups(groups)

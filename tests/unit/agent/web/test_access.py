@@ -71,7 +71,7 @@ async def test_reads_are_open_on_loopback_and_need_a_token_from_elsewhere(header
 
 
 @pytest.mark.parametrize("path", ["/livez", "/readyz", "/groups/pg-main/leader", "/metrics"])
-async def test_probes_are_open_unless_private(path: str) -> None:
+async def test_probe_endpoints_need_no_token_unless_configured_as_private(path: str) -> None:
     assert await read_status(WITH_TOKENS, PROXIED, path) == 200
     assert await read_status(PRIVATE, PROXIED, path) == 401
     assert await read_status(PRIVATE, PROXIED | bearer(READER), path) == 200

@@ -79,7 +79,7 @@ def test_unconfigured_component_has_no_health_but_the_overall_health_exists() ->
     assert status_of(empty) is Status.HEALTHY
 
 
-def test_the_name_of_a_type_selects_its_checks() -> None:
+def test_health_can_be_filtered_by_check_type() -> None:
     checks = (check_status("db", kind="postgres", part="database"), check_status("shop", kind="http", part=""))
     by_type = {part: health_of(replace(document(), checks=checks), part) for part in ("postgres", "http", "tcp")}
     assert {part: health and [item.name for item in health.checks] for part, health in by_type.items()} == {

@@ -35,12 +35,12 @@ async def test_an_invalid_order_is_not_submitted(changes: dict[str, object]) -> 
 
 
 @pytest.mark.parametrize(("error", "status"), [(None, 202), (CoordinationRefused("stale"), 409), (CoordinationError("lost"), 503)])
-async def test_a_refusal_differs_from_an_unknown_outcome(error: QuorateError | None, status: int) -> None:
+async def test_refused_order_is_409_and_an_unknown_outcome_is_503(error: QuorateError | None, status: int) -> None:
     async with serving(FakeAgent(error=error)) as port:
         assert (await http_request(port, ORDERS, "POST", json=BODY)).status == status
 
 
-async def test_unknown_groups_and_orders_are_not_found_and_a_form_is_refused() -> None:
+async def test_unknown_group_or_order_is_404_and_a_non_json_body_is_415() -> None:
     async with serving(FakeAgent()) as port:
         assert (await http_request(port, "/api/v1/groups/other/orders", "POST", json=BODY)).status == 404
         assert (await http_request(port, f"{ORDERS}/o1")).status == 404

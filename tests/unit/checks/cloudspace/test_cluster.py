@@ -22,7 +22,7 @@ FIRST_PAGE = (200, '{"items": [], "metadata": {"continue": "next"}}')
 
 
 async def probe(replies: list[Reply], timeout_s: float = 30.0) -> tuple[Result, CloudspaceFacts]:
-    """Runs the check against a server that gives these replies in turn. The check must use all of them."""
+    """Run the check against a server that sends these replies in order, assert that all were used, and return the result and facts."""
     remaining = list(replies)
     finished = asyncio.Event()
 

@@ -188,7 +188,7 @@ def test_each_cloudspace_state_has_its_own_status_and_message(observed: Reading,
         ),
     ],
 )
-def test_precedence_among_conflicting_signals(observed: Reading, status: str, message: str) -> None:
+def test_conflicting_provider_and_cluster_states_are_resolved_by_precedence(observed: Reading, status: str, message: str) -> None:
     result = evaluate(observed)
     assert result.status is Status(status)
     assert message in result.sentence

@@ -27,7 +27,7 @@ def test_suspension_is_detected_from_the_reason_or_a_bid() -> None:
     assert ProviderFacts(phase="Error", pools=pools).state is Phase.SUSPENDED
 
 
-def test_pool_is_lost_or_undecided_according_to_bid_status_and_wins() -> None:
+def test_bid_status_and_won_servers_determine_whether_a_pools_bid_is_lost_or_undecided() -> None:
     assert ProviderPool("a", 3, bid_status="Lost").is_lost
     assert not ProviderPool("a", 3, bid_status="Lost", won=1).is_lost
     assert not ProviderPool("a", 3, bid_status="Outbid").is_lost

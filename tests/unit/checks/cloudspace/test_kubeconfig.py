@@ -95,7 +95,7 @@ def test_equivalent_kubeconfigs_parse_to_the_same_access(form: str) -> None:
         ),
     ],
 )
-def test_credentials_and_their_precedence(user: dict[str, object], expected: Access) -> None:
+def test_user_credentials_are_parsed_with_the_expected_precedence(user: dict[str, object], expected: Access) -> None:
     access = parse(user)
     assert access == expected
     assert "hunter2" not in repr(access)
@@ -106,7 +106,7 @@ def test_cluster_settings_are_parsed() -> None:
     assert parse(None, None, **cluster) == Access("https://[2001:db8::1]:1/k8s/c-1", Tls(PATH.parent / "ca.pem", verify=False), TOKEN)
 
 
-def test_a_context_needs_no_user() -> None:
+def test_context_without_a_user_is_accepted() -> None:
     """As with `kubectl proxy`."""
     assert parse_kubeconfig(TEXT.replace("    user: me\n", "").encode(), PATH) == Access(SERVER)
 
@@ -180,12 +180,12 @@ def test_missing_and_ambiguous_entries_are_reported(change: dict[str, object], p
 
 
 @pytest.mark.parametrize(("encoding", "line"), [("cp1252", 2), ("utf-16-le", 1)])
-def test_another_encoding_is_named_as_the_cause(encoding: str, line: int) -> None:
+def test_non_utf8_kubeconfig_is_rejected_with_advice_to_save_it_as_utf8(encoding: str, line: int) -> None:
     with pytest.raises(ProbeFailed, match=f"at line {line}; save it as UTF-8"):
         parse_kubeconfig(f"# east\n# Zürich\n{TEXT}".encode(encoding), PATH)
 
 
-def test_another_context_may_be_named() -> None:
+def test_context_option_selects_a_context_and_an_unknown_one_is_rejected() -> None:
     with pytest.raises(ProbeFailed, match="has no context 'there'"):
         parse(context="there")
     assert parse(context="here").url
@@ -216,7 +216,7 @@ def assert_usable_or_explained(text: bytes) -> None:
 @given(
     st.integers(0, len(TEXT)), st.lists(st.sampled_from([*"[]{}:,-&*!%\"'\\ \n\t~|>\0é", "<<: ", "!!int ", "---", "&a ", "*a"]), max_size=8)
 )
-def test_damaged_text_is_read_or_explained(position: int, damage: list[str]) -> None:
+def test_damaged_kubeconfig_is_either_parsed_or_rejected_with_a_message(position: int, damage: list[str]) -> None:
     assert_usable_or_explained((TEXT[:position] + "".join(damage) + TEXT[position:]).encode())
 
 
@@ -233,7 +233,7 @@ VALUES = st.recursive(
 
 @SEEDED
 @given(st.dictionaries(KEYS, VALUES, max_size=3))
-def test_any_value_of_a_known_key_is_read_or_explained(values: dict[str, object]) -> None:
+def test_any_value_of_a_known_key_is_either_parsed_or_rejected_with_a_message(values: dict[str, object]) -> None:
     document = {**kubeconfig(SERVER, values), "clusters": [{"name": "it", "cluster": {"server": SERVER, **values}}]}
     assert_usable_or_explained(yaml.safe_dump(document).encode())
 
@@ -272,7 +272,7 @@ MERGES = "m0: &m0 {a: 1}\n" + "".join(f"m{n + 1}: &m{n + 1} {{<<: [{f'*m{n}, ' *
     ],
     ids=["merges", "recursion", "long-text", "depth", "values"],
 )
-def test_a_document_that_expands_too_far_is_refused(text: str, problem: str) -> None:
+def test_excessive_yaml_alias_expansion_or_nesting_is_refused(text: str, problem: str) -> None:
     with pytest.raises(ProbeFailed, match=problem):
         parse_kubeconfig(text.encode(), PATH)
 

@@ -22,7 +22,7 @@ async def query(provider: Spot, **options: object) -> ProviderFacts:
     return await SpotOptions.model_validate({**defaults, **options}).connect("alpha-east").query(Progress(RunLog()))
 
 
-async def test_autoscaled_pool_has_no_fixed_size_and_wins_may_come_from_the_cloudspace() -> None:
+async def test_autoscaled_pool_has_no_fixed_size_and_takes_its_won_count_from_the_cloudspace_bids() -> None:
     async with spot() as provider:
         provider.put(bids={"id-1": {"bidName": "id-1", "type": "spot", "wonCount": 4}})
         provider.put_pool("id-1", bidStatus="Fulfilled")
@@ -57,7 +57,7 @@ def test_exactly_one_token_option_is_required(token_options: dict[str, str]) -> 
         SpotOptions.model_validate({"type": "spot", "organisation": "a", **token_options})
 
 
-def test_last_notice_of_each_server_counts_even_in_a_long_file(tmp_path: Path) -> None:
+def test_latest_preemption_notice_per_server_is_read_even_from_a_long_file(tmp_path: Path) -> None:
     file = tmp_path / "notices"
     assert read_notices(None) == read_notices(file) == ()
     later = {**NOTICE, "Time": "2026-10-05T10:00:00Z"}

@@ -102,11 +102,11 @@ def test_a_password_in_the_connection_string_is_refused_and_not_repeated(dsn: st
     assert "secret" not in problem["msg"]
 
 
-def test_two_passwords_are_refused() -> None:
+def test_password_and_password_file_together_are_refused() -> None:
     with pytest.raises(ValidationError, match="not both"):
         PostgresOptions.model_validate({"dsn": "host=a", "password": "x", "password_file": Path("/x")})
 
 
-def test_options_have_units_and_a_role() -> None:
+def test_lag_duration_and_role_options_are_parsed() -> None:
     options = PostgresOptions.model_validate({"dsn": "host=a", "max_lag": "1MiB", "slow_after": "500ms", "role": "standby"})
     assert (options.max_lag, options.slow_after, options.role) == (MIB, 0.5, Role.STANDBY)

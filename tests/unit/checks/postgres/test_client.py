@@ -107,7 +107,7 @@ def test_invalid_connection_string_is_rejected_without_echoing_it() -> None:
         ("host=pg1 port=5432,5433", "expected one host"),
     ],
 )
-def test_a_string_that_names_no_server_or_several_is_refused(dsn: str, message: str) -> None:
+def test_connection_string_must_name_exactly_one_host(dsn: str, message: str) -> None:
     with pytest.raises(ValueError, match=message):
         parse_target(dsn)
     assert parse_target("service=main host=pg1").host == "pg1"

@@ -16,7 +16,7 @@ async def must_not_run(_: Connection) -> int:
     raise AssertionError
 
 
-async def test_a_failed_login_keeps_nothing_and_closing_twice_is_harmless() -> None:
+async def test_failed_connection_is_not_pooled_and_close_is_idempotent() -> None:
     connection = PooledConnection(tests_new_connections=True)
     with refused() as port:
         target = parse_target(f"host=127.0.0.1 port={port} user=quorate", SecretStr("x"))

@@ -34,7 +34,7 @@ def test_master_that_a_quorum_considers_down_is_unhealthy() -> None:
     assert verdict(replace(HEALTHY_FACTS, is_down=True), Level.READINESS)[0] is Status.UNHEALTHY
 
 
-def test_tilt_is_degraded_at_once() -> None:
+def test_sentinel_in_tilt_mode_is_degraded_at_the_readiness_level() -> None:
     status, sentence = verdict(replace(HEALTHY_FACTS, is_tilted=True), Level.READINESS)
     assert (status, "TILT" in sentence) == (Status.DEGRADED, True)
 

@@ -15,7 +15,7 @@ HOUR_S = 3600.0
 
 
 @pytest.mark.parametrize(("text", "expected"), [("a.test", ("a.test", 443)), ("a.test:5432", ("a.test", 5432))])
-def test_a_name_may_have_a_port(text: str, expected: tuple[str, int]) -> None:
+def test_server_name_is_parsed_with_an_optional_port_that_defaults_to_443(text: str, expected: tuple[str, int]) -> None:
     assert parse_server_name(text) == expected
 
 

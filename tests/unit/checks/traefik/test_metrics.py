@@ -17,7 +17,7 @@ def not_after(cn: str, sans: str, serial: int, expiry_s: int) -> str:
     return f'traefik_tls_certs_not_after{{cn="{cn}",sans="{sans}",serial="{serial}"}} {expiry_s}\n'
 
 
-def test_newest_certificate_for_the_same_names_counts() -> None:
+def test_only_the_newest_certificate_for_the_same_names_is_reported() -> None:
     old = not_after("a", "a,b", 1, 50)
     new = not_after("", "a,b", 2, 90)
     other = not_after("c", "", 3, 10)

@@ -144,7 +144,7 @@ async def test_unknown_token_is_refused_by_every_call(cluster: ConsulCluster, co
 # ---------------------------------------------------------------------------------------------------- blocking queries
 
 
-async def test_wait_that_times_out_reads_again(connect: Connect) -> None:
+async def test_blocking_query_that_times_out_is_followed_by_a_fresh_read(connect: Connect) -> None:
     """On a timeout Consul returns its state as of the request, which is stale if the server has lost its majority since."""
     async with scripted_server(ONE_KEY) as server:
         assert (await connect(server.url).wait("pg/", 7, 0.2)).index == 7

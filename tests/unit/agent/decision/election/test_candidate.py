@@ -71,7 +71,7 @@ def test_lag_is_measured_from_the_recorded_position_if_the_leader_reports_less(s
     assert ranking_with({"lease": {"wrote_to": [3, 6000]}, "members": {"pg1": "none"}}).order == ("pg2", "pg3")
 
 
-def test_final_position_of_the_last_leader_overrides_the_recorded_one() -> None:
+def test_last_leaders_final_position_overrides_the_position_in_the_lease_record() -> None:
     """All members were restored from a backup, so the recorded position is beyond any data that exists."""
     restarted = {"state": "standby", "position": [3, 5000], **STOPPED}
     assert ranking_with({"lease": {"wrote_to": [3, 9000]}, "members": {"pg1": restarted}}).order == ("pg2", "pg3", "pg1")
@@ -125,7 +125,7 @@ def test_lag_is_measured_from_the_position_in_a_failsafe_request() -> None:
     assert ranking_with({"members": {"pg3": {**reported, "heard": "60s ago", "position": [3, 5000]}}}).order == ("pg2",)
 
 
-def test_unhealthy_member_is_eligible_if_the_other_lags_too_far() -> None:
+def test_unhealthy_standby_is_eligible_if_the_only_healthy_one_lags_too_far() -> None:
     unhealthy = {"problem": "its disk is full"}
     assert ranking_with({"members": {"pg2": unhealthy, "pg3": {"position": [3, 3999]}}}).order == ("pg2",)
     assert ranking_with({"members": {"pg2": unhealthy, "pg3": {"stopped_for_epoch": 6}}}).order == (), "pg3 may become eligible in a moment"
@@ -182,7 +182,7 @@ def has_enough_positions(change: Mapping[str, Any]) -> bool:
         ({"lease": {"sync_set": ["pg2"]}}, True),
     ],
 )
-def test_only_async_waits_up_to_300_ms_for_the_positions_of_live_standbys(change: Mapping[str, Any], is_enough: bool) -> None:
+def test_election_waits_up_to_300_ms_for_standby_positions_only_in_async_mode(change: Mapping[str, Any], is_enough: bool) -> None:
     assert has_enough_positions(change) is is_enough
 
 

@@ -42,7 +42,7 @@ def test_cooldown_never_exceeds_an_hour() -> None:
 
 
 @pytest.mark.parametrize("long_ago_s", [0.0, 86400.0])
-def test_cooldown_at_the_limit_lasts_until_an_operator_resumes(long_ago_s: float) -> None:
+def test_cooldown_after_reaching_the_takeover_limit_lasts_until_an_operator_resumes(long_ago_s: float) -> None:
     takeovers = forced_epochs(long_ago_s + 3000, long_ago_s + 2000, long_ago_s + 1000)
     active = cooldown.active_cooldown(GROUP, takeovers, START)
     assert active is not None

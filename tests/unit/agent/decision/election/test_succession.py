@@ -103,7 +103,9 @@ EMPTY = [0, 0]
         ({"pg1": (EMPTY, "", False), "pg2": (EMPTY, "", False), "pg3": (MASTER, "c", True)}, None, "pg3 has the newest data, but"),
     ],
 )
-def test_offsets_decide_only_within_one_replication_id(confirmations: Mapping[str, Any], first_leader: str | None, reason: str) -> None:
+def test_bootstrap_compares_redis_offsets_only_within_the_same_replication_id(
+    confirmations: Mapping[str, Any], first_leader: str | None, reason: str
+) -> None:
     all_confirmations = {"pg3": (EMPTY, "", False), **confirmations}
     given = {
         name: {"position": position, "replication_id": replication_id, "took_writes": was_primary}
@@ -170,7 +172,7 @@ def test_initial_synchronous_standby_is_the_recorded_or_best_one(change: Mapping
     assert initial_sync_names(context(merge(base, change))) == names
 
 
-def test_wait_for_positions_overlaps_the_wait_for_the_switchover_target() -> None:
+def test_waits_for_standby_positions_and_for_the_switchover_target_run_concurrently() -> None:
     """The wait for positions counts from when the lease became free.
 
     Otherwise a second wait, which has no timer, would follow the first.

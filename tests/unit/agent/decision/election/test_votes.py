@@ -36,7 +36,9 @@ NOT_RENEWED: Mapping[str, Any] = {"lease": {"moved": "3s ago"}, "observation": {
         ({"node": "pg1", "observation": {"node": "pg1"}}, False),
     ],
 )
-def test_down_vote_needs_a_recent_failed_probe_and_an_unrenewed_lease_or_patience(change: Mapping[str, Any], expected: bool) -> None:
+def test_down_vote_needs_a_failed_probe_and_either_a_stale_lease_or_an_elapsed_grace_period(
+    change: Mapping[str, Any], expected: bool
+) -> None:
     assert should_vote_down(context(merge(NOT_RENEWED, change))) is expected
 
 

@@ -93,7 +93,7 @@ def test_advised_command_is_never_refused(given: dict[str, Any], expected: Order
         ({}, replace(REINIT, node="pg1"), "pg1"),
     ],
 )
-def test_a_refusal_names_the_obstacle(given: dict[str, Any], request_: OrderRequest, fragment: str) -> None:
+def test_refused_failover_or_recovery_states_the_reason(given: dict[str, Any], request_: OrderRequest, fragment: str) -> None:
     planned = plan(context(given), request_, WALL_S)
     assert planned.order is None
     assert fragment in planned.refusal.sentence
@@ -106,7 +106,7 @@ def test_a_lease_of_a_newer_version_is_never_replaced() -> None:
     assert plan(Context(newer, Memory(), ctx.engine, ctx.now), RECOVER, WALL_S).order is None
 
 
-def test_the_loss_is_given_in_bytes_and_in_time() -> None:
+def test_forced_failover_plan_states_the_data_loss_in_bytes_and_seconds() -> None:
     order = plan(context(dead_leader()), FAILOVER, WALL_S).order
     assert order is not None
     assert order.loss is not None
@@ -134,7 +134,7 @@ def test_recovery_keeps_a_running_primary_only_if_it_is_the_named_member(
 
 
 @pytest.mark.parametrize(("free_bytes", "last_mode", "loses_data"), [(900, RejoinMode.COPY, False), (899, RejoinMode.REPLACE, True)])
-def test_reinit_deletes_data_first_only_without_free_space_and_reports_a_loss(
+def test_reinit_plans_to_delete_the_old_data_first_only_if_disk_space_is_short(
     free_bytes: int, last_mode: RejoinMode, loses_data: bool
 ) -> None:
     order = plan(context({"members": {"pg1": {"storage": [900, 0]}, "pg2": {"storage": [900, free_bytes]}}}), REINIT, WALL_S).order
@@ -154,12 +154,12 @@ def test_reinit_deletes_data_first_only_without_free_space_and_reports_a_loss(
         ((0, 70), [], 70),
     ],
 )
-def test_extra_bytes_count_from_the_fork(position: tuple[int, int], history: list[tuple[int, int]], extra: int) -> None:
+def test_diverged_bytes_are_counted_from_the_timeline_fork(position: tuple[int, int], history: list[tuple[int, int]], extra: int) -> None:
     base = MemberView("a", START, "", ServiceState.PRIMARY, Position(3, 5000), (Branch(1, 1000), Branch(2, 3000)))
     assert extra_bytes(replace(base, position=Position(*position), history=tuple(Branch(*branch) for branch in history)), base) == extra
 
 
-def test_partial_wal_record_is_not_required_of_the_named_member() -> None:
+def test_position_required_of_the_failover_target_excludes_a_partial_wal_record() -> None:
     given = dead_leader(lease={"paused": True})
     given["members"]["pg3"]["replay_lag_bytes"] = 300
     order = plan(context(given), replace(WITHOUT_PG1, node="pg3"), WALL_S).order
@@ -181,7 +181,7 @@ def loss_of(given: dict[str, Any], request: OrderRequest) -> tuple[float | None,
     return order.loss.since_wall_s, order.loss.lost_s
 
 
-def test_no_upper_bound_is_stated_while_the_loss_can_grow_or_the_clocks_disagree() -> None:
+def test_data_loss_has_no_upper_bound_while_a_primary_runs_or_the_clocks_disagree() -> None:
     standby = {"upstream": "none", "position": [3, 4000]}
     beside_a_primary = {"lease": {"key": "absent"}, "service": standby, "members": {"pg2": {"last_write_wall_s": WALL_S - 9}}}
     assert loss_of(beside_a_primary, RECOVER) == (WALL_S - 9, None)
@@ -194,7 +194,9 @@ def test_no_upper_bound_is_stated_while_the_loss_can_grow_or_the_clocks_disagree
     ("recorded", "connected_since", "expected"),
     [(5000, "200s ago", (WALL_S - 79, 80.0)), (9000, "200s ago", (None, None)), (5000, "70s ago", (None, None))],
 )
-def test_a_redis_loss_is_dated_only_if_the_replica_was_seen_to_be_current(recorded: int, connected_since: str, expected: object) -> None:
+def test_redis_data_loss_has_a_start_time_only_if_the_replica_was_seen_caught_up(
+    recorded: int, connected_since: str, expected: object
+) -> None:
     lease = {"paused": True, "sync_set": None, "wrote_to": [3, recorded]}
     assert loss_of(dead_leader(lease=lease, group={"engine": "redis"}, connected_since=connected_since), WITHOUT_PG1) == expected
 
@@ -210,7 +212,7 @@ def test_a_redis_loss_is_dated_only_if_the_replica_was_seen_to_be_current(record
         ({}, {"is_delayed": True}, {"heard": "70s ago"}, "pg2"),
     ],
 )
-def test_a_lost_site_is_replaced_by_an_eligible_member_if_there_is_one(
+def test_site_recovery_prefers_a_member_that_is_eligible_for_failover(
     settings: dict[str, Any], pg2: dict[str, Any], pg3: dict[str, Any], expected: str
 ) -> None:
     group = {"sites": {"of": {"pg2": "west", "pg3": "west"}}, "members": {"pg1": {}, "pg2": settings, "pg3": {}}}
@@ -224,7 +226,7 @@ def test_a_planned_move_never_chooses_a_delayed_standby() -> None:
     assert best_in_site(context(given | {"members": {"pg3": {"is_delayed": True}}}), "west") is None
 
 
-def test_the_last_primary_is_advised_while_its_append_only_file_is_not_loaded() -> None:
+def test_recovery_advice_names_the_last_primary_while_its_append_only_file_is_not_loaded() -> None:
     stopped = {"state": "down", "position": "none", "is_append_only": True}
     advised = advice(context({"group": {"engine": "redis"}, "lease": {"key": "unreadable"}, "members": {"pg1": stopped}}), WALL_S)
     assert advised is not None

@@ -77,7 +77,7 @@ def test_lost_bytes_are_measured_from_the_fork():
     assert [acknowledged.lost_bytes(Acknowledged("pg2", 3, lsn), primary) for lsn in (3400, 3500, 4177)] == [0, 0, 677]
 
 
-def test_record_without_the_acknowledged_field_is_readable_with_the_same_protocol():
+def test_older_lease_record_without_an_acknowledged_position_is_still_readable():
     record = context(LEADER).record
     assert decode_record(encode_record(record)) == record
     older = json.loads(encode_record(record))

@@ -52,7 +52,7 @@ def plan(mode: str, sync_set: list[str] | None, service: Mapping[str, Any], miss
         ("sync", [], {"replicas": [PG2_SYNC], "sync_names": ["pg2"], "sync_effective_lsn": 4000}, None, True, ("pg2",), None),
     ],
 )
-def test_sync_plan_changes_either_the_record_or_the_service_in_one_step(
+def test_sync_plan_never_changes_the_lease_record_and_the_server_in_the_same_step(
     mode: str,
     sync_set: list[str] | None,
     service: Mapping[str, Any],
@@ -74,7 +74,7 @@ def test_sync_plan_changes_either_the_record_or_the_service_in_one_step(
         ({"priority": 90}, [PG2_SYNC, {"name": "pg3"}], False),
     ],
 )
-def test_standby_that_cannot_be_elected_leaves_the_sync_set_for_one_that_can(
+def test_ineligible_synchronous_standby_is_replaced_by_an_eligible_one(
     pg2: dict[str, Any], replicas: list[dict[str, Any]], shrinks: bool
 ) -> None:
     """Otherwise `nofailover` on the synchronous standby would disable failover, because no other member is known to have every write."""
@@ -84,7 +84,7 @@ def test_standby_that_cannot_be_elected_leaves_the_sync_set_for_one_that_can(
     assert (sync_plan.changes_record, sync_plan.record_set) == ((True, ()) if shrinks else (False, None))
 
 
-def test_sync_timeout_counts_only_up_to_the_last_poll() -> None:
+def test_time_since_the_last_poll_does_not_count_towards_sync_timeout() -> None:
     assert not plan("sync", ["pg2"], {"replicas": NO_REPLICAS, "seen": "0.1s ago"}, 3.05).changes_record
 
 
@@ -102,7 +102,9 @@ def test_sync_timeout_counts_only_up_to_the_last_poll() -> None:
         ([{"name": "stranger"}, {"name": "pg1"}], [], None),
     ],
 )
-def test_best_standby_is_the_current_synchronous_one_and_then_by_priority(replicas: list[Any], names: list[str], best: str | None) -> None:
+def test_current_synchronous_standby_is_preferred_and_priority_decides_otherwise(
+    replicas: list[Any], names: list[str], best: str | None
+) -> None:
     ctx = context({"node": "pg1", "service": {"replicas": replicas, "sync_names": names, "seen": "0s ago"}})
     replica = durability.best_replica(ctx.group, "pg1", ctx.view.service)
     assert (None if replica is None else replica.name) == best
@@ -238,7 +240,7 @@ def test_nosync_member_is_ineligible_only_if_there_is_a_sync_set(sync_set: list[
         ([durability.NO_STANDBY], [], ((), True)),
     ],
 )
-def test_a_strict_wait_is_indefinite_unless_another_standby_can_take_over(
+def test_commits_in_strict_mode_wait_indefinitely_unless_another_standby_is_available(
     names: list[str], replicas: list[Any], expected: tuple[tuple[str, ...], bool]
 ) -> None:
     service = {"seen": "0s ago", "sync_names": names, "replicas": replicas}

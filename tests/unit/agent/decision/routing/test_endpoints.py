@@ -40,6 +40,8 @@ def test_only_a_primary_with_a_valid_lease_updates_the_endpoints(case: tuple[Sce
         ({"endpoints": ["none"], "outcomes": {"PointSignposts": {"ok": False, "ended": "0s ago"}}}, False, False),
     ],
 )
-def test_leader_points_the_endpoints_in_its_epoch_and_releases_them_otherwise(change: dict[str, Any], points: bool, releases: bool) -> None:
+def test_endpoints_are_updated_while_the_lease_is_valid_and_released_otherwise(
+    change: dict[str, Any], points: bool, releases: bool
+) -> None:
     ctx = context({"node": "pg1", **change})
     assert (endpoints.must_point(ctx), endpoints.must_stop_pointing(ctx)) == (points, releases)

@@ -31,7 +31,7 @@ def test_only_a_primary_with_a_valid_lease_assigns_vips(case: tuple[Scene, Memor
 
 
 @given(scenes())
-def test_lease_is_released_with_a_vip_assigned_only_after_the_fence_budget(case: tuple[Scene, Memory]) -> None:
+def test_lease_release_waits_for_the_fence_budget_if_a_vip_is_still_assigned(case: tuple[Scene, Memory]) -> None:
     decision = decide(case[1], case[0].view, case[0].now)
     if any(isinstance(command, VacateLease) for command in decision.commands):
         fence = case[0].view.outcomes["FenceService"]

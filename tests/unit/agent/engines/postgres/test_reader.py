@@ -148,7 +148,7 @@ def test_zombie_postmaster_gives_no_main_pid(server: FakeServer) -> None:
 # ---------------------------------------------------------------------------------------------------- stopped
 
 
-async def test_a_stopped_server_is_read_from_its_files_once(server: FakeServer, tmp_path: Path) -> None:
+async def test_stopped_servers_files_are_read_once_and_cached_until_it_runs_again(server: FakeServer, tmp_path: Path) -> None:
     for _ in range(2):
         status = await server.reader.read(1.0)
         assert (status.state, status.position, status.history, status.system_identifier) == (ServiceState.DOWN, *offline_fields(OFFLINE))
@@ -428,7 +428,7 @@ WAITING_FOR_WAL = replace(FACTS, in_recovery=False, receiver=None, awaits_wal=Tr
 
 
 async def unhealthy_after_each(server: FakeServer, *polls: tuple[float, PostgresFacts]) -> list[bool]:
-    """For each pair, advance the clock by its seconds and poll with its facts. Return whether each poll found the server unhealthy."""
+    """Poll once per (seconds, facts) pair, after advancing the clock by `seconds`. Return whether each poll reported unhealthy."""
     results = []
     for seconds, facts in polls:
         server.clock.instant = server.clock.instant.after(seconds)

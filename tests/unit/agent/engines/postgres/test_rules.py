@@ -115,7 +115,7 @@ def test_divergence_explains_why_a_members_history_is_not_the_groups(
     assert ENGINE.divergence(ctx.view.members["pg3"], ctx.record) == sentence
 
 
-def test_record_without_a_system_identifier_accepts_any() -> None:
+def test_lease_record_without_a_system_identifier_accepts_a_member_of_any_cluster() -> None:
     ctx = context({"lease": {"system_identifier": None}, "members": {"pg3": {"system_identifier": "other"}}})
     assert ctx.record is not None
     assert ENGINE.divergence(ctx.view.members["pg3"], ctx.record) == ""

@@ -21,7 +21,7 @@ def test_two_replicas_with_the_same_member_name_are_reported() -> None:
     assert STREAMS.unexpected_replicas((replace(first, application_name="dr", address=None),)) == ("dr from this host",)
 
 
-def test_stored_text_never_becomes_a_name_in_synchronous_standby_names() -> None:
+def test_unknown_member_or_invalid_stream_name_never_reaches_synchronous_standby_names() -> None:
     """Postgres treats `*` as any standby, even in quotes."""
     streams = Streams(("pg1", "pg2"), {"pg2": "*", "*": ""})
     assert [streams.name_of(member) for member in ("pg2", "*", "a'\n")] == ["quorate/pg2", "quorate/no standby", "quorate/no standby"]

@@ -19,7 +19,7 @@ UP = replace(DOWN, is_up=True)
 
 
 def problem_after(*links: LinkFacts | None) -> str:
-    """Return the problem that is reported after observing these links, one per second."""
+    """Return the problem reported after observing this sequence of replication link states, one per second."""
     tracker = FullSyncTracker()
     problem = ""
     for at_s, link in enumerate(links):

@@ -254,7 +254,7 @@ async def test_incomplete_info_output_gives_an_unknown_state() -> None:
     assert (await FakeServer("role:slave").reader.read(1.0)).state is ServiceState.UNKNOWN
 
 
-async def test_state_and_position_of_a_server_without_a_main_process() -> None:
+async def test_server_without_a_main_process_is_down_starting_or_crashed_by_its_remaining_processes() -> None:
     server = FakeServer(process_id=None)
     assert (await server.reader.read(1.0)).state is ServiceState.DOWN
     server.reader.final_position = Position(3, 600)

@@ -117,7 +117,7 @@ MAYBE_LOST = EMPTY_MAYBE_LOST.replace("empty", "from its saved data")
         ),
     ],
 )
-def test_loss_reports_whether_a_restarted_leader_has_less_data_than_another_member(
+def test_data_loss_is_reported_if_a_restarted_leader_is_behind_another_member(
     service: Mapping[str, Any], other: Mapping[str, Any], promotions: list[Any], sentence: str
 ) -> None:
     base = {"members": {"pg3": {"state": "standby", "position": [3, 5000], "history": [[2, 3000]]}}}

@@ -81,7 +81,7 @@ def test_single_sentinel_cannot_change_the_leader_even_with_a_higher_epoch() -> 
     assert verdict.leader == "redis1"
 
 
-def test_lasting_difference_is_a_disagreement_rather_than_a_failover() -> None:
+def test_sentinel_that_keeps_reporting_another_master_counts_as_disagreement_and_not_failover() -> None:
     dissenting = reporting(ADDRESS_2, 2, since=NOW.after(-MAX_DISAGREEMENT_S - 1))
     verdict = evaluate((dissenting, reporting(ADDRESS_1), reporting(ADDRESS_1)), MEMBERS, PREVIOUS_CHOICE, NOW)
     assert (verdict.situation, verdict.leader) == (SentinelSituation.DISAGREED, "redis1")
@@ -113,12 +113,12 @@ def test_no_new_master_is_chosen_without_a_majority() -> None:
         ((unavailable(), unavailable()), False),
     ],
 )
-def test_previous_choice_is_kept_while_no_majority_can_have_chosen_another(views: tuple[SentinelView, ...], is_kept: bool) -> None:
+def test_previous_master_is_kept_while_no_majority_can_have_elected_another(views: tuple[SentinelView, ...], is_kept: bool) -> None:
     """The choice is dropped once enough Sentinels for a failover may have agreed on another master."""
     assert (choose(views, PREVIOUS_CHOICE, NOW) is not None) is is_kept
 
 
-def test_choice_is_confirmed_as_of_the_oldest_query_that_the_majority_needs() -> None:
+def test_master_confirmation_time_is_that_of_the_oldest_query_in_the_majority() -> None:
     views = [reporting(ADDRESS_1, queried_at=NOW.after(-age_s)) for age_s in (3.0, 0.5, 1.0)]
     choice = choose(tuple(views), None, NOW)
     assert choice is not None
@@ -126,7 +126,7 @@ def test_choice_is_confirmed_as_of_the_oldest_query_that_the_majority_needs() ->
 
 
 @pytest.mark.parametrize("sentinel_count", range(1, 8))
-def test_previous_choice_is_kept_exactly_until_a_majority_reports_another(sentinel_count: int) -> None:
+def test_previous_master_is_kept_until_a_majority_reports_another(sentinel_count: int) -> None:
     for supporters in range(sentinel_count + 1):
         views = tuple([reporting(ADDRESS_1)] * supporters + [reporting(ADDRESS_2, 2)] * (sentinel_count - supporters))
         choice = choose(views, PREVIOUS_CHOICE, NOW)
@@ -194,7 +194,7 @@ def test_lack_of_an_eligible_replica_is_an_obstacle_to_failover() -> None:
     assert verdict.obstacles == ("no replica is eligible for promotion",)
 
 
-def test_newest_view_is_the_latest_that_reports_the_chosen_master() -> None:
+def test_newest_view_is_taken_only_from_sentinels_that_report_the_chosen_master() -> None:
     old = reporting(ADDRESS_1, queried_at=NOW.after(-2))
     new = reporting(ADDRESS_1)
     assert newest_view((reporting(ADDRESS_2), old, new, unavailable()), PREVIOUS_CHOICE) is new

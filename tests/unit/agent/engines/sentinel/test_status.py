@@ -73,7 +73,7 @@ def test_explanation_lists_the_candidates_or_what_blocks_a_failover() -> None:
     assert (down.failover_possible, down.blocking) == (False, ("no replica is eligible for promotion",))
 
 
-def test_node_serves_as_leader_as_replica_or_not_at_all() -> None:
+def test_node_reports_a_leader_or_replica_role_only_while_its_server_is_usable() -> None:
     assert serves_of(make_snapshot()).leader
     assert serves_of(make_snapshot(node="r2", remaining_s=None)).replica
     dead = replace(VIEW, instances=(replace(INSTANCES[0], is_down=True), INSTANCES[1]))

@@ -57,18 +57,18 @@ class RemoteDockerEngine(DockerEngine):
         self.is_running = False
 
     async def inspect(self, name: str) -> Container:  # noqa: ARG002 - it has one
-        """there is only one container"""
+        """Return the state of the only container, whatever `name` is."""
         return Container(RUNNING, "7f", os.getpid()) if self.is_running else Container(CREATED, "7f")
 
     async def has_systemd_cgroups(self) -> bool:
         return False
 
     async def start(self, name: str, timeout_s: float) -> None:  # noqa: ARG002 - the same
-        """as above"""
+        """Mark the only container as running."""
         self.is_running = True
 
     async def kill(self, name: str) -> str:  # noqa: ARG002 - the same
-        """as above"""
+        """Mark the only container as stopped."""
         self.is_running = False
         return ""
 

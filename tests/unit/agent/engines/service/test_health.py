@@ -38,7 +38,7 @@ def test_singleton_is_checked_only_while_active_and_after_the_settle_time() -> N
     assert health.problem(at(11), is_active=True) == "a: refuses"
 
 
-def test_singleton_that_was_healthy_fails_without_delay_and_is_then_held_down() -> None:
+def test_singleton_failure_after_a_healthy_result_counts_at_once_and_starts_a_hold_down() -> None:
     health = Health(("a",), only_active=True, settle_s=10, rest_s=60)
     assert health.problem(at(1), is_active=True) == ""
     health.on_check_result("a", Status.UNHEALTHY, "not yet up")
@@ -51,7 +51,7 @@ def test_singleton_that_was_healthy_fails_without_delay_and_is_then_held_down() 
     assert health.problem(at(62), is_active=False) == ""
 
 
-def test_hold_down_after_start_failures_doubles_after_the_first_few() -> None:
+def test_hold_down_period_doubles_from_the_fourth_start_failure() -> None:
     health = Health((), only_active=True, rest_s=60.0)
     for _ in range(3):
         health.record_start_failure(at(0.0), "exit 1")

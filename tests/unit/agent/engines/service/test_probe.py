@@ -127,7 +127,7 @@ async def test_hanging_dns_lookup_gives_an_unknown_result(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize(("error_number", "is_active"), [(errno.ENETUNREACH, False), (errno.EHOSTUNREACH, False), (errno.EMFILE, None)])
-async def test_unreachable_agent_is_not_active_but_a_local_error_gives_unknown(
+async def test_probe_reports_inactive_for_an_unreachable_agent_but_unknown_for_a_local_error(
     monkeypatch: pytest.MonkeyPatch, error_number: int, is_active: bool | None
 ) -> None:
     def head(*_: object, **__: object) -> None:
@@ -138,14 +138,14 @@ async def test_unreachable_agent_is_not_active_but_a_local_error_gives_unknown(
 
 
 @pytest.mark.parametrize(("error_number", "is_active"), [(errno.ENETUNREACH, False), (errno.EHOSTUNREACH, False), (errno.EMFILE, None)])
-async def test_unreachable_port_is_not_active_but_a_local_error_gives_unknown(
+async def test_probe_reports_inactive_for_an_unreachable_port_but_unknown_for_a_local_error(
     monkeypatch: pytest.MonkeyPatch, error_number: int, is_active: bool | None
 ) -> None:
     monkeypatch.setattr("checks.tcp._connect", AsyncMock(side_effect=OSError(error_number, "words")))
     assert (await make_probe("leader", port=80).probe_writable("a", 5.0))[0] is is_active
 
 
-async def test_dead_agent_is_not_active_and_an_unconfigured_member_is_unknown() -> None:
+async def test_probe_reports_inactive_for_a_dead_agent_and_unknown_for_an_unconfigured_member() -> None:
     probe = make_probe("everywhere", api=free_port())
     assert (await probe.probe_writable("a", 1.0))[0] is False
     assert (await probe.probe_writable("z", 1.0))[0] is None

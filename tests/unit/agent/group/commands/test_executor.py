@@ -71,7 +71,7 @@ def test_every_command_has_an_executor() -> None:
     assert set(EXECUTORS) == command_types
 
 
-async def test_one_command_at_a_time_for_each_resource(runner: Runner) -> None:
+async def test_each_resource_runs_only_one_command_at_a_time(runner: Runner) -> None:
     start = runner.block("start")
     seal = runner.block("seal")
     bootstrap = BootstrapGroup(0, first_record(), (CountedVote("pg2", 1),))
@@ -197,7 +197,7 @@ async def test_no_service_command_starts_during_a_fence(runner: Runner) -> None:
     assert (await runner.until_finished(1))[0].ok
 
 
-async def test_preempted_follow_finishes_its_change_and_stops_waiting(runner: Runner) -> None:
+async def test_preempted_follow_command_applies_its_change_but_does_not_wait_for_streaming(runner: Runner) -> None:
     """It does not count as a failure, which would delay following the next leader."""
     changed = asyncio.Event()
     steps = list[str]()

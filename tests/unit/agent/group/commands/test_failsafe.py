@@ -129,7 +129,7 @@ async def test_requests_are_refused_without_a_peer_key(harness: NodeHarness) -> 
 
 
 @pytest.mark.usefixtures("peers")
-async def test_only_voter_extends_its_lease_by_itself(harness: NodeHarness) -> None:
+async def test_leader_that_is_the_sole_voter_extends_its_lease_without_peers(harness: NodeHarness) -> None:
     alone = first_record(nonce="r1", voters=(NODE,), votes_needed=1)
     harness.runtime_state.held_lease = replace(held_lease(harness), record=alone)
     harness.context.peers = None
@@ -137,7 +137,9 @@ async def test_only_voter_extends_its_lease_by_itself(harness: NodeHarness) -> N
     assert len(harness.watchdog.deadlines) == 1
 
 
-async def test_unconfirmed_record_with_one_voter_does_not_let_it_extend_alone(harness: NodeHarness, peers: FakePeers) -> None:
+async def test_leader_cannot_extend_its_lease_alone_while_its_single_voter_record_is_unconfirmed(
+    harness: NodeHarness, peers: FakePeers
+) -> None:
     alone = first_record(nonce="r2", sequence=6, voters=(NODE,), votes_needed=1)
     harness.runtime_state.held_lease = with_attempt(held_lease(harness), Attempt(alone, harness.clock.now()))
     peers.replies.update({"edge1": None, "pg2": None})
@@ -145,7 +147,7 @@ async def test_unconfirmed_record_with_one_voter_does_not_let_it_extend_alone(ha
         await request_promises(harness.context, COMMAND)
 
 
-async def test_promises_of_two_rounds_count_together_and_are_dated_by_the_older(harness: NodeHarness, peers: FakePeers) -> None:
+async def test_promises_from_two_rounds_add_up_and_extend_the_lease_from_the_earlier_round(harness: NodeHarness, peers: FakePeers) -> None:
     """n = 5, k = 3: three promises. Round 1 gets edge1's, round 2 gets pg2's."""
     five = first_record(nonce="r1", voters=("edge1", "edge2", "pg1", "pg2", "pg3"), votes_needed=3)
     harness.runtime_state.held_lease = replace(held_lease(harness), record=five)

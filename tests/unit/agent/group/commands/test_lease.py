@@ -162,7 +162,7 @@ async def test_refused_renewal_is_followed_by_a_read_that_can_end_the_lease(harn
     assert harness.runtime_state.held_lease is None, "the next read shows a record that this node never wrote"
 
 
-async def test_a_refusal_leaves_the_confirmed_lease_as_it_is(harness: NodeHarness) -> None:
+async def test_refused_renewal_leaves_the_held_lease_unchanged(harness: NodeHarness) -> None:
     await bootstrap(harness)
     before = harness.runtime_state.held_lease
     harness.runtime_state.session = await harness.coordinator.open_session("another one")
@@ -259,7 +259,7 @@ async def test_lease_that_was_lost_since_the_decision_is_not_renewed(harness: No
     assert sent == []
 
 
-async def test_without_a_session_nothing_is_sent(harness: NodeHarness) -> None:
+async def test_renewal_is_not_sent_without_a_coordinator_session(harness: NodeHarness) -> None:
     await bootstrap(harness)
     sent = on_send(harness, lambda: None)
     harness.runtime_state.session = None
@@ -281,7 +281,7 @@ async def test_renewal_under_a_new_session_relocks_its_own_record(harness: NodeH
     assert (after.session, decode_record(after.value).sequence) == (harness.runtime_state.session, 2)
 
 
-async def test_entry_older_than_the_last_write_is_not_relocked(harness: NodeHarness) -> None:
+async def test_renewal_does_not_relock_the_key_based_on_a_stale_read(harness: NodeHarness) -> None:
     await bootstrap(harness)
     stale = replace(await lease_entry(harness), session=None)
     await lease_writer.renew_lease(harness.context, renewal(harness))

@@ -38,7 +38,7 @@ async def test_running_primary_is_guarded_before_the_first_record_is_sent(with_p
     assert calls == [PROVISIONAL_REGISTRATION]
 
 
-async def test_first_record_with_a_lost_response_counts_once_it_is_read(with_primary: NodeHarness) -> None:
+async def test_bootstrap_with_a_lost_response_is_confirmed_by_reading_the_lease(with_primary: NodeHarness) -> None:
     with_primary.coordinator.lost_response_error = CoordinationError("the answer was lost")
     await bootstrap(with_primary)
     held_lease = with_primary.runtime_state.held_lease

@@ -197,7 +197,7 @@ async def test_clean_stop_records_the_final_position(leader: NodeHarness) -> Non
     assert "by force" in await service_runner.stop(leader.context, StopService(1, "x"))
 
 
-async def test_primary_from_before_the_bootstrap_is_recorded_as_such_before_it_stops(leader: NodeHarness) -> None:
+async def test_stopping_a_primary_before_bootstrap_first_records_that_it_accepted_writes(leader: NodeHarness) -> None:
     await service_runner.stop(leader.context, StopService(1, "x"))
     assert not leader.runtime_state.took_writes
     leader.service.errors["stop"] = ActionError("it goes on")

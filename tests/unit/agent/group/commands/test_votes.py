@@ -116,7 +116,7 @@ async def test_vote_commits_only_if_the_lease_is_still_the_one_it_was_cast_on(ha
     assert await stored_vote(harness) is None
 
 
-async def test_a_vote_over_an_older_index_is_refused_and_read_back(harness: NodeHarness) -> None:
+async def test_vote_with_a_stale_index_is_refused_and_the_stored_vote_is_reread(harness: NodeHarness) -> None:
     await write_lease_of_pg2(harness)
     await harness.read()
     index = await put(harness, VOTE_KEY, encode(VoteValue(1, down=False)))

@@ -118,7 +118,7 @@ async def test_step_of_a_closed_or_unknown_entry_raises_and_an_empty_id_is_ignor
     assert (tmp_path / "journal.jsonl").stat().st_size == size
 
 
-async def test_the_journal_is_bounded_and_carries_over_what_is_unfinished(
+async def test_rotation_bounds_the_journal_and_keeps_unfinished_entries(
     reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(journal_module, "MAX_BYTES", 2000)
@@ -180,7 +180,7 @@ async def test_a_full_disk_while_rotating_leaves_the_journal_as_it_was(
     assert [e.steps for e in (await reopen("life-2")).unfinished()] == [("start",)]
 
 
-async def test_a_hung_disk_raises_and_the_late_line_is_never_written(
+async def test_write_to_a_hung_disk_times_out_and_is_not_applied_later(
     reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     journal = await reopen()

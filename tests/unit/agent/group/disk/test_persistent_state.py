@@ -32,9 +32,9 @@ def on_disk(harness: NodeHarness) -> GroupState:
 
 @pytest.fixture
 def writes(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
-    """Return a list that records whether each disk write was durable.
+    """Return a list that receives the `durable` flag of each disk write.
 
-    The first epoch that a node sees is also written to a separate file, once.
+    The first epoch that a node sees causes one extra write, to a separate file.
     """
     durable_flags: list[bool] = []
     real = replace_file

@@ -43,7 +43,7 @@ def test_different_situation_and_rules_are_reported(record: DecisionRecord) -> N
     assert differences == [("situation", "crashed", "leading"), ("rules", "none", ", ".join(record.rules))]
 
 
-def test_only_commands_are_compared_for_an_older_record(record: DecisionRecord) -> None:
+def test_record_without_situation_and_rules_is_compared_by_its_commands_only(record: DecisionRecord) -> None:
     assert differences_of(replace(record, situation="", rules=())) == []
     assert differences_of(replace(record, situation="", rules=(), commands=())) == [("commands", "none", "RenewLease, SetSyncNames")]
 

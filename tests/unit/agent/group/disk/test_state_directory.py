@@ -226,7 +226,7 @@ async def test_full_disk_raises_for_a_durable_save_and_is_only_reported_otherwis
     assert open_state_dir().load("pg") == replace(FULL_STATE, highest=HighWaterMark(3, 703), writer=WRITER)
 
 
-async def test_a_hung_disk_raises_and_the_late_write_never_happens(
+async def test_save_to_a_hung_disk_times_out_and_is_not_applied_later(
     path: Path, open_state_dir: OpenStateDir, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node_state, "SAVE_TIMEOUT_S", 0.05)
@@ -290,7 +290,9 @@ async def test_the_state_after_a_recovery_and_a_site_move_is_kept(open_state_dir
 
 
 @pytest.mark.parametrize("name", ["pg.json", "pg.joined.json"])
-async def test_a_lost_state_does_not_inherit_the_joined_epoch(path: Path, open_state_dir: OpenStateDir, name: str) -> None:
+async def test_corrupt_state_file_also_discards_the_epoch_in_which_the_node_joined(
+    path: Path, open_state_dir: OpenStateDir, name: str
+) -> None:
     await open_state_dir().save("pg", replace(FULL_STATE, joined_epoch=2), durable=True)
     (path / "groups" / name).write_bytes(b"{")
     state_dir = open_state_dir()
@@ -298,7 +300,7 @@ async def test_a_lost_state_does_not_inherit_the_joined_epoch(path: Path, open_s
     assert open_state_dir().load("pg") == GroupState(lost=True, writer=WRITER)
 
 
-async def test_a_new_epoch_is_not_saved_without_the_joined_epoch(path: Path, open_state_dir: OpenStateDir) -> None:
+async def test_new_epoch_is_not_saved_if_the_joined_epoch_file_cannot_be_written(path: Path, open_state_dir: OpenStateDir) -> None:
     """A state without a joined epoch counts as having joined in its highest epoch, which may be that of an override."""
     state_dir = open_state_dir()
     await state_dir.save("pg", FULL_STATE, durable=True)

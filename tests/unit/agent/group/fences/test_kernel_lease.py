@@ -116,7 +116,7 @@ async def test_port_switches_between_permanently_open_leased_and_closed(optional
     assert optional_fence.expirations == []
 
 
-async def test_change_that_is_no_longer_wanted_is_dropped(optional_fence: KernelFence) -> None:
+async def test_port_change_is_skipped_if_its_precondition_no_longer_holds(optional_fence: KernelFence) -> None:
     await optional_fence.lease.arm(7, optional_fence.deadline_in(30.0))
     await optional_fence.lease.open_permanently(lambda: False)
     await optional_fence.lease.close(lambda: False)
@@ -183,7 +183,7 @@ async def test_port_counts_as_armed_during_a_renewal_only_in_the_same_epoch(
     assert (epochs, optional_fence.lease.epoch) == ([7, None], 8)
 
 
-async def test_freeze_between_reading_the_clock_and_opening_leaves_the_port_closed(
+async def test_port_stays_closed_if_the_agent_stalls_between_reading_the_clock_and_opening_it(
     optional_fence: KernelFence, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The process stalls for 29 s each time after it has read the clock."""

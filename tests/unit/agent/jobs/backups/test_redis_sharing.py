@@ -7,7 +7,7 @@ from agent.jobs.backups.redis_sharing import MAX_AGE_S, RepositoryObservation, e
 from agent.toolkit.clock import SystemClock
 
 
-async def test_replaced_repository_is_not_mistaken_for_an_unshared_one(tmp_path: Path) -> None:
+async def test_recreated_repository_is_not_reported_as_differing_between_nodes(tmp_path: Path) -> None:
     steps = [
         ("r1", "old", 1, []),
         ("r2", "local", 2, ["r1"]),

@@ -53,12 +53,12 @@ def test_backup_check_status_follows_from_repositories_and_archiving(repository,
         ((), "2027-01-04T02:00Z", "1970-01-01T00:00Z"),
     ],
 )
-def test_a_backup_is_overdue_if_it_precedes_the_last_two_scheduled_times(crons, now, expected):
+def test_backup_is_overdue_after_two_scheduled_times_without_a_newer_one(crons, now, expected):
     schedules = [Schedule("main", "backup", cron, "UTC") for cron in crons]
     assert overdue_before_wall_s(schedules, datetime.fromisoformat(now).timestamp()) == datetime.fromisoformat(expected).timestamp()
 
 
-def test_an_abridged_repository_keeps_its_newest_usable_backup_and_its_earliest_time():
+def test_repository_summary_keeps_the_newest_usable_backup_and_the_earliest_restorable_time():
     summary = abridged(RepositoryStatus(1, (GOOD, *[UNUSABLE] * 50), tuple(TimeRange(n, n) for n in range(700))))
     assert (len(summary.backups), summary.newest) == (6, GOOD)
     assert [period.from_wall_s for period in summary.restorable] == [0, *range(691, 700)]

@@ -33,7 +33,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("state", CASES.values(), ids=CASES)
-def test_a_restore_prefers_the_more_eligible_pg3_to_pg2(state: Context) -> None:
+def test_restore_plan_prefers_the_standby_that_is_the_better_failover_candidate(state: Context) -> None:
     host = SimpleNamespace(
         configuration=SimpleNamespace(groups={"main": state.group}),
         loops={"main": SimpleNamespace(decision=SimpleNamespace(context=state))},

@@ -13,14 +13,14 @@ from agent.toolkit.option_types import Duration
 NEED_PATTERN = r"^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?(/[A-Za-z0-9._:-]{1,253})?$"
 
 
-def validate_need(value: object) -> str:
+def validate_check_reference(value: object) -> str:
     """Return the value if it has the form CHECK or CHECK/PART. Raises ValueError otherwise."""
     if not isinstance(value, str) or re.match(NEED_PATTERN, value, re.ASCII) is None:
         raise ValueError("expected the name of a check, or CHECK/PART")
     return value
 
 
-Need = Annotated[str, BeforeValidator(validate_need), WithJsonSchema({"type": "string", "pattern": NEED_PATTERN})]
+Need = Annotated[str, BeforeValidator(validate_check_reference), WithJsonSchema({"type": "string", "pattern": NEED_PATTERN})]
 """The name of a check, or CHECK/PART for one of its components, such as a node pool."""
 Alternative = Need | tuple[Need, ...]
 """One need, or a list of needs that must all be met."""

@@ -216,12 +216,12 @@ def test_watchdog_exits_on_a_signal_if_nothing_is_armed(start: Start, signal_num
 
 SIGTERM_AT_LISTEN_SCRIPT = """
 import os, signal, sys
-from agent.watchdog import folder, watchdog
-listen = folder.StateDirectory.listen
-def listen_and_be_asked(self):
+from agent.watchdog import state_directory, watchdog
+listen = state_directory.StateDirectory.listen
+def listen_after_sigterm(self):
     os.kill(os.getpid(), signal.SIGTERM)
     return listen(self)
-folder.StateDirectory.listen = listen_and_be_asked
+state_directory.StateDirectory.listen = listen_after_sigterm
 sys.exit(watchdog.main(["--state-dir", sys.argv[1]]))
 """
 

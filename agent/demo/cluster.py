@@ -63,7 +63,6 @@ class Cluster:
         self._initialise_data(primary)
         primary.start()
         primary.psql("CREATE TABLE quorate_demo (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
-        primary.psql("ALTER ROLE quorate_rewind SUPERUSER")
         primary.psql("GRANT INSERT, SELECT ON quorate_demo TO plain")
         for name in MEMBERS[1:]:
             if self._closing:

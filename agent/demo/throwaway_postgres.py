@@ -44,7 +44,7 @@ PASSWORDS: Mapping[str, str] = {
 }
 """The roles of every server: monitoring (pg_monitor), replication, pg_rewind, superuser, and one without privileges."""
 
-_ROLES_SQL = (
+ROLES_SQL = (
     "CREATE ROLE quorate LOGIN IN ROLE pg_monitor",
     "CREATE ROLE replicator LOGIN REPLICATION",
     "CREATE ROLE quorate_rewind LOGIN",
@@ -62,16 +62,8 @@ _SETTINGS: Mapping[str, str] = {
     "dynamic_shared_memory_type": "mmap",  # in the data directory; otherwise a killed server leaves files in /dev/shm
     "max_connections": "50",
     "fsync": "off",  # tests kill processes, not machines
-    "wal_level": "replica",
-    "wal_keep_size": "256MB",
-    "max_wal_senders": "10",
-    "max_replication_slots": "10",
-    "hot_standby": "on",
-    "wal_receiver_timeout": "5s",
-    "wal_sender_timeout": "5s",
-    "wal_retrieve_retry_interval": "200ms",
-    "autovacuum": "off",
 }
+"""Everything that affects replication has Postgres's default, as on a user's server."""
 
 _HBA = """\
 local all         all                       trust
@@ -226,7 +218,7 @@ class PostgresServer:
         self.run("initdb", "-D", str(self.data_dir), *options)
         self.write_config()
         passwords = (f"ALTER ROLE {role} PASSWORD '{scram_verifier(password)}'" for role, password in PASSWORDS.items())
-        self.single_user(*_ROLES_SQL, *passwords)
+        self.single_user(*ROLES_SQL, *passwords)
 
     def base_backup_from(self, other: PostgresServer, *, name: str | None = None) -> None:
         """Make this instance a standby of the running server `other` with a base backup. It keeps its own configuration files."""

@@ -1,6 +1,6 @@
 """The lab's command line.
 
-    python -m tests.lab run SCENARIO.yaml [--output json] [--keep] [--untimed]
+    python -m tests.lab run SCENARIO.yaml [--output json] [--keep] [--untimed] [--scale N]
     python -m tests.lab repeat N SCENARIO.yaml...
     python -m tests.lab soak --minutes N --seed S
     python -m tests.lab fences --runs N
@@ -48,6 +48,7 @@ def main() -> int:
     run_parser.add_argument("file", type=Path)
     run_parser.add_argument("--output", choices=("text", "json"), default="text")
     run_parser.add_argument("--untimed", action="store_true", help="check no duration except that of a split brain")
+    run_parser.add_argument("--scale", type=int, help="use the busy profile with this pgbench scale factor; 64 is 1 GB")
     run_parser.add_argument("--keep", action="store_true", help="leave the lab up afterwards until Ctrl-C")
     run_parser.add_argument("--logs", type=Path, help="copy all logs to this directory at the end")
     repeat_parser = commands.add_parser("repeat", help="run scenarios several times, and report each run and the medians")
@@ -96,6 +97,9 @@ def print_progress(line: str) -> None:
 def run_once(arguments: argparse.Namespace) -> int:
     """Run one scenario and return the exit code."""
     loaded = scenario.load(arguments.file)
+    if arguments.scale is not None:
+        busy = (loaded.busy or scenario.Busy()).model_copy(update={"scale": arguments.scale})
+        loaded = loaded.model_copy(update={"busy": busy})
     keep = threading.Event() if arguments.keep else None
     outcome = runner.run(loaded, arguments.file.stem, print_progress, keep, arguments.logs, untimed=arguments.untimed)
     with contextlib.suppress(BrokenPipeError):

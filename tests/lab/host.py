@@ -9,10 +9,11 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -23,9 +24,10 @@ from agent.group.disk.state_directory import GroupState
 from agent.toolkit.codec import CodecError, loads
 from tests.lab.engines.base import LabEngine
 from tests.lab.faults import disks, host_faults
+from tests.lab.faults.throttled_disks import ThrottledDisks
 from tests.lab.group_file import with_changes
 from tests.lab.network import ROOT, Host, LabFailed, tail
-from tests.lab.scenario import GROUP
+from tests.lab.scenario import GROUP, Busy
 from tests.lab.servers.consul.consul import ServerPlan
 from tests.lab.steps import Disk
 from tests.servers.postgres import PASSWORDS, PostgresServer
@@ -36,6 +38,7 @@ BACKEND = "backend"
 """The unit to which a service forwards requests. The engine starts it on the same host."""
 MAX_FILL_ATTEMPTS = 10
 CONNECT_TIMEOUT_S = 3
+SHELL_FUNCTIONS = (Path(__file__).with_name("operator.sh"), Path(__file__).with_name("busy.sh"))
 
 
 @dataclass
@@ -61,6 +64,9 @@ class LabHost:
     """This host as a member of each group beside `main`."""
     vip: str | None = None
     """The address that `start_vip_sampler` samples."""
+    busy: Busy | None = None
+    throttled_disks: ThrottledDisks | None = None
+    """Set only in the busy profile."""
 
     def __post_init__(self) -> None:
         self.faults = host_faults.HostFaults(self.host)
@@ -245,6 +251,14 @@ class LabHost:
                 return written_bytes
         raise LabFailed(f"{self.name}: {path} is not full: {free_blocks} blocks are left")
 
+    def stall_disks(self, stalled: Iterable[Disk]) -> None:
+        assert self.throttled_disks is not None
+        self.throttled_disks.stall(disk_path(self.directory, disk) for disk in stalled)
+
+    def _resume_disks(self) -> None:
+        if self.throttled_disks is not None:
+            self.throttled_disks.resume()
+
     def change_config(self, changes: Mapping[str, JsonValue]) -> None:
         """Change keys in the host's quorate.yaml, and make the agent reload it."""
         text = self.config_file.read_text(encoding="utf-8")
@@ -264,6 +278,7 @@ class LabHost:
         self.frozen_units.clear()
         self.dead_units.clear()
         self.disarm_crash()
+        self._resume_disks()  # a process that waits for a disk cannot be killed
         self.host.crash()
         self.faults.on_crash()
 
@@ -271,6 +286,8 @@ class LabHost:
         """Boot the host with a new boot ID, and start all its units."""
         self.host.boot()
         self.faults.on_boot()
+        if self.throttled_disks is not None:
+            self.throttled_disks.add_host(self.host.namespaces.pid)
         self.start_consul()
         self.start_quorate()
         for member in self.other_groups:
@@ -280,6 +297,7 @@ class LabHost:
     def heal(self) -> None:
         """Undo all faults on this host that can be undone."""
         self.disarm_crash()
+        self._resume_disks()
         for disk in Disk:
             disks.remove_filler(disk_path(self.directory, disk))
         if self.clock is not None:
@@ -341,7 +359,13 @@ class LabHost:
 
 def disk_path(directory: Path, disk: Disk) -> Path:
     """Return the path of `disk` within a host's directory."""
-    return directory / ("pg" if disk is Disk.DATA else "state")
+    return directory / ("pg" if disk is Disk.DATA else disk.value)
+
+
+def script_command(script: str) -> list[str]:
+    """Return the command line that runs a bash script with the lab's functions."""
+    imports = "".join(f"source {shlex.quote(str(file))}\n" for file in SHELL_FUNCTIONS)
+    return ["bash", "-euo", "pipefail", "-c", imports + script]
 
 
 def write_secrets(directory: Path) -> Path:

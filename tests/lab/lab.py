@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import shutil
 import subprocess
 import sys
@@ -29,13 +28,15 @@ import yaml
 from agent.configuration.loader import load
 from agent.toolkit.errors import ConfigurationError
 from tests.install import needs
+from tests.lab import busy
 from tests.lab.dns_endpoints import CONSUL_DNS_PORT, DnsEndpoints
 from tests.lab.engines import ENGINES
 from tests.lab.engines.base import ConfigTree, LeaderSource
 from tests.lab.faults import cgroups, disks
 from tests.lab.faults.host_faults import FakeWallClock
+from tests.lab.faults.throttled_disks import ThrottledDisks
 from tests.lab.group_file import API_PORT, CONSUL_PORT, configuration, configured_members
-from tests.lab.host import LabHost, disk_path, write_secrets
+from tests.lab.host import LabHost, disk_path, script_command, write_secrets
 from tests.lab.measurement import pager
 from tests.lab.measurement.alert_recorder import AlertRecorder
 from tests.lab.measurement.polling_connection import now_ns
@@ -62,7 +63,6 @@ The data disk holds Postgres, the WAL of dozens of failovers and a base backup. 
 """
 MIN_INITIAL_ROWS = 10
 SCRIPT_TIMEOUT_S = 60.0
-SHELL_FUNCTIONS = Path(__file__).with_name("operator.sh")
 BACKUPS_DIRECTORY = "pgbackrest"
 NOTIFICATIONS = "notifications.log"
 MAX_OUTPUT_CHARACTERS = 2000
@@ -101,11 +101,14 @@ class Lab:
         """A message for each script that failed."""
         self.phases: list[tuple[str, int]] = []
         """The name and start time of each phase."""
+        self.recoveries_s: dict[str, float] = {}
+        """For each phase in which the scenario waited for `whole`, the time from its start until the group was healthy."""
         self._began_s = time.monotonic()
         cgroups.remove_stale()
         self._in_memory = in_memory
         self._untimed = untimed
-        if scenario.small_disks or in_memory:
+        self._throttled_disks: dict[str, ThrottledDisks] = {}
+        if scenario.small_disks or in_memory or scenario.busy:
             disks.unshare_mounts()
         if scenario.backups:
             pgbackrest.program()  # the hosts inherit PATH when they boot
@@ -123,6 +126,8 @@ class Lab:
 
     def effective_timeout_s(self, normal_s: float) -> float:
         """Return the timeout for a step to take effect: `normal_s`, or several minutes if the lab does not check durations."""
+        if self.scenario.busy is not None:
+            return busy.timeout_s(self.scenario.busy)
         return max(normal_s, WAIT_LIMIT_S) if self._untimed else normal_s
 
     # ------------------------------------------------------------------ startup
@@ -162,6 +167,8 @@ class Lab:
             host.prepare(self.scenario.settings)
         if self.scenario.backups:
             self._prepare_backups()
+        if self.scenario.busy is not None:
+            busy.flush_data_disks(self.members())
         for group in self.other_groups:
             for member in group.members:
                 member.prepare(group.spec.settings)
@@ -181,7 +188,7 @@ class Lab:
 
     def _wait_for_the_group(self) -> None:
         self.progress("the group")
-        self._wait(self.is_healthy, STARTUP_TIMEOUT_S, "the group is whole", pause_s=0.2)
+        self._wait(self.is_healthy, self.effective_timeout_s(STARTUP_TIMEOUT_S), "the group is whole", pause_s=0.2)
         if self.engine.leader_source is not LeaderSource.SENTINEL:
             voters = [self.hosts[name] for name in self.scenario.consul_cluster_of(self.leader())]
             self._wait(lambda: all(host.is_trusted for host in voters), WAIT_LIMIT_S, "the state of every voter is trusted")
@@ -196,6 +203,8 @@ class Lab:
             if recorder is not None:
                 recorder.start()
         self.client.start()
+        if self.scenario.busy is not None:
+            busy.start_load(self.scenario, self.client.host, self.members(), self.directory / "load.log")
         for group in self.other_groups:
             group.client.start()
             for member in group.members if group.spec.vips else ():
@@ -218,24 +227,35 @@ class Lab:
         for index, name in enumerate(names):
             self._make_host_directory(self.directory / name)
             host = self.network.add(name, FIRST_NUMBER + index, self.scenario.hosts[name].site)
-            data = self.directory / name / "consul"
+            data = disk_path(self.directory / name, Disk.CONSUL)
             cluster = tuple(addresses[item] for item in self.scenario.consul_cluster_of(name))
+            quick_gossip = not self.scenario.sites and self.scenario.busy is None
             plan = ServerPlan(
-                name, data, binary, host.address, cluster, len(cluster), removes_dead_servers=False, quick_gossip=not self.scenario.sites
+                name, data, binary, host.address, cluster, len(cluster), removes_dead_servers=False, quick_gossip=quick_gossip
             )
             if self.scenario.routing.consul_service is not None:
                 plan = replace(plan, dns_port=CONSUL_DNS_PORT)
             file = self.directory / name / "quorate.yaml"
             self.hosts[name] = LabHost(host, self.directory / name, plan, file, self.engine, self.scenario.hosts[name].witness)
+            if self.scenario.busy is not None:
+                self.hosts[name].busy = self.scenario.busy
+                self.hosts[name].throttled_disks = self._throttled_disks[name]
+                self._throttled_disks[name].add_host(host.namespaces.pid)
             if self.scenario.has_clock_steps:
                 self.hosts[name].clock = FakeWallClock(self.directory / name / "clock")
             if self.scenario.has_hogs:
                 self.hosts[name].faults.create_cgroups()
+        self._make_outside_hosts(addresses)
+
+    def _make_outside_hosts(self, addresses: dict[str, str]) -> None:
+        """Create the hosts of the observer and the client, and prepare what runs on them."""
         observer_host = self.network.add("observer", OBSERVER_NUMBER)
         self.observer = Observer(observer_host, self.directory / "observer", addresses, self.engine.leader_source is LeaderSource.SENTINEL)
         vip = str(self.scenario.routing.vip).split("/")[0] if self.scenario.through == "vip" else None
         plan = self.engine.client_plan(self.directory / CLIENT, self.members(), vip, self.scenario.workload.every)
         plan = replace(plan, wait_for=self.scenario.workload.wait_for)
+        if self.scenario.busy is not None:
+            plan = busy.patient_client(plan)
         self.client = Client(self.network.add(CLIENT, CLIENT_NUMBER), plan, self.engine.client_module)
         for name, spec in self.scenario.other_groups.items():
             directory = self.directory / f"{CLIENT}.{name}"
@@ -252,10 +272,12 @@ class Lab:
         )
 
     def _make_host_directory(self, directory: Path) -> None:
-        """Create a host's directory with its small file systems. They must be mounted before the host boots, or it would not see them."""
+        """Create a host's directory with its file systems. They must be mounted before the host boots, or it would not see them."""
         directory.mkdir(mode=0o755)
         for disk in self.scenario.small_disks:
             disks.mount_small(disk_path(directory, disk), *SMALL_DISKS[disk])
+        if self.scenario.busy is not None:
+            self._throttled_disks[directory.name] = busy.create_disks(self.scenario.busy, directory)
 
     def _write_configuration(self) -> None:
         secrets = write_secrets(self.directory)
@@ -354,7 +376,7 @@ class Lab:
         settings["PATH"] = os.pathsep.join((str(Path(sys.executable).parent), settings.pop("BIN", ""), os.environ["PATH"]))
         assignments = [f"{key}={value}" for key, value in settings.items()]
         try:
-            command = ["env", *assignments, "bash", "-euo", "pipefail", "-c", f"source {shlex.quote(str(SHELL_FUNCTIONS))}\n{script}"]
+            command = ["env", *assignments, *script_command(script)]
             result = host.host.run(command, self.effective_timeout_s(SCRIPT_TIMEOUT_S))
             output = (result.stdout + result.stderr).strip()
             exit_code = result.returncode
@@ -470,6 +492,8 @@ class Lab:
 
     def close(self) -> None:
         """Stop all processes and remove all files."""
+        for throttled in self._throttled_disks.values():
+            throttled.release()
         with suppress(AttributeError):  # the lab may have failed before they were created
             for client in self.clients:
                 client.close()
@@ -481,6 +505,8 @@ class Lab:
         for host in self.hosts.values():
             for disk in self.scenario.small_disks:
                 disks.unmount(disk_path(host.directory, disk))
+        for throttled in self._throttled_disks.values():
+            throttled.unmount()
         if self._in_memory:
             disks.unmount(self.directory)
 

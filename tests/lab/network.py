@@ -65,7 +65,7 @@ def unsupported_reason() -> str | None:
     return f"hosts as namespaces need nft on a bridge: {result.stderr.strip()[:200]}" if result.returncode else None
 
 
-def _run_checked(command: Sequence[str], text: str = "", timeout_s: float = RUN_TIMEOUT_S) -> str:
+def run_checked(command: Sequence[str], text: str = "", timeout_s: float = RUN_TIMEOUT_S) -> str:
     """Run a helper program and return its output. Raise LabFailed with its error message if it fails."""
     result = subprocess.run(command, check=False, input=text, capture_output=True, text=True, timeout=timeout_s)
     if result.returncode != 0:
@@ -137,11 +137,11 @@ class Namespaces:
 
     def ip(self, *lines: str) -> None:
         """Run `ip -batch` with these lines in the network namespace."""
-        _run_checked(["nsenter", "-t", str(self.pid), "-n", "ip", "-batch", "-"], "\n".join(lines) + "\n")
+        run_checked(["nsenter", "-t", str(self.pid), "-n", "ip", "-batch", "-"], "\n".join(lines) + "\n")
 
     def nft(self, rules: str) -> None:
         """Load nftables rules atomically in the network namespace."""
-        _run_checked(["nsenter", "-t", str(self.pid), "-n", "nft", "-f", "-"], rules)
+        run_checked(["nsenter", "-t", str(self.pid), "-n", "nft", "-f", "-"], rules)
 
     def kill(self) -> None:
         """Kill all processes in the namespaces at once, and wait until they are gone."""

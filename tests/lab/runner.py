@@ -59,6 +59,8 @@ class Outcome:
     outage_s: float = 0.0
     outages_s: dict[str, float] = field(default_factory=dict)
     """The longest outage of each phase."""
+    recoveries_s: dict[str, float] = field(default_factory=dict)
+    """See `Lab.recoveries_s`."""
     acknowledged: int = 0
     acknowledged_lost: int | None = None
     lost_by_phase: dict[str, int] | None = None
@@ -111,7 +113,7 @@ def run(
     """
     if untimed:
         scenario = scenario.untimed
-    with Lab(scenario, on_progress, in_memory=untimed, untimed=untimed) as lab:
+    with Lab(scenario, on_progress, in_memory=untimed and scenario.busy is None, untimed=untimed) as lab:
         try:
             lab.start()
             start_ns = now_ns()
@@ -158,9 +160,7 @@ def _execute_steps(lab: Lab, start_ns: int) -> tuple[int | None, list[str]]:
     since_ns = start_ns
     for step in lab.scenario.ordered_steps:
         _sleep_until(lab, max(start_ns + int(step.at * 1e9), since_ns + int(step.wait * 1e9)))
-        if step.after is not None and not _wait_until(
-            lab, _event_condition(lab, step.after, leader, since_ns), _event_timeout_s(lab, step.after)
-        ):
+        if step.after is not None and not _wait_for_event(lab, step.after, leader, since_ns):
             timeouts.append(f"{step.name}: not done, there was no `{step.after.value}` within {_event_timeout_s(lab, step.after):g} s")
             break
         leader = lab.leader()
@@ -178,11 +178,20 @@ def _execute_steps(lab: Lab, start_ns: int) -> tuple[int | None, list[str]]:
     until = lab.scenario.until
     if not isinstance(until, Event):
         _sleep_until(lab, since_ns + int(TAIL_S * 1e9) if until is None else start_ns + int(until * 1e9))
-    elif not timeouts and not _wait_until(lab, _event_condition(lab, until, leader, since_ns), _event_timeout_s(lab, until)):
+    elif not timeouts and not _wait_for_event(lab, until, leader, since_ns):
         timeouts.append(f"until: there was no `{until.value}` within {_event_timeout_s(lab, until):g} s")
     for thread in command_threads:
         thread.join(injection.COMMAND_TIMEOUT_S)
     return first_step_ns, timeouts
+
+
+def _wait_for_event(lab: Lab, event: Event, leader: str, since_ns: int) -> bool:
+    """Wait for the event, and return False on timeout. Record how long the current phase has taken to recover."""
+    has_happened = _wait_until(lab, _event_condition(lab, event, leader, since_ns), _event_timeout_s(lab, event))
+    if has_happened and event is Event.WHOLE and lab.phases:
+        phase, began_ns = lab.phases[-1]
+        lab.recoveries_s.setdefault(phase, round((now_ns() - began_ns) / 1e9, 1))
+    return has_happened
 
 
 def _event_condition(lab: Lab, event: Event, leader: str, since_ns: int) -> Callable[[], bool]:
@@ -240,6 +249,7 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
     closed_ns = measures.outage_end_ns(ledger, end_ns, now_ns())
     outcome.outage_s = round(measures.outage_s(ledger, first_step_ns, closed_ns), 3)
     outcome.outages_s = measures.outages_s(ledger, lab.phases, closed_ns)
+    outcome.recoveries_s = lab.recoveries_s
     for phase in outcome.outages_s:
         if (report := lab.directory / f"{phase}.drill.json").exists():
             outcome.drill_rtos_s[phase] = json.loads(report.read_text(encoding="utf-8") or "{}").get("results", {}).get("rto_s")
@@ -370,6 +380,10 @@ def check_expectations(scenario: Scenario, outcome: Outcome) -> list[str]:
         elif limit is not None and value is not None and value > limit:
             failed.append(f"{figure}: {value:g}, at most {limit:g} expected")
     failed += _check_required_events(expect, outcome)
+    for phase, limits in expect.phases.items():
+        recovery_s = outcome.recoveries_s.get(phase)
+        if limits.recovery_s_max is not None and (recovery_s is None or recovery_s > limits.recovery_s_max):
+            failed.append(f"recovery_s of {phase}: {recovery_s}, at most {limits.recovery_s_max:g} expected")
     for name, group in ((GROUP, outcome), *others):
         failed += (f"{name}: {sentence}" for sentence in _check_group(expect, group))
     if expect.drill_off_s_max is not None:

@@ -101,10 +101,20 @@ class Workload(StrictModel):
     wait_for: int = 0
 
 
+class Busy(StrictModel):
+    """The busy profile: a large database with the server's default settings, a background load, and real disks that can stall."""
+
+    scale: Annotated[int, Field(ge=1)] = 64
+    """The scale factor of the pgbench tables. 64 is 1 GB."""
+    clients: Annotated[int, Field(ge=1)] = 100
+    transactions_per_s: Annotated[int, Field(ge=1)] = 100
+
+
 class PhaseLimits(StrictModel):
     """Limits for one phase, in every group."""
 
     outage_s_max: float | None = None
+    recovery_s_max: float | None = None
     acknowledged_lost_max: int | None = None
 
 
@@ -141,7 +151,8 @@ class Expect(StrictModel):
     def untimed(self) -> Expect:
         """A copy of these expectations without time limits. Required events must still happen, and limits of zero still apply."""
         limits = {name: value for name, value in self if name.endswith("_s_max") and value}
-        phases = {name: phase_limits.model_copy(update={"outage_s_max": None}) for name, phase_limits in self.phases.items()}
+        no_durations = {"outage_s_max": None, "recovery_s_max": None}
+        phases = {name: phase_limits.model_copy(update=no_durations) for name, phase_limits in self.phases.items()}
         return self.model_copy(update={**dict.fromkeys(limits, math.inf), "phases": phases})
 
 
@@ -166,6 +177,7 @@ class Scenario(StrictModel):
     group: dict[str, JsonValue] = Field(default_factory=dict)
     settings: dict[str, str | int] = Field(default_factory=dict)
     """The settings of each member's server. They override the lab's defaults."""
+    busy: Busy | None = None
     backups: bool = False
     """Whether the group has a pgBackRest repository that all hosts share. A script creates the stanza with `quorate backup setup`."""
     other_groups: dict[Name, OtherGroup] = Field(default_factory=dict)
@@ -215,8 +227,8 @@ class Scenario(StrictModel):
 
     @property
     def small_disks(self) -> frozenset[Disk]:
-        """The disks that some step fills. They are small file systems on every host from the start."""
-        return frozenset(step.of for step in self.steps if step.of is not None)
+        """The disks that some step fills. Outside the busy profile, they are small file systems on every host from the start."""
+        return frozenset(step.of for step in self.steps if step.of is not None and self.busy is None)
 
     @property
     def has_clock_steps(self) -> bool:
@@ -272,8 +284,9 @@ def _validate(scenario: Scenario) -> list[Problem]:
     problems: list[Problem] = []
     if not scenario.members:
         problems.append(Problem(("hosts",), "at least one host must run the service"))
-    if scenario.engine not in ENGINES:
-        problems.append(Problem(("engine",), f"expected one of {', '.join(ENGINES)}"))
+    engines = ENGINES if scenario.busy is None else ("postgres", "redis")
+    if scenario.engine not in engines:
+        problems.append(Problem(("engine",), f"expected one of {', '.join(engines)}"))
     problems += [Problem(("hosts", name), "this name is reserved") for name in scenario.hosts if name in ROLES]
     if scenario.start.leader is not None and scenario.start.leader not in scenario.members:
         problems.append(Problem(("start", "leader"), f"expected a host that runs the service: {', '.join(scenario.members)}"))
@@ -335,6 +348,8 @@ def _validate_step(step: Step, scenario: Scenario) -> list[tuple[tuple[str, ...]
     problems = list(validate_step(step))
     if step.fault in {Fault.DNS_DOWN, Fault.DNS_UP} and not scenario.routing.dns:
         problems.append((("fault",), f"there is no dns in `group.{ROUTING_KEY}`"))
+    if step.fault is Fault.DISK_STALL and scenario.busy is None:
+        problems.append((("fault",), "only the disks of a `busy` scenario can stall"))
     for key in ("site", "between"):
         problems += [((key,), f"{site}: no host is in this site") for site in names_of(getattr(step, key)) if site not in scenario.sites]
     for key in SELECTORS:

@@ -45,6 +45,7 @@ class Fault(StrEnum):
     CPU_HOG = "cpu_hog"
     MEMORY_HOG = "memory_hog"
     DISK_FULL = "disk_full"
+    DISK_STALL = "disk_stall"
     CLOCK_STEP = "clock_step"
     CONFIG_CHANGE = "config_change"
     CONSUL_LEADER_KILL = "consul_leader_kill"
@@ -80,17 +81,18 @@ class Event(StrEnum):
 
 
 class Disk(StrEnum):
-    """A directory that gets its own small file system if a step fills it."""
+    """A directory that has its own file system in the busy profile, or if a step fills it."""
 
     DATA = "data"
     STATE = "state"
+    CONSUL = "consul"
 
 
 ROLES = frozenset(role.value for role in Role)
 FENCING_FAULTS = frozenset(
     (
         *(Fault.PARTITION, Fault.ONE_WAY, Fault.SITE_ISOLATED, Fault.LINK_CUT, Fault.KILL_AGENT, Fault.KILL_WATCHDOG),
-        *(Fault.FREEZE_AGENT, Fault.FREEZE_WATCHDOG, Fault.FREEZE_SERVICE, Fault.FREEZE_HOST, Fault.DISK_FULL),
+        *(Fault.FREEZE_AGENT, Fault.FREEZE_WATCHDOG, Fault.FREEZE_SERVICE, Fault.FREEZE_HOST, Fault.DISK_FULL, Fault.DISK_STALL),
     )
 )
 """The faults after which a surviving leader may have to be fenced. Figures such as `fenced_after_s` count from the last of them."""
@@ -108,6 +110,7 @@ REQUIRED_KEYS: Mapping[Fault, tuple[str, ...]] = {
     Fault.LOSS: ("host", "share"),
     Fault.MEMORY_HOG: ("host", "share"),
     Fault.DISK_FULL: ("host", "of"),
+    Fault.DISK_STALL: ("host", "disks"),
     Fault.CLOCK_STEP: ("host", "by"),
     Fault.CONFIG_CHANGE: ("host", "set"),
 }
@@ -192,7 +195,8 @@ class Step(StrictModel):
     share: Share | None = None
     during: CrashPoint | None = None
     per_core: Annotated[int, Field(ge=1, le=8)] | None = None
-    of: Disk | None = None
+    of: Literal[Disk.DATA, Disk.STATE] | None = None
+    disks: Annotated[tuple[Disk, ...], Field(min_length=1)] | None = None
     by: ClockOffset | None = None
     set: Annotated[dict[str, JsonValue], Field(min_length=1)] | None = None
 
@@ -212,6 +216,7 @@ class Step(StrictModel):
         details = [f"{format_selector(left)} {sign} {format_selector(right)}" for left, sign, right in sides if left is not None]
         details += [format_selector(self.host)] if self.host is not None else []
         details += self.between or ()
+        details += self.disks or ()
         details += [str(value) for value in (self.site, self.during, self.of) if value is not None]
         details += ["and its watchdog"] if self.watchdog else []
         return " ".join((self.fault.value, *details))

@@ -10,7 +10,7 @@ import pytest
 from tests.lab.runner import GroupOutcome, Outcome, check_expectations
 from tests.lab.scenario import InvalidScenario, load, parse
 
-SCENARIO_FILES = sorted((Path(__file__).parent / "scenarios").glob("*.yaml"))
+SCENARIO_FILES = sorted((Path(__file__).parent / "scenarios").rglob("*.yaml"))
 EXAMPLE_SCENARIO = """
 hosts: {h1: {}, h2: {}, h3: {}}
 start: {leader: h2, consul_leader: h2}

@@ -21,11 +21,10 @@ LOCAL_SAMPLE_S = 0.05
 SETTINGS = {
     "listen_addresses": "*",
     "max_connections": "200",
-    "wal_sender_timeout": "60s",
     "log_line_prefix": "%m [%p] ",
     "dynamic_shared_memory_type": "sysv",  # needs no disk space, and is freed when the host dies
 }
-"""The timeouts are Postgres' defaults, as most users have them. They detect a dead host after a minute."""
+BUSY_SETTINGS = {"fsync": "on", "shared_buffers": "1GB", "max_connections": "400", "max_wal_size": "4GB"}
 HBA = """\
 local all         all                               trust
 local replication all                               trust
@@ -52,9 +51,9 @@ class PostgresLab:
     def prepare(self, host: LabHost, settings: Mapping[str, str | int]) -> None:
         bin_dir = find_bin_dir()
         assert bin_dir is not None
-        overrides = {name: str(value) for name, value in settings.items()}
+        overrides = {name: str(value) for name, value in {**(BUSY_SETTINGS if host.busy else {}), **settings}.items()}
         host.server = PostgresServer(disk_path(host.directory, Disk.DATA), PORT, bin_dir, settings={**SETTINGS, **overrides})
-        copy_template(bin_dir, host.server.data_dir)
+        copy_template(bin_dir, host.server.data_dir, host.busy.scale if host.busy else 0)
         host.server.write_config()
         (host.server.config_dir / "pg_hba.conf").write_text(HBA, encoding="ascii")
 
@@ -70,6 +69,8 @@ class PostgresLab:
 
     def start_companions(self, host: LabHost, environment: Mapping[str, str]) -> None:
         """Start a second sampler on the local socket, so that a server that accepts writes only locally is reported separately."""
+        if host.busy is not None:  # the load needs the CPU time
+            return
         directory = host.directory / "local"
         directory.mkdir(exist_ok=True)
         conninfo = f"{_server(host).socket_dsn('plain')} options='-c synchronous_commit=local'"

@@ -1,7 +1,8 @@
 """The template for the data directory of every Postgres member. It is created once per machine, and copied for each run.
 
-A copy takes a tenth of a second, whereas initdb takes a second. The template has the roles of the throwaway Postgres and the lab's tables.
-It is kept in the cache, under a name with a digest of its inputs, so any change creates a new one.
+A copy takes a tenth of a second, whereas initdb takes a second. The template has the roles of the throwaway Postgres and the lab's tables,
+and those of pgbench in the busy profile. It is kept in the cache, under a name with a digest of its inputs, so any change creates a
+new one.
 """
 
 from __future__ import annotations
@@ -33,45 +34,61 @@ SQL = (
     PROBE_FUNCTION,
     "GRANT SELECT, INSERT ON lab_ledger TO plain",
     "GRANT SELECT, UPDATE ON lab_taken TO plain",
-    "ALTER ROLE quorate_rewind SUPERUSER",
     "UPDATE pg_database SET datistemplate = false WHERE datname = 'template0'",
     "DROP DATABASE template0",  # it is unused, and accounts for a third of the files that are copied for each member
 )
-SEGMENT_MIB = 1
+SMALL_SEGMENT_MIB = 1
 """Each promotion starts a new WAL segment. A soak test promotes about eighty times, which would fill a small disk at 16 MiB each."""
+TIMEOUT_S = 1800
 
 
-def template(bin_dir: Path) -> Path:
-    """Return the template's directory, and create it first if necessary. This is safe for concurrent labs."""
+def template(bin_dir: Path, scale: int) -> Path:
+    """Return the template's directory, and create it first if necessary. This is safe for concurrent labs.
+
+    `scale` is the scale factor of the pgbench tables, or 0 for none.
+    """
     base = cache_bin().parent
     base.mkdir(parents=True, exist_ok=True)
-    inputs = "\n".join([*SQL, str(SEGMENT_MIB), Path(throwaway_postgres.__file__).read_text(encoding="utf-8")])
-    name = f"lab-template-{major_version(bin_dir)}-{hashlib.sha256(inputs.encode()).hexdigest()[:12]}"
-    with (base / "lab-template.lock").open("w") as lock:
+    inputs = "\n".join([*SQL, str(SMALL_SEGMENT_MIB), *throwaway_postgres.ROLES_SQL, *throwaway_postgres.PASSWORDS.values()])
+    prefix = f"lab-data-{major_version(bin_dir)}-scale-{scale}-"
+    target = base / f"{prefix}{hashlib.sha256(inputs.encode()).hexdigest()[:12]}"
+    with (base / "lab-data.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (base / name).is_dir():
-            for old in base.glob(f"lab-template-{major_version(bin_dir)}-*"):
+        if not target.is_dir():
+            for old in base.glob(f"{prefix}*"):
                 shutil.rmtree(old, ignore_errors=True)
-            _create(bin_dir, base / name)
-    return base / name
+            _create(bin_dir, target, scale)
+    return target
 
 
-def _create(bin_dir: Path, target: Path) -> None:
+def _create(bin_dir: Path, target: Path, scale: int) -> None:
     with PostgresServer(bin_dir=bin_dir) as server:
-        server.initdb(segment_mib=SEGMENT_MIB)
+        server.initdb(segment_mib=16 if scale else SMALL_SEGMENT_MIB)
         server.start()
         for statement in SQL:
             server.psql(statement)
+        if scale:
+            _add_pgbench_tables(server, scale)
         server.stop()
         partial = target.with_name(f".{target.name}.{os.getpid()}")
         shutil.copytree(server.data_dir, partial)
         partial.rename(target)
 
 
-def copy_template(bin_dir: Path, data_dir: Path) -> None:
+def _add_pgbench_tables(server: PostgresServer, scale: int) -> None:
+    """Create the tables without leaving their WAL behind, which every member would get a copy of."""
+    server.psql("ALTER SYSTEM SET wal_recycle = off")
+    server.psql("SELECT pg_reload_conf()")
+    server.run("pgbench", "-iq", "-s", str(scale), "-F", "90", server.socket_dsn(), timeout_s=TIMEOUT_S)
+    server.psql("GRANT ALL ON ALL TABLES IN SCHEMA public TO plain")
+    server.psql("CHECKPOINT")
+    server.psql("ALTER SYSTEM RESET wal_recycle")
+
+
+def copy_template(bin_dir: Path, data_dir: Path, scale: int = 0) -> None:
     """Copy the template to `data_dir` and seal it, so that the server starts read-only however it is started."""
-    command = ["cp", "-a", "--reflink=auto", str(template(bin_dir)), str(data_dir)]
-    subprocess.run(command, check=True, timeout=240)
+    command = ["cp", "-a", "--reflink=auto", str(template(bin_dir, scale)), str(data_dir)]
+    subprocess.run(command, check=True, timeout=TIMEOUT_S)
     (data_dir / "standby.signal").touch()
     if OS_USER is not None:
         account = pwd.getpwnam(OS_USER)

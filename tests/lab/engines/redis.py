@@ -1,4 +1,4 @@
-"""Redis in the lab. Persistence is off, and the client adds elements to a set, with or without WAIT."""
+"""Redis in the lab. The client adds elements to a set, with or without WAIT."""
 
 from __future__ import annotations
 
@@ -15,8 +15,9 @@ from tests.lab.measurement.redis_client import LEDGER
 from tests.lab.steps import Disk
 
 PORT = 6379
-SETTINGS = {"port": PORT, "bind": "*", "protected-mode": "no", "save": '""', "repl-diskless-sync-delay": 0}
-"""The timeouts are the defaults. Nothing is saved, so a restarted server is empty, and only replicated data survives a failure."""
+SETTINGS = {"port": PORT, "bind": "*", "protected-mode": "no"}
+QUICK_SETTINGS = {"save": '""', "repl-diskless-sync-delay": 0}
+"""Outside the busy profile nothing is saved, so a restarted server is empty, and only replicated data survives a failure."""
 
 
 class RedisLab:
@@ -31,7 +32,7 @@ class RedisLab:
 
     def prepare(self, host: LabHost, settings: Mapping[str, str | int]) -> None:
         data_dir(host).mkdir(parents=True)
-        lines = {**SETTINGS, **settings, "dir": data_dir(host), "unixsocket": _socket(host)}
+        lines = {**SETTINGS, **({} if host.busy else QUICK_SETTINGS), **settings, "dir": data_dir(host), "unixsocket": _socket(host)}
         config_file(host).write_text("".join(f"{name} {value}\n" for name, value in lines.items()), encoding="utf-8")
 
     def environment(self, host: LabHost) -> Mapping[str, str]:

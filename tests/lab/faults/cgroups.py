@@ -1,4 +1,4 @@
-"""The cgroups of a lab host: one to freeze it, one to limit its memory, and one for its CPU share.
+"""The cgroups of a lab host: one to freeze it, one to limit its memory, one for its CPU share, and one to throttle its disks.
 
 Each is a child of the lab's own cgroup, so the lab's limits also apply to its hosts. The names contain the lab's pid, which lets the next
 lab remove those that a killed lab left behind.
@@ -17,7 +17,7 @@ FREEZE_TIMEOUT_S = 2.0
 MAX_PASSES = 20
 """A process that is forked while the process list is read only appears in the next pass."""
 
-HIERARCHIES = (("cgroup2", ""), ("cgroup", "memory"), ("cgroup", "cpu"))
+HIERARCHIES = (("cgroup2", ""), ("cgroup", "memory"), ("cgroup", "cpu"), ("cgroup", "blkio"))
 """Pairs of file system type and controller."""
 
 ListProcesses = Callable[[], Iterable[int]]
@@ -101,6 +101,11 @@ class CpuCgroup:
 def for_systemd(name: str) -> Path | None:
     """Create a version 2 cgroup in which a host's systemd can build its own tree. Return None if this machine does not permit one."""
     return _create("cgroup2", "", name)
+
+
+def for_disks(host: str) -> Path | None:
+    """Create a version 1 cgroup that can throttle the disks of `host`. Return None if this machine does not permit one."""
+    return _create("cgroup", "blkio", host)
 
 
 def remove(pid: int) -> None:

@@ -117,6 +117,12 @@ def _disk_full(host: LabHost, step: Step) -> str:
     return f"{step.of.value}, {host.fill_disk(step.of) >> 20} MiB were free"
 
 
+def _disk_stall(host: LabHost, step: Step) -> str:
+    assert step.disks is not None
+    host.stall_disks(step.disks)
+    return ", ".join(step.disks)
+
+
 def _clock_step(host: LabHost, step: Step) -> str:
     assert step.by is not None
     if host.clock is None:
@@ -262,6 +268,7 @@ _FAULTS: Mapping[Fault, Callable[[Lab, Step], str]] = {
     Fault.CPU_HOG: _on_each_host("processors busy", _cpu_hog),
     Fault.MEMORY_HOG: _on_each_host("memory used", _memory_hog),
     Fault.DISK_FULL: _on_each_host("disk full", _disk_full),
+    Fault.DISK_STALL: _on_each_host("disks stalled", _disk_stall),
     Fault.CLOCK_STEP: _on_each_host("wall clock moved", _clock_step),
     Fault.CONFIG_CHANGE: _on_each_host("configuration changed", _config_change),
     Fault.HOST_DOWN: _host_down,

@@ -13,9 +13,6 @@ import time
 
 from psycopg import OperationalError, pq
 
-CONNECT_TIMEOUT_S = 0.2
-QUERY_TIMEOUT_S = 0.2
-
 
 class Stage(enum.Enum):
     """The state of a connection."""
@@ -34,7 +31,8 @@ def now_ns() -> int:
 class PollingConnection:
     """A connection that runs one query at a time. `failure` is the reason why the last query failed."""
 
-    def __init__(self) -> None:
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_ns = int(timeout_s * 1e9)
         self.stage = Stage.CLOSED
         self.failure = ""
         self.result: bytes | None = None
@@ -50,7 +48,7 @@ class PollingConnection:
         return self.stage in {Stage.CONNECTING, Stage.QUERYING}
 
     def start_query(self, conninfo: str, sql: str) -> None:
-        """Start a query, and connect first if necessary. Connecting and the statement may each take 200 ms."""
+        """Start a query, and connect first if necessary. Connecting and the statement may each take `timeout_s`."""
         self.result = None
         self.failure = ""
         self._warning = ""
@@ -58,7 +56,7 @@ class PollingConnection:
             self._send(sql.encode())
             return
         self._pending_sql = sql.encode()
-        self._deadline_ns = now_ns() + int(CONNECT_TIMEOUT_S * 1e9)
+        self._deadline_ns = now_ns() + self._timeout_ns
         self._conn = pq.PGconn.connect_start(conninfo.encode())
         self._conn.notice_handler = self._on_notice
         self.stage = Stage.CONNECTING
@@ -114,7 +112,7 @@ class PollingConnection:
     def _send(self, sql: bytes) -> None:
         assert self._conn is not None
         self.sent_ns = now_ns()
-        self._deadline_ns = self.sent_ns + int(QUERY_TIMEOUT_S * 1e9)
+        self._deadline_ns = self.sent_ns + self._timeout_ns
         self.stage = Stage.QUERYING
         self._events = select.POLLIN
         try:

@@ -5,9 +5,9 @@
 It is one process with one event loop, so that neither pytest's scheduling nor another interpreter's lock distorts the figures. It records
 its own delays (`blind_s`). Everything is flushed to files at once, so killing it loses nothing. Times are CLOCK_BOOTTIME in nanoseconds.
 
-- The writer makes one attempt every `every_s`, each with a new ID. It allows 200 ms to connect and 200 ms for the statement, and
-  reconnects after any error. A write is acknowledged if the commit returns without an error or warning. Each line of the file `ledger` is
-  `ID SENT ACKNOWLEDGED`.
+- The writer makes one attempt every `every_s`, each with a new ID. It allows `timeout_s` to connect and as long for the statement,
+  and reconnects after any error. A write is acknowledged if the commit returns without an error or warning. Each line of the file `ledger`
+  is `ID SENT ACKNOWLEDGED`.
 - The sampler probes all members in parallel every `sample_s`, at their own addresses. A member is writable if it is not in recovery and
   commits a row with synchronous_commit = local, which needs no standby. A member that does not respond is not writable. The lines of the
   file `samples` are `took MEMBER SENT ANSWERED` for an accepted write, `ended MEMBER AT` when the member stops accepting writes, and
@@ -51,6 +51,7 @@ class Plan:
     members: dict[str, str] = field(default_factory=dict)
     every_s: float = 0.02
     sample_s: float = 0.02
+    timeout_s: float = 0.2
     wait_for: int = 0
     """The number of standbys that must have a write before it counts as acknowledged, for engines whose client requests that."""
 
@@ -59,14 +60,14 @@ class Writer:
     """Inserts rows, one attempt at a time."""
 
     def __init__(self, plan: Plan, ledger: TextIO, notes: TextIO) -> None:
-        self.connection = PollingConnection()
+        self.connection = PollingConnection(plan.timeout_s)
         self._plan = plan
         self._ledger = ledger
         self._notes = notes
         self._target_index = 0
         self._row_id = 0
         self._next_ns = now_ns()
-        self._noted: set[str] = set()
+        self._logged_messages: set[str] = set()
 
     @property
     def due_ns(self) -> int:
@@ -94,20 +95,20 @@ class Writer:
 
     def _note(self, sentence: str) -> None:
         """Record each distinct message once per outage, even if several messages alternate."""
-        if sentence == ACKNOWLEDGED and ACKNOWLEDGED not in self._noted:
-            self._noted.clear()
+        if sentence == ACKNOWLEDGED and ACKNOWLEDGED not in self._logged_messages:
+            self._logged_messages.clear()
         elif sentence != ACKNOWLEDGED:
-            self._noted.discard(ACKNOWLEDGED)
-        if sentence not in self._noted:
+            self._logged_messages.discard(ACKNOWLEDGED)
+        if sentence not in self._logged_messages:
             self._notes.write(json.dumps({"at_ns": now_ns(), "id": self._row_id, "writer": sentence}) + "\n")
-            self._noted.add(sentence)
+            self._logged_messages.add(sentence)
 
 
 class Sampler:
     """Probes all members at a fixed interval. A member is skipped while its previous probe is pending."""
 
     def __init__(self, plan: Plan, samples: TextIO) -> None:
-        self.connections = {name: PollingConnection() for name in plan.members}
+        self.connections = {name: PollingConnection(plan.timeout_s) for name in plan.members}
         self._plan = plan
         self._samples = samples
         self._is_writable = dict.fromkeys(plan.members, False)

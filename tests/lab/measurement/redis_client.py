@@ -2,8 +2,8 @@
 
     python -m tests.lab.measurement.redis_client PLAN.json        # runs until its standard input is closed
 
-- The writer adds a new ID to a set, one attempt at a time. A write is acknowledged if Redis confirms it within 200 ms. With `wait_for`,
-  WAIT must also confirm in that time that this many replicas have it.
+- The writer adds a new ID to a set, one attempt at a time. A write is acknowledged if Redis confirms it within `timeout_s`. With
+  `wait_for`, WAIT must also confirm in that time that this many replicas have it.
 - The sampler keeps a connection to each member's own address. A member is writable if it accepts an INCR, regardless of replicas.
 """
 
@@ -26,14 +26,14 @@ from tests.lab.priority import use_realtime_priority
 
 LEDGER = "lab:ledger"
 SAMPLE = "lab:sample"
-TIMEOUT_S = 0.2
 WAIT_TIMEOUT_S = 0.15
 
 
 class LazyConnection:
     """A connection to one address. It is opened on demand, and closed after any error."""
 
-    def __init__(self, target: str) -> None:
+    def __init__(self, target: str, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
         host, _, port = target.rpartition(":")
         self._address = Address(host, int(port))
         self._stack = AsyncExitStack()
@@ -41,7 +41,7 @@ class LazyConnection:
 
     async def session(self) -> RedisSession:
         if self._session is None:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(self._timeout_s):
                 self._session = await self._stack.enter_async_context(connected(self._address))
         return self._session
 
@@ -61,7 +61,7 @@ class Client:
 
     async def write(self) -> None:
         """Write continuously, with at most one attempt every `every_s`."""
-        connections = [LazyConnection(target) for target in self._plan.targets]
+        connections = [LazyConnection(target, self._plan.timeout_s) for target in self._plan.targets]
         index = 0
         row_id = 0
         while connections:
@@ -70,7 +70,7 @@ class Client:
             try:
                 session = await connections[index].session()
                 sent_ns = now_ns()
-                async with asyncio.timeout(TIMEOUT_S):
+                async with asyncio.timeout(self._plan.timeout_s):
                     await self._add(session, row_id)
             except (ActionError, TimeoutError) as error:
                 await connections[index].drop()
@@ -102,7 +102,7 @@ class Client:
 
     async def sample(self, name: str, target: str) -> None:
         """Probe at a fixed interval whether one member accepts writes."""
-        connection = LazyConnection(target)
+        connection = LazyConnection(target, self._plan.timeout_s)
         is_writable = False
         next_ns = now_ns()
         while True:
@@ -112,7 +112,7 @@ class Client:
             try:
                 session = await connection.session()
                 sent_ns = now_ns()
-                async with asyncio.timeout(TIMEOUT_S):
+                async with asyncio.timeout(self._plan.timeout_s):
                     await session.execute("INCR", SAMPLE)
                 is_writable = True
                 self._files["samples"].write(f"took {name} {sent_ns} {now_ns()}\n")

@@ -13,7 +13,7 @@ from actions.base import ActionError
 from agent.decision.event_kind import EventKind
 from agent.engines.backup_tool import BackupTool, backup_tool_of
 from agent.engines.contract import SupportsBackups
-from agent.jobs.backups.reports import FileRequest, MemberReport, ReportBoard
+from agent.jobs.backups.reports import FileRequest, MemberReport, ReportStore
 from agent.jobs.backups.repository_monitor import Survey
 from agent.jobs.control import JobControl
 from agent.jobs.host import Host
@@ -41,7 +41,7 @@ class BackupCheck:
         self._group = group
         self._control = control
         self._jobs = jobs
-        self._board = ReportBoard(group, host.groups.coordinator_of(group), host.clock)
+        self._report_store = ReportStore(group, host.groups.coordinator_of(group), host.clock)
         self._report = MemberReport()
         self._problem: str | None = None
         self._logged_status = Status.UNKNOWN.value
@@ -50,14 +50,14 @@ class BackupCheck:
     @property
     def status(self) -> BackupStatus:
         """Return the status from the leader's latest report, without any I/O."""
-        report = self._board.leader
+        report = self._report_store.leader
         if report is None:
             group = self._host.group(self._group)
             sentence = "no leader has read the repositories yet"
             if group is not None and group.leader is None:
                 sentence += f". If the group's data was lost, restore it with: quorate create {self._group} --from-backup"
             return BackupStatus(self._group, "", "", 0.0, Status.UNKNOWN.value, sentence)
-        if not self._board.is_stale:
+        if not self._report_store.is_stale:
             return report.status
         sentence = f"{report.status.node} no longer reports; the group has no primary, or the coordinator is unreachable"
         return replace(report.status, status=Status.UNKNOWN.value, sentence=sentence, archive_lag_s=None)
@@ -66,7 +66,7 @@ class BackupCheck:
         await self._cancel()
         host = self._host
         loops: list[Callable[[], Coroutine[None, None, None]]] = [
-            self._board.watch if host.groups.active_site(self._group) is None else self._watch_active_site
+            self._report_store.watch if host.groups.active_site(self._group) is None else self._watch_active_site
         ]
         if host.node in host.configuration.groups[self._group].members:
             tool = await asyncio.to_thread(backup_tool_of, host.configuration, self._group, host.node)
@@ -90,7 +90,7 @@ class BackupCheck:
         """
         while True:
             site = self._host.groups.active_site(self._group)
-            task = asyncio.create_task(self._board.watch())
+            task = asyncio.create_task(self._report_store.watch())
             try:
                 while self._host.groups.active_site(self._group) == site:
                     if (await asyncio.wait({task}, timeout=POLL_S))[0]:
@@ -110,7 +110,7 @@ class BackupCheck:
             self._apply_status()
             if not self._host.groups.is_primary_here(self._group):
                 continue
-            survey = Survey(self._host, tool, self._board, self._control)
+            survey = Survey(self._host, tool, self._report_store, self._control)
             task = asyncio.create_task(survey.run(), name=f"survey the backups of {self._group}")
             try:
                 await self._supervise_survey(survey, task)
@@ -120,14 +120,14 @@ class BackupCheck:
     async def _supervise_survey(self, survey: Survey, task: asyncio.Task[None]) -> None:
         """Pass finished jobs and new member reports on to the survey, until this node is no longer the primary."""
         ended = self._ended_jobs()
-        members = self._board.members
+        members = self._report_store.members
         while self._host.groups.is_primary_here(self._group, or_unresponsive=True):
             if (await asyncio.wait({task}, timeout=POLL_S))[0]:
                 return task.result()
             self._apply_status()
             if ended != (ended := self._ended_jobs()):
                 survey.refresh()
-            if members != (members := self._board.members):
+            if members != (members := self._report_store.members):
                 survey.publish_soon()
         return None
 
@@ -180,13 +180,13 @@ class BackupCheck:
                 and last_write[0] == self._report
                 and observer_elapsed_s(last_write[1], host.clock.now()) < INSPECT_RETRY_S
             )
-            if self._board.members.get(host.node) != self._report and not is_recent:
+            if self._report_store.members.get(host.node) != self._report and not is_recent:
                 last_write = self._report, host.clock.now()
-                await self._board.write_member(host.node, self._report)
+                await self._report_store.write_member(host.node, self._report)
             await asyncio.sleep(POLL_S)
 
     def _pending_request(self) -> FileRequest | None:
-        request = None if self._board.leader is None or self._board.is_stale else self._board.leader.request
+        request = None if self._report_store.leader is None or self._report_store.is_stale else self._report_store.leader.request
         return request if request is not None and request.node == self._host.node else None
 
     async def _supply(self, tool: BackupTool, request: FileRequest) -> int:

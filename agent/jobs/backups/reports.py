@@ -56,7 +56,7 @@ class MemberReport:
     supplied: int = 0
 
 
-class ReportBoard:
+class ReportStore:
     """One group's backup reports, as last read from the coordinator."""
 
     def __init__(self, group: str, coordinator: Coordinator, clock: Clock) -> None:

@@ -15,7 +15,7 @@ import structlog
 
 from actions.base import ActionError
 from agent.engines.backup_tool import BackupTool
-from agent.jobs.backups.reports import FileRequest, LeaderReport, ReportBoard
+from agent.jobs.backups.reports import FileRequest, LeaderReport, ReportStore
 from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s
 from agent.jobs.contract import JobRefused
 from agent.jobs.control import JobControl
@@ -58,10 +58,10 @@ class _Repository:
 class Survey:
     """Monitors the repositories during one term of this node as leader, starting from what the previous leader published."""
 
-    def __init__(self, host: Host, tool: BackupTool, board: ReportBoard, control: Callable[[], Awaitable[JobControl]]) -> None:
+    def __init__(self, host: Host, tool: BackupTool, report_store: ReportStore, control: Callable[[], Awaitable[JobControl]]) -> None:
         self._host = host
         self._tool = tool
-        self._board = board
+        self._report_store = report_store
         self._control = control
         self._group = tool.configuration.groups[tool.group]
         self._repositories: list[_Repository] = []
@@ -70,7 +70,7 @@ class Survey:
         self._request_lock = asyncio.Lock()
         self._changed = asyncio.Event()
         self._started_at = host.clock.now()
-        self._has_taken_over = board.leader is not None and board.leader.status.node != host.node
+        self._has_taken_over = report_store.leader is not None and report_store.leader.status.node != host.node
 
     def refresh(self) -> None:
         for repository in self._repositories:
@@ -86,7 +86,7 @@ class Survey:
         except ActionError as error:
             log.warning("archive.audit_failed", group=self._tool.group, reason=str(error))
         numbers = await self._repository_numbers()
-        previous = None if self._board.leader is None else self._board.leader.status
+        previous = None if self._report_store.leader is None else self._report_store.leader.status
         previous_by_number = {} if previous is None else {repository.number: repository for repository in previous.repositories}
         self._repositories = [
             _Repository(number, previous_by_number.get(number), previous.read_wall_s if previous and number in previous_by_number else None)
@@ -173,7 +173,7 @@ class Survey:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SUPPLY_TIMEOUT_S):
                 while self._is_reachable(node):
-                    if (report := self._board.members.get(node)) is not None and report.answered == request.identity:
+                    if (report := self._report_store.members.get(node)) is not None and report.answered == request.identity:
                         return report.supplied > 0
                     await asyncio.sleep(0.1)
         return False
@@ -181,7 +181,9 @@ class Survey:
     def _is_reachable(self, node: str) -> bool:
         group = self._host.group(self._tool.group)
         ages = [member.heartbeat_age_s for member in (() if group is None else group.members) if member.name == node]
-        return node in self._board.members and any(age is not None and age < HEARTBEAT_MARGIN_S + self._group.lease.ttl for age in ages)
+        return node in self._report_store.members and any(
+            age is not None and age < HEARTBEAT_MARGIN_S + self._group.lease.ttl for age in ages
+        )
 
     async def _back_up(self, repository: _Repository) -> None:
         """Start a backup to make up for a hole in the archive. If another job is open, its end triggers the next attempt."""
@@ -204,7 +206,7 @@ class Survey:
             content = (replace(status, archive_lag_s=None), self._request)
             is_due = published is None or published[0] != content or observer_elapsed_s(published[1], clock.now()) >= REPUBLISH_S
             if is_due:
-                is_stored = await self._board.write_leader(LeaderReport(status, clock.wall_s(), self._request))
+                is_stored = await self._report_store.write_leader(LeaderReport(status, clock.wall_s(), self._request))
                 published = (content, clock.now()) if is_stored else None
             await wait_for_event(self._changed, MEASURE_INTERVAL_S)
 
@@ -218,7 +220,9 @@ class Survey:
             lag_s = min(lag_s, observer_elapsed_s(self._started_at, now))
         due_wall_s = overdue_before_wall_s([entry for entry in schedules_of(name, self._group) if entry.kind == "backup"], wall_s)
         statuses = [entry.status for entry in self._repositories if entry.status is not None]
-        problems = {node: report.problem for node, report in self._board.members.items() if report.problem and node in self._group.members}
+        problems = {
+            node: report.problem for node, report in self._report_store.members.items() if report.problem and node in self._group.members
+        }
         evidence = Evidence(
             name,
             host.node,

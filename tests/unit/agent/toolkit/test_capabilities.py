@@ -51,5 +51,8 @@ def test_children_inherit_only_capabilities_that_are_explicitly_passed_on() -> N
     assert capability_sets["own"]["CapEff"] & NET_ADMIN
     assert capability_sets["own"]["CapEff"] & NET_RAW
     assert (capability_sets["child"]["CapAmb"], capability_sets["child"]["CapEff"]) == (0, 0)
-    assert (capability_sets["inherited_by_children"]["CapAmb"], capability_sets["inherited_by_children"]["CapEff"]) == (NET_ADMIN, NET_ADMIN)
+    assert (capability_sets["inherited_by_children"]["CapAmb"], capability_sets["inherited_by_children"]["CapEff"]) == (
+        NET_ADMIN,
+        NET_ADMIN,
+    )
     assert capability_sets["after"]["CapAmb"] == 0

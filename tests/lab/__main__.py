@@ -2,7 +2,7 @@
 
     python -m tests.lab run SCENARIO.yaml [--output json] [--keep] [--untimed] [--scale N]
     python -m tests.lab repeat N SCENARIO.yaml...
-    python -m tests.lab soak --minutes N --seed S
+    python -m tests.lab soak --minutes N --seed S [--harmless]
     python -m tests.lab fences --runs N
 
 `--untimed` does not check durations, for use on a busy machine. Progress goes to standard error, and the result to standard output. The
@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from tests.install import needs
-from tests.lab import fence_latency, runner, scenario, soak
+from tests.lab import fence_latency, harmless_soak, runner, scenario, soak
 from tests.lab.network import LabFailed
 from tests.lab.priority import high_cpu_share
 
@@ -62,6 +62,9 @@ def main() -> int:
     soak_parser.add_argument("--logs", type=Path, help="keep every log here, even if the test passes")
     soak_parser.add_argument(
         "--with-frozen-hosts", action="store_true", help="in half of the rounds, freeze a whole host for longer than its lease"
+    )
+    soak_parser.add_argument(
+        "--harmless", action="store_true", help="use the busy profile, and only disturbances that must cause no failover"
     )
     fences_parser = commands.add_parser("fences", help="measure the watchdog's fencing latency on a busy host")
     fences_parser.add_argument("--runs", type=int, default=20)
@@ -102,6 +105,11 @@ def run_once(arguments: argparse.Namespace) -> int:
         loaded = loaded.model_copy(update={"busy": busy})
     keep = threading.Event() if arguments.keep else None
     outcome = runner.run(loaded, arguments.file.stem, print_progress, keep, arguments.logs, untimed=arguments.untimed)
+    return _print_outcome(outcome, arguments)
+
+
+def _print_outcome(outcome: runner.Outcome, arguments: argparse.Namespace) -> int:
+    """Print the outcome of one run, and return the exit code."""
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(outcome.as_json()) if arguments.output == "json" else format_outcome(outcome), flush=True)
     return EX_OK if outcome.ok else EX_FAILED
@@ -139,6 +147,9 @@ def repeat(arguments: argparse.Namespace) -> int:
 
 def run_soak(arguments: argparse.Namespace) -> int:
     """Run the soak test. Return 1 if it found a violation."""
+    if arguments.harmless:
+        generated = harmless_soak.generate(arguments.minutes * 60, arguments.seed)
+        return _print_outcome(runner.run(generated, "harmless soak", print_progress, logs=arguments.logs), arguments)
     report = soak.run(arguments.minutes * 60, arguments.seed, print_progress, arguments.logs, frozen_hosts=arguments.with_frozen_hosts)
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(asdict(report)) if arguments.output == "json" else soak.format_report(report), flush=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.lab import harmless_soak
 from tests.lab.soak_rounds import LONG_FREEZE_S, SHORT_FREEZE_S, draw_round
 from tests.lab.steps import Fault
 
@@ -24,3 +25,9 @@ def test_host_is_frozen_for_longer_than_the_lease_only_on_request() -> None:
     excused = [soak_round for soak_round in with_long_freezes if soak_round.is_excused]
     assert 60 < len(excused) < 140
     assert all(soak_round.kinds == ("freeze_host",) and LONG_FREEZE_S[0] <= soak_round.hold_s <= LONG_FREEZE_S[1] for soak_round in excused)
+
+
+def test_an_hour_of_the_harmless_soak_has_every_disturbance() -> None:
+    steps = harmless_soak.generate(3600, seed=1).steps
+    assert {step.fault for step in steps} == {None, "cpu_hog", "disk_stall", "loss", "kill_agent", "consul_down", "heal"}
+    assert {step.shell for step in steps} >= set(harmless_soak.MAINTENANCE)

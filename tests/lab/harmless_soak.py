@@ -1,0 +1,81 @@
+"""Generates the scenario of an ordinary day: the busy profile with random disturbances, none of which may cause a failover."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+
+import yaml
+
+from tests.lab.scenario import Scenario, parse
+
+ROUND_S = 30
+MAX_STALL_S = 3.0
+HOSTS = ("leader", "leader", "h2", "h3", "all")
+RECORD_PRIMARY = 'sql "SELECT pg_postmaster_start_time()" > $LAB/started; quorate backup setup main'
+CHECK_PRIMARY = 'prints "$(< $LAB/started)" sql "SELECT pg_postmaster_start_time()"; prints 1 status epoch'
+MAINTENANCE = (
+    "dirty 300; sql CHECKPOINT",
+    "dirty 200; sql 'VACUUM pgbench_accounts'",
+    "sql 'CREATE INDEX CONCURRENTLY by_branch ON pgbench_accounts (bid, aid)'; sql 'DROP INDEX CONCURRENTLY by_branch'",
+    "sql 'CREATE TABLE bulk AS SELECT * FROM pgbench_accounts WHERE aid % 3 = 0'; sql 'DROP TABLE bulk'",
+    "quorate backup run main",
+)
+
+RawStep = dict[str, object]
+
+
+def _heal_after(seconds: float) -> RawStep:
+    return {"wait": f"{seconds:.1f}s", "fault": "heal"}
+
+
+def _maintenance(rng: random.Random) -> list[RawStep]:
+    return [{"host": "leader", "shell": rng.choice(MAINTENANCE)}]
+
+
+def _cpu_hog(rng: random.Random) -> list[RawStep]:
+    return [{"fault": "cpu_hog", "host": rng.choice(HOSTS)}, _heal_after(rng.uniform(5, 20))]
+
+
+def _disk_stall(rng: random.Random) -> list[RawStep]:
+    disks = rng.choice((["data"], ["state", "consul"], ["data", "state", "consul"]))
+    return [{"fault": "disk_stall", "host": rng.choice(HOSTS), "disks": disks}, _heal_after(rng.uniform(1, MAX_STALL_S))]
+
+
+def _network_stall(rng: random.Random) -> list[RawStep]:
+    host = rng.choice(HOSTS)
+    step: RawStep = {"fault": "loss", "host": host, "share": "100%"}
+    return [step, _heal_after(rng.uniform(1, MAX_STALL_S))]
+
+
+def _agent_restart(rng: random.Random) -> list[RawStep]:
+    return [{"fault": "kill_agent", "host": rng.choice(HOSTS[:-1])}]
+
+
+def _consul_restart(rng: random.Random) -> list[RawStep]:
+    return [{"fault": "consul_down", "host": rng.choice(("consul_leader", *HOSTS[:-1]))}, _heal_after(rng.uniform(1, 10))]
+
+
+DISTURBANCES: tuple[Callable[[random.Random], list[RawStep]], ...] = (
+    *(_maintenance,) * 3,
+    *(_cpu_hog, _disk_stall, _network_stall, _agent_restart, _consul_restart),
+)
+
+
+def generate(duration_s: float, seed: int) -> Scenario:
+    """Return the scenario for this seed. It verifies after each disturbance that the primary has neither changed nor restarted."""
+    rng = random.Random(seed)  # noqa: S311 (not used for security)
+    steps: list[RawStep] = [{"at": "0s", "host": "h1", "shell": RECORD_PRIMARY}]
+    for start_s in range(ROUND_S, int(duration_s), ROUND_S):
+        first, *rest = rng.choice(DISTURBANCES)(rng)
+        steps += [{"at": f"{start_s}s", **first}, *rest, {"wait": "8s", "after": "whole", "host": "h1", "shell": CHECK_PRIMARY}]
+    tree = {
+        "busy": {},
+        "backups": True,
+        "start": {"leader": "h1"},
+        "group": {"durability": "sync"},
+        "steps": steps,
+        "until": "whole",
+        "expect": {"leader_changes": 0, "acknowledged_lost_max": 0, "writable_overlap_s_max": 0},
+    }
+    return parse(yaml.safe_dump(tree), "the harmless soak")

@@ -12,7 +12,8 @@ from typing import Generic, TypeVar
 
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance import Instance
-from agent.watchdog.process import kill_tree
+from actions.instance_process import identify_process
+from agent.watchdog.process import is_killed_but_blocked, kill_tree
 
 ResultT = TypeVar("ResultT")
 
@@ -21,6 +22,8 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
     """One change to one instance, with its result. Subclasses implement `_apply`; this class handles the deadline and errors."""
 
     instance: Instance
+    ignores_blocked = False
+    """Whether a kill is complete although killed processes are still waiting for a disk."""
     _timeout: asyncio.Timeout | None = None
     _timer: asyncio.TimerHandle | None = None
 
@@ -54,7 +57,7 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
 
     def _kill_processes(self, budget_s: float) -> None:
         """Kill every process of the instance as the watchdog does, without querying the server or running a program. Blocks."""
-        kill_tree(str(self.instance.data_dir), self.instance.owner_uid, budget_s)
+        kill_tree(str(self.instance.data_dir), self.instance.owner_uid, budget_s, ignores_blocked=self.ignores_blocked)
 
     async def _is_stopped(self) -> bool:
         """Return whether no process of the instance is left."""
@@ -63,7 +66,10 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
     async def _kill(self, budget_s: float) -> None:
         """Kill the instance and verify that no process is left. Raises ActionError if any remains after `budget_s`."""
         await asyncio.to_thread(self._kill_processes, budget_s)
-        if remaining := await asyncio.to_thread(self._processes):
+        remaining = await asyncio.to_thread(self._processes)
+        if self.ignores_blocked:
+            remaining = tuple(pid for pid in remaining if not is_killed_but_blocked(pid) and identify_process(pid) is not None)
+        if remaining:
             raise ActionError(f"processes are still running after SIGKILL: {', '.join(map(str, remaining))}")
 
     def timeout_reason(self) -> str:

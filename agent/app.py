@@ -124,6 +124,7 @@ class App:
         self._environment = dict(os.environ) if environment is None else dict(environment)
         self._node_option = node
         self._stopping = asyncio.Event()
+        self._watchdog_lost = asyncio.Event()
         self._reload_requested = asyncio.Event()
         self._must_restart = False
         self._shutdown: Scope | None = None
@@ -360,9 +361,10 @@ class App:
 
     async def _supervise(self, parts: Parts, reload_task: asyncio.Task[None]) -> int:
         while not self._stopping.is_set():
-            stop = asyncio.create_task(self._stopping.wait())
-            await asyncio.wait({stop, reload_task}, timeout=SUPERVISION_INTERVAL_S, return_when=asyncio.FIRST_COMPLETED)
-            stop.cancel()
+            events = {asyncio.create_task(event.wait()) for event in (self._stopping, self._watchdog_lost)}
+            await asyncio.wait({*events, reload_task}, timeout=SUPERVISION_INTERVAL_S, return_when=asyncio.FIRST_COMPLETED)
+            for event_task in events:
+                event_task.cancel()
             if reload_task.done():
                 reload_task.result()
             failures = {name: loop.task_error for name, loop in parts.groups.items()} | {
@@ -379,10 +381,12 @@ class App:
         return 0
 
     async def _reconnect_watchdog(self, parts: Parts) -> None:
-        """Reconnect to the watchdog, or start one. The deadlines that a previous watchdog held are no longer valid."""
+        """Reconnect to the watchdog, or start one."""
         assert parts.watchdog is not None
+        has_just_died = self._watchdog_lost.is_set()
+        self._watchdog_lost.clear()
         try:
-            await parts.watchdog.connect(spawn=may_start_watchdog(self._environment))
+            await parts.watchdog.connect(spawn=may_start_watchdog(self._environment), wait=has_just_died)
         except WatchdogError as error:
             log.warning("watchdog.missing", reason=str(error))
             await asyncio.sleep(WATCHDOG_RETRY_S)
@@ -393,8 +397,9 @@ class App:
 
     def _on_watchdog_death(self, parts: Parts) -> None:
         parts.audit.note(
-            EventKind.WATCHDOG_LOST, None, None, "lost the connection to the watchdog; no service on this node may accept writes without it"
+            EventKind.WATCHDOG_LOST, None, None, "lost the connection to the watchdog; a primary on this node is stopped unless it returns"
         )
+        self._watchdog_lost.set()
         for loop in parts.groups.values():
             loop.wake()
 

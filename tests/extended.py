@@ -71,6 +71,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/postgres/test_member_start.py::test_standby_follows_even_if_restore_command_outlasts_the_retry_interval",
         "integration/postgres/test_wal_backlog.py",
         "integration/postgres/test_catch_up.py",
+        "integration/postgres/test_failover_under_load.py::*[18",
         "integration/postgres/test_interrupted_timeline.py",
         "integration/postgres/test_crash_recovery.py",
         "integration/postgres/test_promotion.py::test_promotion_does_not_time_out_while_replay_makes_progress",

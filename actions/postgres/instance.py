@@ -55,6 +55,8 @@ class PostgresInstance(Instance):
     """Physical slots of servers outside the group, which every member keeps."""
     tls: Mapping[str, str] = field(default_factory=dict)
     """The connection parameters (sslmode and others) for connections to other servers."""
+    is_strict: bool = False
+    """Whether commits always wait for a standby (`sync_timeout: never`)."""
     stop_receiving_timeout_s: float = 5.0
     promote_timeout_s: float = 10.0
     sender_timeout_s: float | None = None

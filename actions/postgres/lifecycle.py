@@ -372,7 +372,9 @@ async def stop_starting_server(instance: PostgresInstance) -> None:
 
 
 class Fence(PostgresAction[None]):
-    """Kill every process of the instance and verify that none is left."""
+    """Kill every process of the instance and verify that none can run again. One that waits for a hung disk exits only later."""
+
+    ignores_blocked = True
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession, budget_s: float) -> None:
         super().__init__(instance, session)

@@ -24,12 +24,18 @@ from actions.instance_process import (
     signal_process,
 )
 from actions.postgres.files import read_bytes
+from agent.watchdog.evidence import STATUS_LINE
 
 
 def current_postmaster(data_dir: Path) -> Process | None:
     """Return the running postmaster, or None if there is none. Zombies and unrelated processes with its pid do not count."""
     pid = _read_postmaster_pid(data_dir)
     return identify_process(pid) if pid is not None and _belongs_to(pid, data_dir) else None
+
+
+def is_stopping(data_dir: Path) -> bool:
+    """Return whether the postmaster has been told to shut down, according to the status in its lock file."""
+    return any(line.strip() == b"stopping" for line in _read_lines(data_dir / "postmaster.pid")[STATUS_LINE:])
 
 
 def processes_of(data_dir: Path) -> tuple[int, ...]:

@@ -1,4 +1,4 @@
-"""Promote a standby, and set the synchronous standbys of a primary.
+"""Promote a standby.
 
 Promote is the only code in quorate that makes PostgreSQL accept writes. It uses one open connection to the exact server process that was
 armed (pid and start time), checks the permission immediately before and after, and seals while the promotion is still in progress: Postgres
@@ -12,24 +12,23 @@ import threading
 from dataclasses import dataclass, replace
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import POLL_S, Process, parent_of, poll_until
+from actions.instance_process import POLL_S, Process, parent_of
 from actions.postgres import files
 from actions.postgres.action import PostgresAction
-from actions.postgres.instance import PostgresInstance, parse_lsn, sync_setting
+from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import current_postmaster
 from actions.postgres.recovery import write_primary_marker
 from actions.postgres.session import Connection, PostgresSession, fetch, with_deadline
 from actions.postgres.settings import (
     ReplayProgress,
-    change_settings,
     read_recovery_status,
     reject_recovery_target,
-    wait_for_checkpointer_reload,
 )
+from actions.postgres.sync_names import BUSY_CHECKPOINTER, CommitWaits
 
-UNUSED_NAME = "quorate nobody"
-"""A name that no member can have, because it contains a space. A list that includes it is never satisfied."""
 UNDO_BUDGET_S = 1.0
+OPTIONAL_WAIT_S = 0.2
+"""A checkpointer that is idle or in a spread checkpoint reloads the settings sooner than this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +46,8 @@ class Promote(PostgresAction[PromotionResult]):
     """Promote the server and seal it, with the right synchronous standbys from its first commit, on an unused timeline number.
 
     The steps are idempotent and run in this order: set_sync_names, place_history, promote, seal. On a server that is already primary, only
-    the missing steps are completed. `highest_timeline` is the highest number that the group knows of.
+    the missing steps are completed. `highest_timeline` is the highest number that the group knows of. With `may_start_alone`, the
+    promotion does not wait for a checkpoint that keeps the synchronous standbys from taking effect.
     """
 
     def __init__(
@@ -56,13 +56,19 @@ class Promote(PostgresAction[PromotionResult]):
         session: PostgresSession,
         sync_names: tuple[str, ...] = (),
         highest_timeline: int = 0,
+        *,
+        commit_waits: CommitWaits | None = None,
+        may_start_alone: bool = False,
     ) -> None:
         super().__init__(instance, session)
         self.timeout_s = instance.promote_timeout_s
         self.sync_names = sync_names
         self._highest_timeline = highest_timeline
         self._armed_postmaster: Process | None = None
+        self._commit_waits = commit_waits or CommitWaits(instance)
+        self._may_start_alone = may_start_alone
         self._is_requested = False
+        self._timeout_reason = ""
 
     async def apply(self, guard: Guard) -> PromotionResult:
         """Promote the server, and kill it if the promotion was requested but timed out or could not be sealed.
@@ -79,9 +85,8 @@ class Promote(PostgresAction[PromotionResult]):
     async def _apply(self, guard: Guard) -> PromotionResult:
         await self._connect_to_armed_server()
         await guard.step("set_sync_names")
-        await change_settings(self.instance, self.session, {"synchronous_standby_names": sync_setting(self.sync_names)})
-        if self.sync_names:
-            await wait_for_checkpointer_reload(self.instance, self.session)
+        do_commits_wait = await self._set_sync_names()
+        self._timeout_reason = ""
         was_standby = (await read_recovery_status(self.session)).in_recovery
         if was_standby:
             await reject_recovery_target(self.instance, self.session)
@@ -93,13 +98,25 @@ class Promote(PostgresAction[PromotionResult]):
         await asyncio.to_thread(files.seal, self.instance.data_dir)
         await self._check_permission_or_kill(guard)
         await asyncio.to_thread(write_primary_marker, self.instance)
-        return replace(await read_promoted(self.instance, self.session), waited_from_start=was_standby)
+        return replace(await read_promoted(self.instance, self.session), waited_from_start=was_standby and do_commits_wait)
+
+    async def _set_sync_names(self) -> bool:
+        """Set the synchronous standbys, and return whether the first commit will wait for them."""
+        await self._commit_waits.set_names(self.session, self.sync_names)
+        self._timeout_reason = BUSY_CHECKPOINTER
+        try:
+            async with asyncio.timeout(OPTIONAL_WAIT_S if self._may_start_alone else None):
+                await self._commit_waits.wait_until_enabled(self.session)
+        except TimeoutError:
+            return False
+        return True
 
     async def _promote(self, guard: Guard) -> None:
         """Request the promotion and wait for it. If the permission expires after the request, the server is killed immediately."""
         connection = await self._connect_to_armed_server()
         guard.permit()
         self._is_requested = True
+        self._timeout_reason = "replay of the received WAL did not finish"
         stop = threading.Event()
         sealing = asyncio.ensure_future(asyncio.to_thread(files.reseal_when_removed, self.instance.data_dir, stop))
         try:
@@ -141,7 +158,7 @@ class Promote(PostgresAction[PromotionResult]):
         await self.session.disconnect()
 
     def timeout_reason(self) -> str:
-        return "replay of the received WAL did not finish"
+        return self._timeout_reason
 
 
 async def read_promoted(instance: PostgresInstance, session: PostgresSession) -> PromotionResult:
@@ -151,70 +168,3 @@ async def read_promoted(instance: PostgresInstance, session: PostgresSession) ->
     history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
     parent, switch_lsn = history[-1] if history else (0, 0)
     return PromotionResult(timeline, parent, switch_lsn)
-
-
-# ------------------------------------------------------------------ synchronous standbys
-
-
-class SetSyncNames(PostgresAction[int]):
-    """Make commits wait for all of `names`, or for no standby if it is empty. Returns once that is in effect, not merely configured.
-
-    The result is an LSN. Everything acknowledged without the new names is below it, so a standby that has flushed it lacks none of that.
-
-    The proof has two parts. The checkpointer, which tells commits whether to wait at all, has loaded the names. So has every WAL sender,
-    which could otherwise release commits by the old list. A sender shows its standby's position in the list, so for a few milliseconds an
-    unused name is put first, which shifts every position by one. No commit is released in that state, and the LSN is read then. Nothing
-    slow is waited for while commits are held, and whatever happens, the plain list is restored.
-    """
-
-    def __init__(self, instance: PostgresInstance, session: PostgresSession, names: tuple[str, ...]) -> None:
-        super().__init__(instance, session)
-        self.timeout_s = max(5.0, instance.query_timeout_s)
-        self.sync_names = names
-
-    async def _apply(self, guard: Guard) -> int:
-        if (await read_recovery_status(self.session)).in_recovery:
-            raise ActionError("cannot set synchronous standbys on a standby")
-        await guard.step("set_sync_names")
-        await self._set_names(self.sync_names)
-        if self.sync_names:
-            await wait_for_checkpointer_reload(self.instance, self.session)
-            effective_lsn = await self._shift_priorities()
-        else:
-            effective_lsn = await self._current_lsn()
-        await poll_until(lambda: self._have_senders_loaded(self.sync_names))
-        await self._trigger_standby_replies()
-        return effective_lsn
-
-    async def _shift_priorities(self) -> int:
-        """Block all commits until every WAL sender has reloaded synchronous_standby_names, and return the LSN at that moment.
-
-        Commits are blocked by temporarily putting an unused name first in the setting, which also changes each standby's priority.
-        """
-        blocking_names = (UNUSED_NAME, *self.sync_names)
-        try:
-            await self._set_names(blocking_names)
-            await poll_until(lambda: self._have_senders_loaded(blocking_names))
-            return await self._current_lsn()
-        finally:
-            await self._set_names(self.sync_names)
-
-    async def _trigger_standby_replies(self) -> None:
-        """Write some WAL to make the standbys reply. Waiting commits are released only on a reply, which can take 10 s when idle."""
-        await self.session.rows("SELECT pg_logical_emit_message(true, 'quorate', '')")
-
-    async def _set_names(self, names: tuple[str, ...]) -> None:
-        await change_settings(self.instance, self.session, {"synchronous_standby_names": sync_setting(names)})
-
-    async def _have_senders_loaded(self, names: tuple[str, ...]) -> bool:
-        """Return whether every WAL sender has loaded `names` as the value of synchronous_standby_names.
-
-        A sender that has loaded it sets its standby's sync_priority to the standby's position in `names`, or to 0 if it is not listed.
-        """
-        rows = await self.session.rows("SELECT lower(application_name), sync_priority FROM pg_stat_replication")
-        priorities = {name.lower(): position for position, name in enumerate(names, start=1)}
-        return all(priorities.get(str(name), 0) == int(priority) for name, priority in rows)
-
-    async def _current_lsn(self) -> int:
-        rows = await self.session.rows("SELECT pg_current_wal_lsn()")
-        return parse_lsn(str(rows[0][0]))

@@ -1,10 +1,8 @@
 """Stop replication permanently, or follow an upstream. Both use settings and a reload, without a restart.
 
-Slots are handled in the simplest correct way: a standby creates its own slot on the upstream that it is about to follow, over the
-replication protocol with the replication login, and continues without one if that fails. A slot therefore exists only where a standby
-follows, no list of members is needed, and a missing slot never blocks. A member that is itself a standby drops its inactive `quorate_`
-slots, because their users have moved and an old slot would retain WAL indefinitely. A restart in place keeps them. A dead standby, or the
-client of a logical slot that stays here, retains WAL; the operator's `max_slot_wal_keep_size` limits that.
+A standby creates its slot on the upstream if that is missing, over the replication protocol with the replication login, and continues
+without one if that fails, so a missing slot never blocks. A member that is itself a standby drops its inactive `quorate_` slots, because
+their users have moved. A restart in place keeps them. member_slots.py retains WAL for absent members.
 """
 
 from __future__ import annotations
@@ -57,7 +55,7 @@ ARCHIVE_POLLS = 300
 """About 2 s for a restore_command that finds nothing."""
 ABANDONED_SLOTS_QUERY = """
 SELECT slot_name FROM pg_replication_slots AS slot, to_jsonb(slot) AS its
-WHERE pg_is_in_recovery() AND NOT active AND CASE
+WHERE EXISTS (SELECT FROM pg_stat_wal_receiver) AND NOT active AND CASE
   WHEN slot_type = 'physical' THEN starts_with(slot_name, %s)
   WHEN current_setting('sync_replication_slots', true) = 'on' THEN (its ->> 'failover')::bool AND NOT (its ->> 'synced')::bool
   ELSE false END
@@ -306,7 +304,7 @@ class Follow(PostgresAction[None]):
         await change_settings(self.instance, self.session, settings)
         async with guard.wait.scope():
             await self._wait_until_streaming()
-        await drop_slots(self.session, ABANDONED_SLOTS_QUERY, (SLOT_PREFIX,))
+        await drop_abandoned_slots(self.session)
 
     async def _skip_partial_record(self, facts: UpstreamFacts, guard: Guard) -> None:
         """Restart on the upstream's timeline if Postgres would wait for the rest of a record that the upstream's history lacks."""
@@ -369,8 +367,10 @@ class Follow(PostgresAction[None]):
             await asyncio.sleep(POLL_S)
             polls += 1
             if polls % RELOAD_POLLS == 0:
+                is_reachable = await self._check_upstream() is not None
+                if is_reachable and polls <= (MAX_STALLED_RELOADS + 1) * RELOAD_POLLS:
+                    self.extend_deadline()  # on a slow link, the rounds that show WAL to be missing take longer than the timeout
                 await self._poll_replay()
-                await self._check_upstream()
                 await self.session.rows("SELECT pg_reload_conf()")
 
     async def _poll_replay(self) -> None:
@@ -427,6 +427,11 @@ class Follow(PostgresAction[None]):
 
     def timeout_reason(self) -> str:
         return self._timeout_reason
+
+
+async def drop_abandoned_slots(session: PostgresSession) -> None:
+    """On a standby that is streaming, drop the slots that remain from when it was, or was about to become, the primary."""
+    await drop_slots(session, ABANDONED_SLOTS_QUERY, (SLOT_PREFIX,))
 
 
 async def has_wal_from(connection: psycopg.AsyncConnection[TupleRow], timeline: int, lsn: int) -> bool:

@@ -28,12 +28,15 @@ WHERE slot_type = 'physical' AND NOT active AND starts_with(slot_name, %s) AND s
 _INACTIVE_SLOTS_QUERY = "SELECT slot_name FROM pg_replication_slots WHERE NOT active AND slot_name = ANY(%s)"
 
 
-async def drop_slots(session: PostgresSession, query: str, arguments: Iterable[object]) -> None:
-    """Drop the slots that a query returns. Best effort: a slot that is active again stays."""
+async def drop_slots(session: PostgresSession, query: str, arguments: Iterable[object]) -> bool:
+    """Drop the slots that a query returns, and return whether any was dropped. Best effort: a slot that is active again stays."""
+    has_dropped = False
     with contextlib.suppress(ActionError, psycopg.Error):
         for row in await session.rows(query, tuple(arguments)):
             with contextlib.suppress(psycopg.Error):
                 await session.rows("SELECT pg_drop_replication_slot(%s)", (row[0],))
+                has_dropped = True
+    return has_dropped
 
 
 async def drop_slots_of_former_members(session: PostgresSession, members: Iterable[str]) -> None:

@@ -24,4 +24,4 @@ class RedisAction(InstanceAction[ResultT]):
         super()._kill_processes(budget_s)
         recorded = recorded_process(self.instance.data_dir)
         if recorded is not None and is_alive(recorded):
-            kill_tree(str(self.instance.data_dir), self.instance.owner_uid, budget_s, recorded)
+            kill_tree(str(self.instance.data_dir), self.instance.owner_uid, budget_s, recorded, ignores_blocked=self.ignores_blocked)

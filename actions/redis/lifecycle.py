@@ -12,7 +12,7 @@ import contextlib
 import os
 import re
 import signal
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout, Guard
@@ -197,8 +197,7 @@ class Stop(RedisAction[int | None]):
         try:
             async with connected(self.instance.local) as session:
                 info = await session.info()
-                save_s = max(int(info["rdb_last_bgsave_time_sec"]), int(info["rdb_current_bgsave_time_sec"]))
-                is_slow = info["role"] == "master" and save_s + 1 >= self.instance.stop_timeout_s  # it would be killed during the save
+                is_slow = info["role"] == "master" and is_save_too_slow(info, self.instance.stop_timeout_s)
                 await session.execute("SHUTDOWN", *(["NOSAVE"] if is_slow else []), "NOW")
         except ActionError:  # it has exited and closed the connection, or it accepts no connections
             signal_process(server, signal.SIGTERM)
@@ -248,6 +247,12 @@ class Stop(RedisAction[int | None]):
         return offset, await _have_caught_up(self._members, info["master_replid"], offset)
 
 
+def is_save_too_slow(info: Mapping[str, str], stop_timeout_s: float) -> bool:
+    """Return whether the server would be killed while it saves at shutdown, judging by its last or current background save."""
+    save_s = max(int(info["rdb_last_bgsave_time_sec"]), int(info["rdb_current_bgsave_time_sec"]))
+    return save_s + 1 >= stop_timeout_s
+
+
 async def _have_caught_up(members: Collection[Address], replication_id: str, offset: int) -> bool:
     """Return whether at least one member has reached `offset` and no live member is behind it, since any of them may be promoted.
 
@@ -275,7 +280,9 @@ async def _have_caught_up(members: Collection[Address], replication_id: str, off
 
 
 class Fence(RedisAction[None]):
-    """Kill every process of the instance and verify that none is left."""
+    """Kill every process of the instance and verify that none can run again. One that waits for a hung disk exits only later."""
+
+    ignores_blocked = True
 
     def __init__(self, instance: RedisInstance, budget_s: float) -> None:
         super().__init__(instance)

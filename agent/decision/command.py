@@ -216,6 +216,8 @@ class PromoteService(Command, resource=Resource.SERVICE):
 
     sync_names: tuple[str, ...] | None
     known_promotions: tuple[Promotion, ...]
+    may_start_alone: bool = False
+    """Whether the first commits may be acknowledged without `sync_names`, because no guarantee depends on them."""
 
 
 class SealService(Command, resource=Resource.SERVICE):

@@ -174,7 +174,7 @@ def promote(ctx: Context) -> tuple[Command, ...]:
             *known_promotions,
             Promotion(0, "", reserved - 1, 0, RESERVED_LSN),
         )  # a recovered record may lack the promotions before it
-    return (PromoteService(ctx.held_lease.epoch, initial_sync_names(ctx), known_promotions),)
+    return (PromoteService(ctx.held_lease.epoch, initial_sync_names(ctx), known_promotions, records.may_start_alone(ctx)),)
 
 
 def start(ctx: Context) -> tuple[Command, ...]:

@@ -27,7 +27,7 @@ from agent.decision.command import (
 )
 from agent.decision.context import BACKOFF_S, Context
 from agent.decision.election.candidate import ObjectionKind
-from agent.decision.election.quorum import is_fresh
+from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.election.succession import (
     can_adopt_running_primary,
     is_best_for_bootstrap,
@@ -56,6 +56,8 @@ Usually the leader has just failed, and a member that is busy with that command 
 """
 REPLICA_POSITION_WAIT_PERIODS = 1.5
 """The number of renewal periods for which a leader waits for the replicas' next heartbeats before it restarts a crashed Redis."""
+WATCHDOG_RESTART_INTERVAL_S = 60.0
+"""A leader does not wait for a watchdog that dies again within this time, because it may be in a crash loop."""
 FOLLOW_RETRY_S = 2.0
 """How long after the last FollowLeader command it is repeated for a standby that still receives nothing."""
 
@@ -370,7 +372,25 @@ def _is_promotion_unconfirmed(ctx: Context) -> bool:
 def is_primary_without_fencing(ctx: Context) -> bool:
     """Return whether this node is the primary while a required fencing layer is missing, so that its deadline may not be enforced."""
     is_primary = ctx.held_lease is not None and ctx.state is ServiceState.PRIMARY and not is_paused(ctx)
-    return is_primary and bool(safeguards.missing_fences_for_promotion(ctx))
+    return is_primary and bool(safeguards.missing_fences_for_promotion(ctx)) and not _may_wait_for_watchdog(ctx)
+
+
+def _may_wait_for_watchdog(ctx: Context) -> bool:
+    """Return whether the primary may keep running while its watchdog restarts.
+
+    The kernel fence must enforce the deadline meanwhile, in case the agent dies too. No fence is extended without a watchdog, and half of
+    the ttl is kept for a clean stop.
+    """
+    if safeguards.missing_fences_for_promotion(ctx) != (FenceLayer.WATCHDOG.value,) or not _is_deadline_enforced_by_kernel(ctx):
+        return False
+    restarted_at = ctx.view.fences.watchdog_restarted_at
+    has_died_again = restarted_at is not None and observer_elapsed_s(restarted_at, ctx.now) < WATCHDOG_RESTART_INTERVAL_S
+    return not has_died_again and safeguards.lease_remaining_s(ctx) > ctx.group.terms.ttl_s / 2
+
+
+def _is_deadline_enforced_by_kernel(ctx: Context) -> bool:
+    fences = ctx.view.fences
+    return FenceLayer.KERNEL in fences.available and fences.kernel_epoch == fences.armed_epoch == current_epoch(ctx)
 
 
 def must_step_down_without_fencing(ctx: Context) -> bool:
@@ -392,19 +412,24 @@ def must_switch_over(ctx: Context) -> bool:
     return has_target and not must_relock(ctx) and not is_in_failsafe_mode(ctx) and ctx.may_try(StopService)
 
 
-def must_step_down_for_better_member(ctx: Context) -> bool:
-    """Return whether to stop the primary because it is unhealthy or a member with a higher priority is eligible.
+def must_fence_stalled_primary(ctx: Context) -> bool:
+    """Return whether to kill a primary whose disk hangs, so that another member can lead. A clean stop would need that disk."""
+    return _is_disk_hung(ctx) and _can_hand_over(ctx) and bool(safeguards.step_down_cause(ctx)) and ctx.may_try(FenceService)
 
-    As in a switchover, it is stopped only if the lease can be released afterwards.
-    """
-    can_release = (
-        ctx.has_valid_lease
-        and ctx.state is ServiceState.PRIMARY
-        and not is_paused(ctx)
-        and not must_relock(ctx)
-        and not is_in_failsafe_mode(ctx)
-    )
-    return can_release and not ctx.view.coordination.went_back and bool(safeguards.step_down_cause(ctx)) and ctx.may_try(StopService)
+
+def _is_disk_hung(ctx: Context) -> bool:
+    return ctx.view.service.is_waiting_for_disk
+
+
+def must_step_down_for_better_member(ctx: Context) -> bool:
+    """Return whether to stop the primary because it is unhealthy or a member with a higher priority is eligible."""
+    return _can_hand_over(ctx) and bool(safeguards.step_down_cause(ctx)) and ctx.may_try(StopService)
+
+
+def _can_hand_over(ctx: Context) -> bool:
+    """Return whether the lease can be released once this primary is down. Otherwise the group would be left without a primary."""
+    is_primary = ctx.has_valid_lease and ctx.state is ServiceState.PRIMARY and not is_paused(ctx)
+    return is_primary and not must_relock(ctx) and not is_in_failsafe_mode(ctx) and not ctx.view.coordination.went_back
 
 
 def must_restart_in_place(ctx: Context) -> bool:
@@ -418,6 +443,7 @@ def must_restart_in_place(ctx: Context) -> bool:
         and not safeguards.release_cause(ctx)
         and not is_waiting_for_replica_positions(ctx)
         and not may_release_commit(ctx)
+        and not ctx.view.service.is_waiting_for_disk
         and ctx.may_try(StartService)
     )
 
@@ -444,7 +470,14 @@ def must_step_down_when_voted_out(ctx: Context) -> bool:
     """
     may_be_primary = ctx.state in (ServiceState.PRIMARY, ServiceState.UNKNOWN)
     can_step_down = may_be_primary and safeguards.must_yield_to_votes(ctx) and not must_relock(ctx) and not is_in_failsafe_mode(ctx)
-    return can_step_down and ctx.may_try(StopService)
+    return can_step_down and not _has_just_become_primary(ctx) and ctx.may_try(StopService)
+
+
+def _has_just_become_primary(ctx: Context) -> bool:
+    """Return whether the service began to accept writes so recently that the voters cannot have withdrawn their earlier votes."""
+    since = ctx.view.service.since
+    is_recent = since is not None and observer_elapsed_s(since, ctx.now) < FRESH_PERIODS * ctx.group.renew_s
+    return ctx.state is ServiceState.PRIMARY and is_recent
 
 
 def is_forced_takeover_suspended(ctx: Context) -> bool:
@@ -588,7 +621,7 @@ def may_start(ctx: Context) -> bool:
     """Return whether a member that does not hold the lease may start its stopped service read-only."""
     is_down = ctx.is_member and ctx.state is ServiceState.DOWN and ctx.view.service.initialised and ctx.held_lease is None
     is_allowed = not is_paused(ctx) and not ctx.view.coordination.went_back and not ctx.debts_to_confirm
-    return is_down and is_allowed and ctx.may_try(StartService)
+    return is_down and is_allowed and not ctx.view.service.is_waiting_for_disk and ctx.may_try(StartService)
 
 
 def must_follow(ctx: Context) -> bool:
@@ -642,7 +675,7 @@ def is_replication_stalled(ctx: Context) -> bool:
 def must_rejoin(ctx: Context) -> bool:
     """Return whether the local data must be rewound or copied before it can follow the leader. This never happens in a pause."""
     cannot_start = ctx.state is ServiceState.DOWN and (not ctx.view.service.initialised or keeps_failing_to_start(ctx.view))
-    is_ready = ctx.state is ServiceState.STANDBY or cannot_start
+    is_ready = ctx.state is ServiceState.STANDBY or (cannot_start and not ctx.view.service.is_waiting_for_disk)
     needs_rejoin = _has_a_leader(ctx) and is_ready and ctx.rejoin_step in (RejoinStep.REWIND, RejoinStep.COPY)
     return needs_rejoin and not is_paused(ctx) and ctx.may_try(RejoinService)
 

@@ -13,8 +13,8 @@ from typing import Any, ClassVar, cast
 
 RATE_ERROR = 0.01
 """The largest relative error of a clock's rate for which safety is guaranteed."""
-FASTEST_RATE = 1 + RATE_ERROR
-SLOWEST_RATE = 1 - RATE_ERROR
+MAX_CLOCK_RATE = 1 + RATE_ERROR
+MIN_CLOCK_RATE = 1 - RATE_ERROR
 
 RECORD_VERSION = 2
 """The format version that is written. Version 1, which is still read, has one fencing wait and no `shared` or `forced_epochs`."""
@@ -58,7 +58,7 @@ class Terms:
 
         Expiry, failsafe acknowledgements and pending fencing waits all use this value.
         """
-        return (self.ttl_s + self.fence_budget_s) * FASTEST_RATE / SLOWEST_RATE
+        return (self.ttl_s + self.fence_budget_s) * MAX_CLOCK_RATE / MIN_CLOCK_RATE
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -303,6 +303,14 @@ def _may_have_unknown_sync_set(ctx: Context) -> bool:
     return ctx.held_lease is not None and ctx.held_lease.confirmed_sent_at is None
 
 
+def may_start_alone(ctx: Context) -> bool:
+    """Return whether a new primary may acknowledge its first commits without a synchronous standby.
+
+    It may not in strict mode, or while a lease record that may be in force names a standby as having every acknowledged write.
+    """
+    return not ctx.group.is_strict and not guaranteed_standbys(ctx)
+
+
 def guaranteed_standbys(ctx: Context) -> frozenset[str]:
     """Return the standbys that are in the sync set of any lease record that may be in force in this epoch.
 

@@ -186,7 +186,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _service(
         "fence-remains",
-        "The service's main process has exited, but remaining processes could still commit. Kill them.",
+        "The service has crashed, and its remaining processes could still commit or would delay a failover. Kill them.",
         conditions.must_fence_remaining_processes,
         command_builders.fence(_MAIN_PROCESS_EXITED),
     ),
@@ -195,6 +195,12 @@ TABLE: tuple[Rule, ...] = (
         "The service has not responded for too long and is not saving the only copy of its data. Fence it for a restart or failover.",
         conditions.must_fence_hung_service,
         command_builders.fence_hung,
+    ),
+    _service(
+        "fence-stalled",
+        "The primary's disk hangs and another member is eligible. Fence it, because a clean stop would wait for that disk.",
+        conditions.must_fence_stalled_primary,
+        command_builders.fence("its disk was hanging", releases_lease=True),
     ),
     _service(
         "service-busy",

@@ -17,6 +17,7 @@ from agent.decision.conditions import (
     REMOTE_FENCE_RETRY_S,
     REPLICA_POSITION_WAIT_PERIODS,
     REQUEST_PROMISES_AFTER_PERIODS,
+    WATCHDOG_RESTART_INTERVAL_S,
 )
 from agent.decision.context import BACKOFF_S, INTENT_TIMEOUT_S, REPLAY_WAIT_S, UNREACHABLE_AFTER_PERIODS, Context
 from agent.decision.election.candidate import POSITION_WAIT_S
@@ -66,6 +67,7 @@ def _leader_limits(ctx: Context) -> list[TimeLimit]:
     limits: list[TimeLimit] = [(ctx.deadline, 0), (ctx.deadline, -budget_s), (ctx.view.fences.armed_deadline, 0)]
     if held_lease is not None:
         limits += [
+            (ctx.deadline, -group.terms.ttl_s / 2),
             (held_lease.last_sent_at, group.renew_s),
             (held_lease.confirmed_sent_at, REQUEST_PROMISES_AFTER_PERIODS * group.renew_s),
             (held_lease.last_round_at, group.renew_s),
@@ -157,6 +159,8 @@ def _service_limits(ctx: Context) -> list[TimeLimit]:
         (memory.rerouted_since, converged_after_s(ctx)),
         (memory.outranked_since, ctx.group.preempt_after_s or 0),
         (since, REPLICA_POSITION_WAIT_PERIODS * ctx.group.renew_s),
+        (ctx.view.fences.watchdog_restarted_at, WATCHDOG_RESTART_INTERVAL_S),
+        (since, FRESH_PERIODS * ctx.group.renew_s),
         (since, ctx.group.terms.ttl_s),
         (since, ctx.group.patience_s),
         (since, ctx.group.terms.ttl_s + ctx.group.patience_s),

@@ -68,6 +68,10 @@ class Replica:
     streaming_since: Instant | None = None
 
 
+BLOCKED_COMMIT_S = 3.0
+"""A commit that has waited this long, for the disk or for a responsive standby, is reported as blocked."""
+
+
 class RefusalCause(StrEnum):
     """The reason why a running primary rejects or blocks writes, as a metric label. Reported only; no rule reads it."""
 
@@ -129,6 +133,8 @@ class Inventory:
     settings: tuple[tuple[str, str], ...] | None = None
     """Those settings, by name. None if there are too many or, in a heartbeat, if no member reports a different digest."""
     redis: RedisAccess | None = None
+    switchover_warning: str = ""
+    """On a primary, why a switchover would be followed by a long resynchronisation, or empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,6 +220,8 @@ class ServiceView:
     inventory: Inventory | None = None
     is_busy: bool = False
     """Whether a hung service is still working: it reports that it is busy, or it is using the CPU."""
+    is_waiting_for_disk: bool = False
+    """Whether its disk hangs. A primary then cannot flush WAL. A server that is down has killed processes that cannot exit yet."""
     pending_restore: str = ""
     """Describes an unfinished point-in-time restore in its data directory and what to do about it. Empty if there is none."""
     archived_timeline: int = 0
@@ -242,6 +250,8 @@ class FenceView:
     """The epoch for which the kernel fence opens the service's port, as read back from the kernel."""
     kernel_problem: str = ""
     """Why the kernel fence is not available. Empty if it is available or not configured."""
+    watchdog_restarted_at: Instant | None = None
+    """When this agent last reconnected to a watchdog that it had lost."""
 
 
 class VipState(StrEnum):

@@ -58,6 +58,15 @@ class ServesReads(Protocol):
 
 
 @runtime_checkable
+class HasCrashIndicator(Protocol):
+    """Optional: a service whose main process survives the crash of its other processes."""
+
+    def crash_indicator_pid(self) -> int | None:
+        """Return the pid of a process that exits in such a crash, or None. The service is polled at once when it exits."""
+        ...
+
+
+@runtime_checkable
 class SupportsCheckpoint(Protocol):
     """Optional: a service that can run a checkpoint before it stops."""
 
@@ -160,8 +169,13 @@ class Service(Protocol):
         """Rejoin a diverged instance as a standby of `leader`, by a rewind or a new base backup."""
         ...
 
-    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
-        """Promote the instance and seal it. The guard is checked immediately before and after."""
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
+        """Promote the instance and seal it. The guard is checked immediately before and after.
+
+        Its first commit waits for `sync_names`. With `may_start_alone`, that is given up if it would delay the promotion.
+        """
         ...
 
     async def seal(self, guard: Guard) -> None:

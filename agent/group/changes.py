@@ -145,6 +145,7 @@ def stable_service_fields(service: ServiceView) -> tuple[object, ...]:
         service.unhealthy_reason,
         service.restart_reason,
         service.is_busy,
+        service.is_waiting_for_disk,
         service.pending_restore,
         service.is_delayed,
     )

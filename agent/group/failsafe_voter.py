@@ -12,9 +12,18 @@ import contextlib
 from dataclasses import replace
 
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
-from agent.decision.failsafe import Promise, PromiseReply, PromiseRequest, VoterState, new_promise, refusal_reason
+from agent.decision.failsafe import (
+    Promise,
+    PromiseReply,
+    PromiseRequest,
+    StoredPromise,
+    VoterState,
+    is_in_force,
+    new_promise,
+    refusal_reason,
+)
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import LeaseRecord
+from agent.decision.lease import LeaseRecord, LeaseState
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_directory import GroupState
 from agent.group.runtime_state import GroupRuntimeState
@@ -108,6 +117,32 @@ def voter_state(runtime_state: GroupRuntimeState, epoch: int, now: Instant) -> V
 
 def _current_record(runtime_state: GroupRuntimeState) -> LeaseRecord | None:
     return None if runtime_state.reading is None else runtime_state.reading.lease.record
+
+
+async def store_promise_in_advance(runtime_state: GroupRuntimeState, persistent_state: PersistentGroupState, now: Instant) -> None:
+    """Store the acknowledgement that the current leader may request. Consul often stalls because of storage that this node uses too.
+
+    It binds this node only once it is given, or after a restart of the agent, which cannot know whether it was.
+    """
+    promise = _expected_promise(runtime_state, now)
+    if promise is not None:
+        with contextlib.suppress(StorageError):
+            await persistent_state.note_promise(promise)
+
+
+def _expected_promise(runtime_state: GroupRuntimeState, now: Instant) -> StoredPromise | None:
+    """Return the acknowledgement that this node would give to the recorded leader now, or None if it would refuse."""
+    record = _current_record(runtime_state)
+    group = runtime_state.group
+    if record is None or record.state is not LeaseState.HELD or not group.failsafe or runtime_state.node not in record.voters:
+        return None
+    request = PromiseRequest(group.name, record.epoch, "", record.holder, record.longest_wait_s)
+    if refusal_reason(request, voter_state(runtime_state, record.epoch, now), now):
+        return None
+    given = runtime_state.promise
+    if given is not None and is_in_force(given, group.terms, record, now):
+        return None  # the stored form of an acknowledgement that is binding must not be replaced
+    return new_promise(request, None, group.terms, record, now).stored_form
 
 
 def restore_saved_state(runtime_state: GroupRuntimeState, state: GroupState, now: Instant) -> None:

@@ -11,6 +11,7 @@ import contextlib
 import os
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, replace
+from functools import partial
 
 import structlog
 
@@ -26,7 +27,7 @@ from agent.decision.lease import HeldLease, LeaseState, group_prefix
 from agent.decision.memory import Memory
 from agent.decision.operator import order_rules
 from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
-from agent.engines.contract import LeaderProbe, SupportsReplicaNames
+from agent.engines.contract import HasCrashIndicator, LeaderProbe, Service, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
 from agent.group import standby_site
 from agent.group.changes import decision_inputs
@@ -35,7 +36,7 @@ from agent.group.commands.failsafe import announce_recovery
 from agent.group.commands.lease import arm_fences
 from agent.group.commands.orders import adopt_recovered_store
 from agent.group.context import ExecutorContext
-from agent.group.failsafe_voter import clear_lost_mark_if_safe, save_settled_vote
+from agent.group.failsafe_voter import clear_lost_mark_if_safe, save_settled_vote, store_promise_in_advance
 from agent.group.last_error import after_command
 from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.clock import Clock
@@ -85,7 +86,7 @@ class GroupLoop:
         self._reading_count = 0
         self._service_lock = asyncio.Lock()
         self._watch = watch or ProcessWatch()
-        self._watched_process: tuple[int, int | None] | None = None
+        self._watched_processes: set[tuple[int, int | None]] = set()
         self._stopping = False
         self._guarded_path: str | None = self._real_data_dir()  # the path that the watchdog guards, or None to register it again
         self.executor = Executor(context, self._clock, self._on_command_finished)
@@ -110,7 +111,7 @@ class GroupLoop:
             with contextlib.suppress(QuorateError):  # includes a full disk; the loops keep retrying
                 await self.refresh_reading()
         self._connect()
-        loops = [self._service_loop, self._probe_loop, self._decision_loop]
+        loops = [self._service_loop, self._probe_loop, self._decision_loop, self._promise_loop]
         if self.context.vips is not None:
             loops.append(self._vips_loop)
         self._tasks += [self._spawn(loop()) for loop in loops]
@@ -375,6 +376,12 @@ class GroupLoop:
         await save_settled_vote(runtime_state, self.context.persistent_state)
         await clear_lost_mark_if_safe(runtime_state, self.context.persistent_state, self._clock.now())
 
+    async def _promise_loop(self) -> None:
+        """Keep a failsafe acknowledgement for the current leader on disk. This has its own task, so that no read waits for the disk."""
+        while True:
+            await asyncio.sleep(self._runtime_state.group.renew_s)
+            await store_promise_in_advance(self._runtime_state, self.context.persistent_state, self._clock.now())
+
     def _resume_lease_from_disk(self) -> None:
         """Resume the lease from disk after a restart, if the service is a primary and the watchdog's deadline has not passed.
 
@@ -441,7 +448,7 @@ class GroupLoop:
                 self._runtime_state.note_active(self._runtime_state.node, started_at)
             if self._runtime_state.apply_service_poll(observed, self._clock.now()):
                 self._publish_soon()
-            self._watch_main_process()
+            self._watch_processes(service)
         if self._real_data_dir() != self._guarded_path:
             await self._adopt_fences()
         if should_release_watchdog(self._runtime_state):
@@ -480,17 +487,16 @@ class GroupLoop:
     def _is_idle_without_lease(self) -> bool:
         return self._runtime_state.held_lease is None and not self._runtime_state.in_flight
 
-    def _watch_main_process(self) -> None:
-        assert self.context.service is not None
-        pid = self.context.service.main_pid()
-        process = None if pid is None else (pid, process_start_time(pid))
-        if pid is not None and process != self._watched_process:
-            self._watched_process = process
-            self._watch.watch(pid, self.on_service_exit, None if process is None else process[1])
+    def _watch_processes(self, service: Service) -> None:
+        """Watch the processes whose exit means that the service may have crashed."""
+        pids = (service.main_pid(), service.crash_indicator_pid() if isinstance(service, HasCrashIndicator) else None)
+        for process in {(pid, process_start_time(pid)) for pid in pids if pid is not None} - self._watched_processes:
+            self._watched_processes.add(process)
+            self._watch.watch(process[0], partial(self.on_service_exit, process), process[1])
 
-    def on_service_exit(self) -> None:
+    def on_service_exit(self, process: tuple[int, int | None] | None = None) -> None:
         """Handle the kernel's notification that the service has exited, without waiting for the next poll."""
-        self._watched_process = None
+        self._watched_processes -= {process}
         self.poll_service_now()
 
     def poll_service_now(self) -> None:
@@ -633,8 +639,9 @@ class GroupLoop:
         self._runtime_state.fences = armed_fences(self.context)
 
     async def on_watchdog_restart(self) -> None:
-        """Register with a restarted watchdog. The deadlines of the old one are void, but the new one remembers a pause."""
-        self._runtime_state.fences = FenceView(frozenset(), suspended=self._runtime_state.fences.suspended)
+        """Register with a restarted watchdog, and adopt its deadline. If it could not restore one, it fences a primary by itself."""
+        was_suspended = self._runtime_state.fences.suspended
+        self._runtime_state.fences = FenceView(frozenset(), suspended=was_suspended, watchdog_restarted_at=self._clock.now())
         await self._adopt_fences()
         self.wake()
 

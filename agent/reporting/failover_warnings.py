@@ -39,6 +39,8 @@ def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str
         others = {name: member.inventory for name, member in standbys.items() if member.inventory is not None}
         warnings += _lost_slots(primary.inventory, others)
         warnings += filter(None, (_different_rules(primary.name, primary.inventory, name, other) for name, other in others.items()))
+        if primary.inventory.switchover_warning:
+            warnings.append(primary.inventory.switchover_warning)
         if primary.inventory.redis is not None:
             replicas = {name: other.redis for name, other in others.items() if other.redis is not None}
             warnings += access_warnings(primary.name, primary.inventory.redis, replicas)

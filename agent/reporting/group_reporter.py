@@ -161,7 +161,7 @@ class GroupReporter:
         """Process the decision of one iteration of the control loop. A change of state becomes an event."""
         self._view = view
         if view.service.state is not ServiceState.PRIMARY and view.lease.record is not None:
-            self._acknowledged = _acknowledged_before(view, view.lease.record)
+            self._acknowledged = _acknowledged_by_previous_primary(view, view.lease.record)
         for command in decision.commands:
             if isinstance(command, FenceService) and decision.situation is Situation.HUNG:
                 self._kill_reason = f"{CAUSE_KILLED} because {command.cause}"
@@ -453,7 +453,7 @@ def _classify_planned_move(takeover: Takeover, view: View) -> Takeover:
     return replace(takeover, reason=HistoryReason.SWITCHOVER, sentence=sentence, moved_to=site)
 
 
-def _acknowledged_before(view: View, record: LeaseRecord) -> Acknowledged | None:
+def _acknowledged_by_previous_primary(view: View, record: LeaseRecord) -> Acknowledged | None:
     """Return the last write position that the previous primary acknowledged to clients, or None if it is unknown.
 
     The data loss of promoting the local standby is measured against it. Redis acknowledges every write at once, so for Redis this is the

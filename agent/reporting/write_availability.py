@@ -6,14 +6,24 @@ from a primary that serves all other clients.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from agent.decision.election.quorum import FRESH_PERIODS, counted_votes, is_fresh
 from agent.decision.lease import LeaseState
-from agent.decision.replication.durability import SyncWait, write_refusal
-from agent.decision.view import MemberView, ServiceState, View
+from agent.decision.replication.durability import SYNC_WAIT_REPORT_DELAY_S, SyncWait, write_refusal
+from agent.decision.view import BLOCKED_COMMIT_S, MemberView, RefusalCause, ServiceState, View
 from agent.decision.wording import state_text
 from agent.toolkit.instant import Instant, observer_elapsed_s
+
+REPORT_DELAYS_S: Mapping[str, float] = {
+    RefusalCause.WAL_STALLED: BLOCKED_COMMIT_S,
+    RefusalCause.STANDBY_FLUSH: BLOCKED_COMMIT_S,
+    RefusalCause.STANDBY_REPLAY: BLOCKED_COMMIT_S,
+    RefusalCause.STANDBY_SILENT: SYNC_WAIT_REPORT_DELAY_S,
+    RefusalCause.NO_STANDBY: SYNC_WAIT_REPORT_DELAY_S,
+}
+"""For how long commits have already been waiting when a primary first reports each cause."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +38,8 @@ class WriteObservation:
     """Why `node` does not accept writes."""
     stopped_at: Instant | None = None
     """When it stopped accepting writes, if its own agent saw that. A probe from another node knows only its own time."""
+    report_delay_s: float = 0.0
+    """For how long the member had seemed to accept writes although its commits were already waiting."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +80,9 @@ def next_availability(previous: WriteAvailability | None, observation: WriteObse
         and observer_elapsed_s(last_write_at, observation.stopped_at) > 0
     ):
         last_write_at = observation.stopped_at
+    elif previous is not None and previous.accepts_writes and observation.report_delay_s:
+        began_at = observation.at.after(-observation.report_delay_s)
+        last_write_at = began_at if observer_elapsed_s(previous.since, began_at) > 0 else previous.since
     if previous is not None and previous.accepts_writes is observation.accepts_writes:
         return replace(previous, node=observation.node, sentence=observation.sentence)
     since = observation.at if last_write_at is None or observation.accepts_writes is None else last_write_at
@@ -116,8 +131,11 @@ def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObse
         return WriteObservation(view.node, now, service.sentence or "the service has not been checked yet", accepts_writes=None)
     if service.state is not ServiceState.PRIMARY:
         return WriteObservation(view.node, now, state_text(view.group.engine, service.state), service.since, accepts_writes=False)
-    _, refusal = write_refusal(service, wait)
-    return WriteObservation(view.node, service.polled_at or now, refusal, accepts_writes=not refusal)
+    return _from_primary(view.node, service.polled_at or now, *write_refusal(service, wait))
+
+
+def _from_primary(node: str, at: Instant, cause: str, refusal: str) -> WriteObservation:
+    return WriteObservation(node, at, refusal, report_delay_s=REPORT_DELAYS_S.get(cause, 0.0), accepts_writes=not refusal)
 
 
 def _from_heartbeat(member: MemberView, engine: str) -> WriteObservation:
@@ -130,7 +148,7 @@ def _from_heartbeat(member: MemberView, engine: str) -> WriteObservation:
         return WriteObservation(
             member.name, member.heartbeat_at, state_text(engine, member.state), member.heartbeat_at, accepts_writes=False
         )
-    return WriteObservation(member.name, member.heartbeat_at, member.write_refusal, accepts_writes=not member.write_refusal)
+    return _from_primary(member.name, member.heartbeat_at, member.refusal_cause, member.write_refusal)
 
 
 def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:

@@ -110,7 +110,7 @@ class AgentProcess:
         self.run_due()
 
     def on_watchdog_started(self) -> None:
-        """Reconnect to a restarted watchdog, as app.py does. The old watchdog's deadline is no longer armed."""
+        """Reconnect to a restarted watchdog, as app.py does."""
         if self.tools.watchdog is not None and not self.watchdog.alive and self.watchdog.connect():
             self.loop.create_task(self.group.on_watchdog_restart(), name="watchdog came back")
 

@@ -166,7 +166,10 @@ class LeaderOnlyAdapter(SimulatedService):
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
         raise ActionError("a service without data cannot be rebuilt")
 
-    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
+        del sync_names, promotions, may_start_alone
         guard.permit()
         await guard.step("promote")
         await self._activate()

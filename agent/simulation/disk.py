@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from agent.decision.high_water_mark import HighWaterMark
 from agent.group.disk.journal import JournalOutcome
-from agent.group.disk.state_directory import SAVE_TIMEOUT_S, GroupState, Writer
+from agent.group.disk.state_directory import HIGH_WATER_TIMEOUT_S, SAVE_TIMEOUT_S, GroupState, Writer
 from agent.toolkit.files import StorageError, WriteOutcomeUnknown
 
 if TYPE_CHECKING:
@@ -26,6 +26,8 @@ class StateDisk:
     high_water: HighWaterMark = field(default_factory=HighWaterMark)
     is_full: bool = False
     is_slow: bool = False
+    stalled_until_s: float = 0.0
+    """No write completes before this time."""
     late_writes: int = 0
     """The number of upcoming durable writes that time out, but still reach the disk."""
 
@@ -36,6 +38,14 @@ class StateDisk:
     def erase(self) -> None:
         self.state = None
         self.high_water = HighWaterMark()
+
+
+async def _is_stalled_for(agent: AgentProcess, timeout_s: float) -> bool:
+    """Wait up to `timeout_s` for a stall of the state disk to end, and return whether it is still stalled."""
+    stall_s = agent.host.disk.stalled_until_s - agent.world.now_s
+    if stall_s > 0:
+        await asyncio.sleep(min(stall_s, timeout_s))
+    return stall_s > timeout_s
 
 
 class SimulatedStateStorage:
@@ -52,6 +62,12 @@ class SimulatedStateStorage:
         return replace(self._disk.state, highest=max(self._disk.state.highest, self._disk.high_water))
 
     async def save(self, group: str, state: GroupState, durable: bool) -> bool:  # noqa: ARG002
+        if await _is_stalled_for(self._agent, SAVE_TIMEOUT_S if durable else HIGH_WATER_TIMEOUT_S):
+            if not durable:
+                return False
+            if self._agent.world.rng.random() < 0.5 and not self._disk.is_full:
+                self._disk.state = replace(state, writer=self.writer)
+            raise WriteOutcomeUnknown("the state directory's disk hangs")
         low, high = SLOW_SAVE_S if self._disk.is_slow else SAVE_S
         if durable:
             await asyncio.sleep(self._agent.world.rng.uniform(low, high))
@@ -80,6 +96,8 @@ class SimulatedJournal:
         self._count = 0
 
     async def _write(self) -> None:
+        if await _is_stalled_for(self._agent, SAVE_TIMEOUT_S):
+            raise StorageError("the journal's disk hangs")
         low, high = SLOW_SAVE_S if self._agent.host.disk.is_slow else SAVE_S
         await asyncio.sleep(self._agent.world.rng.uniform(low, high))
         if self._agent.host.disk.is_full:

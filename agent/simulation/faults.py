@@ -15,6 +15,7 @@ from agent.coordination.values import encode
 from agent.decision.lease import Terms, UnreadableRecord, decode_record, intent_key, lease_key
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind, ServiceState
+from agent.simulation.consul import Interception
 from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import GROUP, FaultEvent
 from agent.simulation.redis import RedisServer
@@ -87,6 +88,20 @@ def stubborn(world: World, host: Host, fault: FaultEvent) -> None:
 def data_disk_full(world: World, host: Host, fault: FaultEvent) -> None:
     host.database.is_full = True
     world.after(fault.length_s, lambda: setattr(host.database, "is_full", False))
+
+
+def stall_data_disk(world: World, host: Host, fault: FaultEvent) -> None:
+    """Make the disk of a Postgres server hang. The server still responds, but writes nothing, and cannot be started or shut down."""
+    database = host.database
+    if host.spec.engine == "postgres" and database.stalled_since_s is None:
+        database.stalled_since_s = world.now_s
+        world.after(fault.length_s, lambda: setattr(database, "stalled_since_s", None))
+
+
+def occupy_checkpointer(world: World, host: Host, fault: FaultEvent) -> None:
+    """Start an unpaced checkpoint, during which the checkpointer cannot make commits wait for a standby."""
+    host.database.is_checkpointer_busy = host.spec.engine == "postgres"
+    world.after(fault.length_s, lambda: setattr(host.database, "is_checkpointer_busy", False))
 
 
 def outdate(_: World, host: Host, __: FaultEvent) -> None:
@@ -330,6 +345,18 @@ def state_disk_slow(world: World, host: Host, fault: FaultEvent) -> None:
     world.after(fault.length_s, lambda: setattr(host.disk, "is_slow", False))
 
 
+def stall_state_disk(world: World, host: Host, fault: FaultEvent) -> None:
+    host.disk.stalled_until_s = max(host.disk.stalled_until_s, world.now_s + fault.length_s)
+
+
+def stall_system_disks(world: World, _: Host, fault: FaultEvent) -> None:
+    """Stall the disks of all agents and of Consul, as shared storage would. Consul executes the pending writes afterwards."""
+    end_s = world.now_s + fault.length_s
+    for host in world.hosts.values():
+        stall_state_disk(world, host, fault)
+    world.consul.interceptors.append(lambda _: Interception(delay_s=end_s - world.now_s) if world.now_s < end_s else None)
+
+
 # ------------------------------------------------------------------ operators
 
 
@@ -394,6 +421,9 @@ def heal(world: World) -> None:
     for host in world.hosts.values():
         host.is_out_of_reach = host.refuses_to_stop = host.is_promotion_stuck = host.is_lost = False
         host.disk.is_full = host.disk.is_slow = host.database.is_full = host.database.is_frozen = False
+        host.disk.stalled_until_s = 0.0
+        host.database.stalled_since_s = None
+        host.database.is_checkpointer_busy = False
         if not host.is_up:
             host.power_on()
         if host.is_frozen:
@@ -430,6 +460,7 @@ INJECTORS: Mapping[str, Injector] = {
         *(isolate, deafen, mute, cut_pair, cut_from_consul, storm),
         *(kill_consul_leader, stop_consul, slow_consul, stale_consul, end_session, delete_key, restore_snapshot),
         *(lose_state, restore_disk, state_disk_full, state_disk_slow),
+        *(stall_data_disk, stall_state_disk, stall_system_disks, occupy_checkpointer),
         *(switch_over, pause, edit_terms, step_wall_clock),
     )
 }

@@ -109,7 +109,7 @@ class Host:
         def finish() -> None:
             if not self.is_up or database.promoting != promotion_id:
                 return
-            if self.is_frozen or database.is_frozen or self.is_promotion_stuck:
+            if self.is_frozen or database.is_frozen or self.is_promotion_stuck or database.stalled_since_s is not None:
                 world.after(0.2, finish)
                 return
             world.log_event(self.name, "service.promoted", database.end_promotion(timeline, is_requester_running=requester.is_running))

@@ -79,6 +79,9 @@ class Database:
     """Whether it has a recovery_min_apply_delay."""
     is_full: bool = False
     """Whether its disk is full."""
+    stalled_since_s: float | None = None
+    """Since when its disk has been hanging, or None if it works."""
+    is_checkpointer_busy: bool = False
     is_outdated: bool = False
     """Whether it runs with outdated settings, so that a promotion would crash it."""
     promoting: int | None = None
@@ -102,6 +105,10 @@ class Database:
     @property
     def is_running(self) -> bool:
         return self.state is not ServiceState.DOWN
+
+    @property
+    def can_write_wal(self) -> bool:
+        return not self.is_full and self.stalled_since_s is None
 
     @property
     def is_writable(self) -> bool:
@@ -169,7 +176,7 @@ class Database:
 
         This is the same whether the agent or something else starts it.
         """
-        if self.is_running or not self.initialised:
+        if self.is_running or not self.initialised or self.stalled_since_s is not None:
             return
         self.generation += 1
         self.checkpoint = self.lsn
@@ -287,7 +294,7 @@ class Replication:
         """Advance one step: clients write, standbys receive and reply, and commits are acknowledged."""
         databases = [host.database for host in self._world.members]
         for database in databases:
-            if database.is_writable and not database.is_frozen and not database.is_full:
+            if database.is_writable and not database.is_frozen and database.can_write_wal:
                 self._write_count += 1
                 database.log.append(self._write_count)
                 self.written_wall_s[self._write_count] = UNIX_TIME_S + self._world.now_s
@@ -326,10 +333,10 @@ class Replication:
         database.receiving = True
         if not database.is_prefix_of(source):
             self._world.invariants.fail("one-history", f"{name} receives from {source_name}, whose history has diverged")
-        if self._world.rng.random() < self._world.plan.stream_share and not database.is_full:
+        if self._world.rng.random() < self._world.plan.stream_share and database.can_write_wal:
             database.receive_from(source)
         sender = source.senders.get(name)
-        if sender is not None and network.can_send(name, source_name):
+        if sender is not None and network.can_send(name, source_name) and database.stalled_since_s is None:
             sender.flushed_lsn = database.lsn
             sender.reply_stamp = str(self._world.now_s)
             sender.replied_s = self._world.now_s

@@ -7,6 +7,7 @@ which finishes by itself once it was requested.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -23,7 +24,10 @@ if TYPE_CHECKING:
 POLL_S = 0.05
 PROMOTE_TIMEOUT_S = 10.0
 STOP_TIMEOUT_S = 3.0
+DISK_TIMEOUT_S = 60.0
+SYNC_NAMES_TIMEOUT_S = 5.0
 FOLLOW_TIMEOUT_S = 10.0
+WAL_STALL_S = 10.0
 OUTDATED_MESSAGE = "its settings are too low"
 
 
@@ -73,8 +77,12 @@ class SimulatedService:
         if is_responding:
             self._wrote_to = database.position if state is ServiceState.PRIMARY else None
         outdated_reason = OUTDATED_MESSAGE if database.is_outdated and is_responding else ""
+        stalled_s = 0.0 if database.stalled_since_s is None else self._world.now_s - database.stalled_since_s
+        is_wal_stalled = state is ServiceState.PRIMARY and stalled_s >= WAL_STALL_S
+        disk_problem = "its disk is full" if database.is_full else "its disk hangs" * is_wal_stalled
         return ServiceView(
             state=state,
+            is_waiting_for_disk=is_wal_stalled or (state is ServiceState.DOWN and database.stalled_since_s is not None),
             position=database.position if is_responding else self._position_offline(database),
             history=database.history,
             system_identifier=SYSTEM_IDENTIFIER,
@@ -85,7 +93,7 @@ class SimulatedService:
             is_delayed=database.is_delayed and state is ServiceState.STANDBY,
             sync_effective_lsn=database.effective_lsn,
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
-            unhealthy_reason="its disk is full" if database.is_full else outdated_reason,
+            unhealthy_reason=disk_problem or outdated_reason,
             restart_reason=outdated_reason,
             pending_restore="a point-in-time restore is not finished" if database.has_pending_restore else "",
             last_write_wall_s=self._world.replication.written_wall_s.get(database.log[-1]) if state is ServiceState.STANDBY else None,
@@ -101,6 +109,14 @@ class SimulatedService:
 
     async def _sleep_between(self, low_s: float, high_s: float) -> None:
         await asyncio.sleep(self._world.rng.uniform(low_s, high_s))
+
+    async def _wait_while(self, condition: Callable[[], bool], timeout_s: float) -> None:
+        """Wait until the condition is false. Raises ActionError on timeout."""
+        for _ in range(round(timeout_s / POLL_S)):
+            if not condition():
+                return
+            await asyncio.sleep(POLL_S)
+        raise ActionError(f"timed out after {timeout_s:g} s")
 
     def _maybe_fail(self, action: str) -> None:
         if self._world.rng.random() < self._world.action_failures:
@@ -131,6 +147,7 @@ class SimulatedService:
         if not database.initialised:
             raise ActionError("there is no data to start")
         self._maybe_fail("the start")
+        await self._wait_while(lambda: database.stalled_since_s is not None, DISK_TIMEOUT_S)
         if not database.is_running:
             database.upstream = None
             database.start()
@@ -144,6 +161,7 @@ class SimulatedService:
         await guard.step("stop")
         if self._host.refuses_to_stop:
             raise ActionError("it does not stop")
+        await self._wait_while(lambda: database.is_running and database.stalled_since_s is not None, DISK_TIMEOUT_S)
         if database.is_frozen:
             await asyncio.sleep(STOP_TIMEOUT_S)
         waited_s = 0.0
@@ -234,6 +252,7 @@ class SimulatedService:
     async def _start_as_standby_of(self, leader: str, guard: Guard) -> None:
         await guard.step("start")
         await self._sleep_between(0.1, 0.3)
+        await self._wait_while(lambda: self._database.stalled_since_s is not None, DISK_TIMEOUT_S)
         self._database.sealed = True
         self._database.start()
         await guard.step("follow")
@@ -246,11 +265,16 @@ class SimulatedService:
             raise ActionError(f"{leader} does not answer as a primary")
         return host.database
 
-    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
         database = self._require_running()
         generation = database.generation
         await guard.step("set_sync_names")
         await self._sleep_between(0.01, 0.06)
+        if sync_names and may_start_alone and database.is_checkpointer_busy:
+            sync_names = ()
+        await self._wait_while(lambda: bool(sync_names) and database.is_checkpointer_busy, PROMOTE_TIMEOUT_S)
         self._require_running().sync_names = sync_names or ()
         database.effective_lsn = None
         if database.state is ServiceState.STANDBY:
@@ -305,6 +329,7 @@ class SimulatedService:
         await guard.step("set_sync_names")
         guard.permit()
         await self._sleep_between(0.005, 0.05)
+        await self._wait_while(lambda: bool(names) != bool(database.sync_names) and database.is_checkpointer_busy, SYNC_NAMES_TIMEOUT_S)
         if self._require_running().state is not ServiceState.PRIMARY:
             raise ActionError("the server is read-only")
         database.sync_names = names

@@ -24,7 +24,7 @@ WITNESS_SITE = "third"
 WEST_MEMBERS = {"h4": Candidacy(70), "h5": Candidacy(60)}
 WEST_CONSUL = "c4"
 ONE_CONSUL_DIGITS = (7,)
-TWO_CONSULS_DIGITS = (8, 9)
+LAST_SEED_DIGITS_WITH_TWO_CONSULS = (8, 9)
 """The last digits of the seeds that have sites."""
 SITE_FAULT_SHARE = 0.25
 LOST_SITE_SHARE = 0.5
@@ -122,11 +122,11 @@ def with_sites(plan: Plan) -> Plan:
     digit = plan.seed % 10
     if digit in ONE_CONSUL_DIGITS:
         plan = in_three_sites(plan, rng.choice(tuple(SyncStandby)), rng.choice((5.0, 15.0)))
-    elif digit in TWO_CONSULS_DIGITS:
+    elif digit in LAST_SEED_DIGITS_WITH_TWO_CONSULS:
         plan = in_two_sites(plan, rng.choice((1, 2)))
     else:
         return plan
-    injectors: tuple[faults.Injector, ...] = TWO_CONSULS_FAULTS if digit in TWO_CONSULS_DIGITS else ONE_CONSUL_FAULTS
+    injectors: tuple[faults.Injector, ...] = TWO_CONSULS_FAULTS if digit in LAST_SEED_DIGITS_WITH_TWO_CONSULS else ONE_CONSUL_FAULTS
     events = [
         replace(fault, kind=rng.choice(injectors).__name__) if fault.kind in faults.INJECTORS and rng.random() < SITE_FAULT_SHARE else fault
         for fault in plan.faults

@@ -44,21 +44,27 @@ class HostWatchdog:
 
     # ------------------------------------------------------------------ lifecycle
 
-    def kill(self) -> None:
-        """Kill the process (SIGKILL). Its supervisor restarts it with its registration and any pause, but without a deadline."""
+    def kill(self, restart_s: float = RESTART_S) -> None:
+        """Kill the process (SIGKILL). Its supervisor restarts it with its registration, and any pause or unexpired deadline."""
         self.is_alive = False
         self.is_frozen = False
         self._is_fencing = False
         self.generation += 1
         generation = self.generation
-        self._world.after(RESTART_S, lambda: self.start() if self.generation == generation and self._host.is_up else None)
+        self._world.after(restart_s, lambda: self.start() if self.generation == generation and self._host.is_up else None)
 
     def start(self) -> None:
         self.is_alive = True
+        previous = self.state
+        was_provisional = self._is_provisional
         self._is_provisional = False
-        if self.state is not None:
-            pause = self.state.deadline if self.state.suspended else None
-            self.state = GroupState(self.state.target) if pause is None else rules.restore_pause(GroupState(self.state.target), pause)
+        if previous is not None:
+            self.state = GroupState(previous.target)
+            if previous.deadline is not None and previous.suspended:
+                self.state = rules.restore_pause(self.state, previous.deadline)
+            elif previous.deadline is not None and not previous.latched and not was_provisional:
+                self.state = rules.restore_deadline(self.state, previous.deadline, self.now())
+                self._schedule_deadline_check()
             self._schedule_poll()
         self._notify_agent()
 

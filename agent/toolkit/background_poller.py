@@ -32,6 +32,10 @@ class BackgroundPoller:
             self._task = asyncio.ensure_future(self._run_queries())
         return self._problem
 
+    def poll_soon(self) -> None:
+        """Make the next poll due now."""
+        self._started_at = None
+
     async def _run_queries(self) -> None:
         problems = [await query() for query in self._queries]
         self._problem = next(filter(None, problems), "")

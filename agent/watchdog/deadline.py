@@ -226,6 +226,15 @@ def restore_pause(state: GroupState, stored: Deadline) -> GroupState:
     return state._replace(highest_epoch=stored.epoch, deadline=stored, suspended=True)
 
 
+def restore_deadline(state: GroupState, saved: Deadline, now: Moment) -> GroupState:
+    """Continue a deadline that an earlier watchdog process was enforcing during this boot, unless it has expired meanwhile.
+
+    Use it only for a group that has no other state. The lease becomes no longer than it was.
+    """
+    restored = adopt(state, saved, now)
+    return state if isinstance(restored, Refusal) else restored
+
+
 def disarm(state: GroupState, now: Moment, *, proven_not_writable: bool) -> GroupState | Refusal:
     """Return the state without its deadline or pause, or the reason for refusing.
 

@@ -69,16 +69,26 @@ class Guard:
 
     # ------------------------------------------------------------------ requests from the agent
 
-    def restore(self, groups: dict[str, Target], pauses: dict[str, Deadline]) -> None:
+    def restore(self, groups: dict[str, Target], pauses: dict[str, Deadline], deadlines: dict[str, Deadline]) -> None:
         """Resume guarding the groups that an earlier watchdog process had registered.
 
-        Groups that were paused stay paused. The service of any other group is fenced if it is found writable.
+        Pauses and unexpired deadlines continue. The service of any other group is fenced if it is found writable.
         """
         self._watches = {group: GuardedGroup(target) for group, target in groups.items()}
         self._saved_pauses = dict(pauses)
+        now = read_clocks()
         for group, watch in self._watches.items():
             if group in pauses:
                 watch.state = rules.restore_pause(watch.state, pauses[group])
+            elif group in deadlines:
+                watch.state = rules.restore_deadline(watch.state, deadlines[group], now)
+                watch.lease_end = watch.state.deadline and watch.state.deadline.at
+                watch.longest_lease_ns = rules.remaining_ns(deadlines[group].at, now)
+
+    def armed_deadlines(self) -> dict[str, Deadline]:
+        """Return the deadlines that a restarted watchdog may continue. A first lease that may still be refused is not among them."""
+        states = ((group, watch.state) for group, watch in self._watches.items() if not watch.is_provisional)
+        return {group: state.deadline for group, state in states if state.deadline and not state.latched and not state.suspended}
 
     def register(self, request: Register) -> Reply:
         """Start guarding a service.
@@ -277,7 +287,7 @@ class Guard:
                 self._attempt_kill(watch, "the lease expired")
         for group, watch in self._watches.items():
             self._finish_fence(group, watch)
-            if watch.fence is not None and watch.fence.is_patient:  # clients must not reach processes that cannot be killed
+            if watch.fence is not None and watch.fence.is_over_budget:  # clients must not reach processes that cannot be killed
                 self._remove_addresses(group, watch)
         for watch in self._watches.values():
             if rules.must_hold(watch.state, now) and not watch.state.latched:
@@ -290,7 +300,7 @@ class Guard:
         """Make one attempt to kill the service's processes, if one is due."""
         now = read_clocks()
         fence = watch.fence or Fence(now, cause)
-        if now.raw_ns < fence.next_blow_ns:
+        if now.raw_ns < fence.next_attempt_ns:
             return
         target = watch.state.target
         try:
@@ -304,15 +314,15 @@ class Guard:
         watch.fence = fence._replace(
             killed=fence.killed.union(pids),
             left=len(pids),
-            clean_looks=0 if pids else fence.clean_looks + completed_scans,
-            next_blow_ns=read_clocks().raw_ns + (SLOW_KILL_INTERVAL_NS if is_over_budget else KILL_INTERVAL_NS),
-            is_patient=is_over_budget,
+            empty_scans=0 if pids else fence.empty_scans + completed_scans,
+            next_attempt_ns=read_clocks().raw_ns + (SLOW_KILL_INTERVAL_NS if is_over_budget else KILL_INTERVAL_NS),
+            is_over_budget=is_over_budget,
         )
 
     def _finish_fence(self, group: str, watch: GuardedGroup) -> None:
         """Clear the latch once two scans in a row have found no process. The fence is logged only after that."""
         fence = watch.fence
-        if fence is None or fence.clean_looks < 2:
+        if fence is None or fence.empty_scans < 2:
             return
         duration_ms = (read_clocks().raw_ns - fence.began.raw_ns) / MILLISECOND_NS
         epoch = watch.state.deadline.epoch if watch.state.deadline else watch.state.highest_epoch
@@ -425,7 +435,7 @@ class Guard:
 def _wait_ns(watch: GuardedGroup, now: Moment) -> int:
     state = watch.state
     if state.latched:
-        return watch.fence.next_blow_ns - now.raw_ns if watch.fence else 0
+        return watch.fence.next_attempt_ns - now.raw_ns if watch.fence else 0
     if rules.must_hold(state, now):
         return watch.next_poll_ns - now.raw_ns
     if state.deadline is None or state.suspended:

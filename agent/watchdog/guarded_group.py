@@ -18,10 +18,10 @@ class Fence(NamedTuple):
     cause: str
     killed: frozenset[int] = frozenset()
     left: int = 0
-    clean_looks: int = 0
+    empty_scans: int = 0
     """The number of consecutive scans that found no process. Two are needed, because one may miss the child of an exiting parent."""
-    next_blow_ns: int = 0
-    is_patient: bool = False
+    next_attempt_ns: int = 0
+    is_over_budget: bool = False
     """Whether fence_budget is used up, so that kill attempts are made less often."""
 
 

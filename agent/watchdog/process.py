@@ -71,14 +71,21 @@ def kill_once(data_dir: str, uid: int, main_process: PidAndStartTime | None = No
     return pids
 
 
-def kill_tree(data_dir: str, uid: int, budget_s: float, main_process: PidAndStartTime | None = None) -> KillResult:
-    """Kill repeatedly until REQUIRED_EMPTY_SCANS consecutive scans find nothing, or the budget is used up."""
+def kill_tree(
+    data_dir: str, uid: int, budget_s: float, main_process: PidAndStartTime | None = None, *, ignores_blocked: bool = False
+) -> KillResult:
+    """Kill repeatedly until REQUIRED_EMPTY_SCANS consecutive scans find nothing, or the budget is used up.
+
+    With `ignores_blocked`, the processes that `is_killed_but_blocked` count as gone.
+    """
     end_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) + int(budget_s * NANOSECONDS)
     killed: set[int] = set()
     empty_scans = 0
     while True:
         pids = kill_once(data_dir, uid, main_process)
         killed.update(pids)
+        if ignores_blocked:
+            pids = tuple(pid for pid in pids if not is_killed_but_blocked(pid))
         empty_scans = 0 if pids else empty_scans + 1
         if empty_scans >= REQUIRED_EMPTY_SCANS or time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) >= end_ns:
             return KillResult(len(pids), len(killed))
@@ -97,6 +104,31 @@ def is_alive(process: PidAndStartTime) -> bool:
         return int(fields[19]) == process[1] and fields[0] not in {b"Z", b"X"}
     except (OSError, ValueError, IndexError):
         return False
+
+
+def is_killed_but_blocked(pid: int) -> bool:
+    """Return whether the process has been killed, and its remaining threads sleep uninterruptibly in the kernel, as on a hung disk.
+
+    Each thread dies when its system call returns, so the process can never respond to a client again. A write that it has begun may still
+    reach the disk.
+    """
+    try:
+        if not int(_status_field(f"/proc/{pid}", b"ShdPnd"), 16) >> (signal.SIGKILL - 1) & 1:
+            return False
+        states = {_status_field(f"/proc/{pid}/task/{thread}", b"State")[:1] for thread in os.listdir(f"/proc/{pid}/task")}  # noqa: PTH208
+    except (OSError, ValueError):
+        return False
+    return states - {b"Z"} == {b"D"}
+
+
+def is_service_blocked(data_dir: str, uid: int) -> bool:
+    """Return whether the service has processes, and all of them are killed but blocked."""
+    pids = service_pids(data_dir, uid)
+    return bool(pids) and all(map(is_killed_but_blocked, pids))
+
+
+def _status_field(directory: str, name: bytes) -> bytes:
+    return _read_proc(f"{directory}/status").partition(b"\n" + name + b":\t")[2].partition(b"\n")[0]
 
 
 def age_s(pid: int) -> float:

@@ -1,9 +1,9 @@
 """The watchdog's use of the node's state directory: its lock (one watchdog per directory), its socket and its persistent state.
 
-Deadlines are deliberately not persisted, so nothing is armed after a start. Three things are: the groups, so that a restarted watchdog
-holds their services before an agent connects; the watchdog device, whose timer keeps running; and the pauses, so that it does not fence a
-service that is deliberately unguarded. Each file is written atomically. Groups and the device are durable before the reply is sent. A pause
-is valid only in its own boot, so it needs no fsync, and it ends by deleting a file, which works on a full disk.
+Three things are kept there: the groups, so that a restarted watchdog holds their services before an agent connects; the watchdog device,
+whose timer keeps running; and the pauses, so that it does not fence a service that is deliberately unguarded. Each file is written
+atomically. Groups and the device are durable before the reply is sent. A pause is valid only in its own boot, so it needs no fsync, and it
+ends by deleting a file, which works on a full disk. Deadlines are kept in memory instead; see deadline_file.py.
 """
 # pathlib would cost 1 MB of locked memory:
 # ruff: noqa: PTH116, PTH123
@@ -55,6 +55,7 @@ class StateDirectory:
             raise StateDirectoryError(
                 f"the state directory {path} is owned by another user or is world-writable, which would let other users kill processes"
             )
+        self.identity = (status.st_dev, status.st_ino)
         self._lock_fd = self._acquire_lock()
 
     def _acquire_lock(self) -> int:

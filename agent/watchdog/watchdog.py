@@ -17,6 +17,7 @@ from types import FrameType
 from agent.watchdog import host
 from agent.watchdog.control_socket import ControlSocket
 from agent.watchdog.deadline import NANOSECONDS, Moment, Refusal
+from agent.watchdog.deadline_file import DeadlineFile
 from agent.watchdog.device import Feeder
 from agent.watchdog.guard import Guard
 from agent.watchdog.process import kill_once, start_ticks
@@ -66,6 +67,7 @@ class Watchdog:
         self._logger = host.StderrLog(state_dir.identity_of(LOG_FILE))
         self._supervisor = host.Supervisor()
         self._guard = Guard(self._logger.log, state_dir)
+        self._deadline_file = DeadlineFile(state_dir.identity)
         self._feeder = Feeder(self._logger.log)
         self._fence_waiters: list[tuple[socket.socket, str]] = []
         """The clients that are waiting for the result of a fence, each with its group."""
@@ -94,11 +96,13 @@ class Watchdog:
     def _run_iteration(self) -> bool:
         """Enforce the deadlines, then wait for requests and serve them. Return whether to exit."""
         self._guard.enforce()
+        self._deadline_file.save(self._guard.armed_deadlines())
         now = host.read_clocks()
         self._feed_device(now)
         self._reply_to_fence_waiters(now)
         self._supervisor.notify_alive(now)
         if self._should_exit(now):
+            self._deadline_file.save({})
             self._feeder.disarm()
             return True
         self._control_socket.wait_and_serve(self._wait_ms(now))
@@ -122,7 +126,8 @@ class Watchdog:
         groups, group_problems = self._state_dir.read_groups()
         pauses, pause_problems = self._state_dir.read_pauses()
         device, device_problems = self._state_dir.read_device()
-        self._guard.restore(groups, pauses)
+        self._guard.restore(groups, pauses, self._deadline_file.read())
+        self._deadline_file.remove_abandoned_files()
         for problem in (*group_problems, *pause_problems, *device_problems):
             self._logger.log(problem)
         if device is not None:
@@ -177,6 +182,12 @@ class Watchdog:
                 self._control_socket.send_reply(client, fenced)
 
     def _handle(self, client: socket.socket, request: Request) -> Reply | None:
+        """Carry out a request. A changed deadline is saved before the reply is sent."""
+        reply = self._dispatch(client, request)
+        self._deadline_file.save(self._guard.armed_deadlines())
+        return reply
+
+    def _dispatch(self, client: socket.socket, request: Request) -> Reply | None:
         if isinstance(request, HandOver):
             return self._guard.hand_over(request)
         if isinstance(request, FenceNow):

@@ -19,9 +19,10 @@ from actions.postgres.clone import Clone
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import Fence, Seal, Start, Stop, Unseal
 from actions.postgres.pgbackrest import Stanza
-from actions.postgres.promotion import Promote, SetSyncNames
+from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
+from actions.postgres.sync_names import SetSyncNames
 from tests.contract.action_discovery import actions_in
 from tests.guards import GUARD
 from tests.servers.postgres import all_bin_dirs

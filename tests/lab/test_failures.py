@@ -16,6 +16,7 @@ import pytest
 from tests.install import needs
 from tests.lab import lab
 from tests.lab.dns_endpoints import PARTS
+from tests.lab.faults import cgroups
 from tests.lab.measurement import alert_recorder
 from tests.lab.network import DIRECTORY_PREFIX, unsupported_reason
 from tests.lab.scenario import load
@@ -29,7 +30,7 @@ IN_MAKE_TEST = ("agent_and_watchdog_frozen", "redis_cut_off_wait")
 IN_MAKE_TEST_ALL = (
     *("consul_down_and_primary_cut_off", "primary_cannot_send", "disk_full_state", "restarted_in_a_pause", "singleton_cut_off"),
     *("first_day", "forced_failover", "redis_forced_failover", "consul_data_lost", "paused_leader_lost", "quorum_lost"),
-    *("point_in_time_restore", "standbys_stuck_after_power_cut", "singleton_recovered"),
+    *("point_in_time_restore", "standbys_stuck_after_power_cut", "singleton_recovered", "watchdog_killed", "remote_standby_is_rebuilt"),
     *("drills", "redis_drills", "traefik_drills", "sentinel_drill", "drill_guards", "drill_name_server_frozen", "drill_fixed_address"),
 )
 """Each covers something that no other test does. `make lab` runs all scenarios, and also checks their durations."""
@@ -57,7 +58,7 @@ def clean_machine() -> Iterator[None]:
     assert not list(Path("/tmp").glob(f"{DIRECTORY_PREFIX}{os.getpid()}-*"))
 
 
-def run(name: str, timeout_s: float = RUN_TIMEOUT_S) -> None:
+def run(name: str, timeout_s: float = RUN_TIMEOUT_S, options: tuple[str, ...] = ()) -> None:
     """Run a scenario through the command line. If it fails, raise AssertionError with the timeline and the end of each log."""
     file = SCENARIOS / f"{name}.yaml"
     scenario = load(file)
@@ -72,7 +73,7 @@ def run(name: str, timeout_s: float = RUN_TIMEOUT_S) -> None:
         require_part(PARTS[scenario.routing.dns])
     if scenario.expect.critical_alerts is not None:
         require_part(alert_recorder.PART)
-    command = [sys.executable, "-m", "tests.lab", "run", str(file), "--untimed", "--output", "json"]
+    command = [sys.executable, "-m", "tests.lab", "run", str(file), "--untimed", "--output", "json", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         try:
             output, progress = process.communicate(timeout=timeout_s)
@@ -95,6 +96,14 @@ def test_basic_scenario_meets_its_expectations(name: str) -> None:
 @pytest.mark.parametrize("name", IN_MAKE_TEST_ALL)
 def test_further_scenario_meets_its_expectations(name: str) -> None:
     run(name)
+
+
+@pytest.mark.timeout(RUN_TIMEOUT_S + 20)
+@pytest.mark.parametrize("name", ["data_disk_hangs", "system_disks_stall"])
+def test_further_scenario_with_stalled_disks(name: str) -> None:
+    if not cgroups.can_throttle_disks():
+        left_out("disks that stall", "mount the blkio controller of cgroup version 1")
+    run(f"busy/{name}", options=("--scale", "2"))
 
 
 @pytest.mark.walk

@@ -293,6 +293,7 @@ class SceneBuilder:
             was_primary_before_bootstrap=section.pop("took_writes", default=False),
             archived_timeline=section.pop("archived_timeline", 0),
             is_busy=section.pop("is_busy", default=False),
+            is_waiting_for_disk=section.pop("is_waiting_for_disk", default=False),
             pending_restore=section.pop("pending_restore", ""),
         )
         section.close()
@@ -309,6 +310,7 @@ class SceneBuilder:
             epoch = armed["epoch"]
             deadline = instant(armed["deadline"])
         available = frozenset(FenceLayer(f) for f in section.pop("standing", [f.value for f in self.group.required_fences]))
+        restarted = section.pop("watchdog_restarted", "none")
         fences = FenceView(
             available=available,
             watchdog_alive=section.pop("watchdog_alive", default=True),
@@ -318,6 +320,7 @@ class SceneBuilder:
             suspended=section.pop("suspended", self.record.paused and held_lease is not None),
             kernel_epoch=section.pop("kernel_epoch", epoch if FenceLayer.KERNEL in available else None),
             kernel_problem=section.pop("kernel_problem", ""),
+            watchdog_restarted_at=None if restarted == "none" else instant(restarted),
         )
         section.close()
         return fences
@@ -470,6 +473,7 @@ class SceneBuilder:
             "mode": RejoinMode(raw_fields.get("mode", "rewind")),
             "sync_names": None,
             "known_promotions": (),
+            "may_start_alone": False,
             "names": (),
             "identity": "i0",
             "index": 800,

@@ -18,10 +18,11 @@ from actions.postgres.action import PostgresAction
 from actions.postgres.instance import PostgresInstance, Upstream, sync_setting
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import Fence, Seal, Stop, Unseal
-from actions.postgres.promotion import Promote, SetSyncNames
+from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.session import PostgresSession
+from actions.postgres.sync_names import SetSyncNames
 from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster
 
 ResultT = TypeVar("ResultT")

@@ -13,7 +13,7 @@ from agent.decision.group import Durability
 from agent.decision.lease import Position
 from agent.decision.records import guaranteed_standbys
 from agent.decision.replication import durability
-from agent.decision.view import BootstrapConfirmation, ServiceState
+from agent.decision.view import BootstrapConfirmation, MemberView, ServiceState
 from agent.decision.wording import state_text
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
@@ -241,5 +241,12 @@ def initial_sync_names(ctx: Context) -> tuple[str, ...] | None:
         and member.diverged is None
         and is_fresh(member, ctx.group.renew_s, ctx.now)
         and group.members[name].may_be_synchronous
+        and not _is_ahead_of_local_service(ctx, member)
     ]
     return (min(candidates)[-1],) if candidates else durability.names_without_standby(group)
+
+
+def _is_ahead_of_local_service(ctx: Context, member: MemberView) -> bool:
+    """Return whether the member has WAL that the new primary lacks. It must be rewound first, and no commit should wait for that."""
+    position = ctx.view.service.position
+    return position is not None and member.position is not None and member.position > position

@@ -57,7 +57,7 @@ class SyncPlan:
     names: tuple[str, ...] | None = None
 
 
-REPORT_WAIT_AFTER_S = 1.0
+SYNC_WAIT_REPORT_DELAY_S = 1.0
 """A shorter wait for a standby is not reported, because it may be an ordinary commit on a busy machine."""
 STABLE_STREAMING_S = 30.0
 """How long a standby in the preferred site must have streamed before it replaces a synchronous standby elsewhere."""
@@ -323,7 +323,7 @@ def elapsed_at_last_poll_s(since: Instant | None, service: ServiceView) -> float
 
 def sync_wait(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_since: Instant | None) -> SyncWait | None:
     """Return the unresponsive standbys that commits wait for, or None if the wait is too short to report or there is none."""
-    if missing_since is None or not service.sync_names or elapsed_at_last_poll_s(missing_since, service) < REPORT_WAIT_AFTER_S:
+    if missing_since is None or not service.sync_names or elapsed_at_last_poll_s(missing_since, service) < SYNC_WAIT_REPORT_DELAY_S:
         return None
     unresponsive = tuple(
         name

@@ -19,14 +19,17 @@ from actions.postgres.files import is_initialised, newest_timeline, renew_passfi
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated, restart_reason
-from actions.postgres.promotion import Promote, SetSyncNames
+from actions.postgres.member_slots import create_member_slots
+from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.slots import drop_slots_of_former_members, maintain_kept_slots
+from actions.postgres.sync_names import CommitWaits, SetSyncNames
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
+from agent.decision.replication.durability import NO_STANDBY
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView, Storage
 from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
@@ -35,6 +38,7 @@ from agent.engines.postgres.logins import login_rejection, standby_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
 from agent.engines.postgres.settings import instance_and_upstreams
+from agent.engines.postgres.upkeep import Upkeep
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -81,6 +85,8 @@ class PostgresAdapter:
         )
         self._audit = ArchiveAudit(instance)
         self._meter = StorageMeter(instance, SystemClock())
+        self._commit_waits = CommitWaits(instance)
+        self._upkeep = Upkeep(instance, upstreams, self._commit_waits, self._meter.data_bytes, SystemClock())
         self._rejoining: Rewind | Copy | None = None
         self._last_facts: PostgresFacts | None = None
         self._stuck_start = StuckStart(instance, SystemClock())
@@ -101,6 +107,7 @@ class PostgresAdapter:
     async def read(self, timeout_s: float) -> ServiceView:
         view = await self._reader.read(timeout_s)
         self._current_upstream = view.upstream
+        self._upkeep.observe(view)
         if view.state in (ServiceState.DOWN, ServiceState.STARTING):
             self._inventory = None  # a restart applies the pending settings
         gap = self._audit.gap(view)
@@ -117,6 +124,9 @@ class PostgresAdapter:
 
     def main_pid(self) -> int | None:
         return self._reader.main_pid()
+
+    def crash_indicator_pid(self) -> int | None:
+        return self._reader.backend_pid()
 
     def set_replica_names(self, replica_names: Mapping[str, str], record: LeaseRecord | None = None) -> None:
         self._reader.streams = replace(self._reader.streams, reported_names=replica_names)
@@ -252,6 +262,16 @@ class PostgresAdapter:
             await self.start(guard)
             await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
         self._has_retried_archive = False
+        await self._prepare_for_promotion()
+
+    async def _prepare_for_promotion(self) -> None:
+        """Give a standby the synchronous_standby_names with which a promotion never depends on its checkpointer (sync_names.py).
+
+        In strict mode, commits must wait from the start. Otherwise they must not wait if the new primary has no standby.
+        """
+        names = self._replica_names_of((NO_STANDBY,)) if self._instance.is_strict else ()
+        with contextlib.suppress(ActionError, psycopg.Error):
+            await self._commit_waits.set_names(self._session, names)
 
     async def _has_stale_restore_command(self) -> bool:
         """Return whether the server runs with another restore_command than the configured one, as after a start without the archive."""
@@ -270,6 +290,7 @@ class PostgresAdapter:
             await self._rejoining.apply(guard)
         finally:
             self._rejoining = None
+        await self._prepare_for_promotion()
 
     def _upstream(self, leader: str) -> Upstream:
         return replace(upstream_of(self._upstreams, leader), supports_stream_names=self._reader.streams.uses_stream_name(leader))
@@ -277,11 +298,15 @@ class PostgresAdapter:
     def _replica_names_of(self, members: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(self._reader.streams.name_of(member) for member in members)
 
-    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
         highest = max([self._archived_timeline, self._backed_up_timeline, *(promotion.timeline for promotion in promotions)])
         if await asyncio.to_thread(is_isolated, self.data_dir):
             highest = await self._latest_archived_timeline(highest)
-        action = Promote(self._instance, self._session, self._replica_names_of(sync_names or ()), highest)
+        await create_member_slots(self._session, self._upstreams)
+        names = self._replica_names_of(sync_names or ())
+        action = Promote(self._instance, self._session, names, highest, commit_waits=self._commit_waits, may_start_alone=may_start_alone)
         self._reader.effective_sync = None  # forget an earlier promotion's value: the same names may be set again, and take effect later
         promoted = await action.apply(guard)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
@@ -315,13 +340,14 @@ class PostgresAdapter:
         await Unseal(self._instance, self._session).apply(guard)
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        effective_lsn = await SetSyncNames(self._instance, self._session, self._replica_names_of(names)).apply(guard)
+        effective_lsn = await SetSyncNames(self._instance, self._session, self._replica_names_of(names), self._commit_waits).apply(guard)
         self._reader.effective_sync = (names, effective_lsn)
 
     async def close(self) -> None:
         await self._background_checks.close()
         await self._audit.close()
         await self._meter.close()
+        await self._upkeep.close()
         await self._session.disconnect()
         await self._reader.close()
 
@@ -396,13 +422,16 @@ class StorageMeter:
                 return Storage(data_bytes + -data_bytes % MEBIBYTE, free_bytes - free_bytes % MEBIBYTE, rejoin.SPARE_BYTES)
         return None
 
+    def data_bytes(self) -> int | None:
+        return None if self._measured is None else self._measured[0]
+
     async def _measure(self) -> str:
         with contextlib.suppress(OSError):
             directory = await asyncio.to_thread(rejoin.backup_volume, self._instance.data_dir)
-            self._measured = await self._data_bytes(), directory
+            self._measured = await self._read_data_bytes(), directory
         return ""
 
-    async def _data_bytes(self) -> int:
+    async def _read_data_bytes(self) -> int:
         session = PostgresSession(self._instance)
         try:
             return int((await session.rows(rejoin.SIZE_QUERY))[0][0])

@@ -9,10 +9,10 @@ import psycopg
 from actions.base import ActionError, Guard
 from actions.postgres.files import is_sealed
 from actions.postgres.instance import PostgresInstance
-from actions.postgres.promotion import SetSyncNames
 from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.settings import change_settings, read_recovery_status
 from actions.postgres.slots import drop_kept_slots
+from actions.postgres.sync_names import SetSyncNames
 from agent.configuration.model import Configuration
 from agent.engines.postgres.settings import instance_and_upstreams
 

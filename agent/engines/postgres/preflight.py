@@ -25,7 +25,6 @@ from checks.postgres.client import connect, query_value
 TIMEOUT_S = 5.0
 UNLOGGED_ADVICE = "every failover and switchover empties them. To keep their contents, use ALTER TABLE ... SET LOGGED"
 NOT_REWINDABLE = "neither data checksums nor wal_log_hints is enabled, so a diverged member cannot be rewound and needs a new base backup"
-KEEPS_ALL_WAL = "max_slot_wal_keep_size is not set, so the slots of a lost site would fill the primary's disk. Set it on every member"
 _SUPERUSER = "SELECT current_setting('is_superuser') = 'on'"
 _UNLOGGED = "SELECT count(*) FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'"
 _SLOTS = """
@@ -33,20 +32,18 @@ SELECT coalesce(json_agg(json_build_array(slot_name, slot_type = 'logical') ORDE
 FROM pg_replication_slots AS slot, to_jsonb(slot) AS its
 WHERE NOT pg_is_in_recovery() AND NOT temporary AND (its ->> 'failover') IS DISTINCT FROM 'true'
 """
-_KEEPS_ALL_WAL = "SELECT current_setting('max_slot_wal_keep_size') = '-1'"
 _REWINDABLE = "SELECT current_setting('wal_log_hints') = 'on' OR current_setting('data_checksums') = 'on'"
 
 
 async def validate(configuration: Configuration, group: str, node: str) -> Findings:
     """Log in as each role on each member, and check the settings of this node's server."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
-    spans_sites = configuration.groups[group].sites is not None
     logins = asyncio.gather(*(_try_login(login) for login in _login_targets(configuration, group, node, instance, upstreams)))
-    local = await _validate_local_server(instance, spans_sites=spans_sites)
+    local = await _validate_local_server(instance)
     refused = [(login, reason) for login, reason in await logins if reason]
     if any(map(is_root_rejected, local.errors)):
         with contextlib.suppress(OSError), as_data_owner(instance):  # without a data directory its owner is unknown
-            local = await _validate_local_server(instance, spans_sites=spans_sites)
+            local = await _validate_local_server(instance)
     errors = (*local.errors, *(f"the {login.purpose} login failed: {reason}" for login, reason in refused if login.member == node))
     warnings = (
         *local.warnings,
@@ -87,7 +84,7 @@ def slot_warnings(slots: Iterable[tuple[str, bool]], kept_slots: Collection[str]
             )
 
 
-async def _validate_local_server(instance: PostgresInstance, *, spans_sites: bool = False) -> Findings:
+async def _validate_local_server(instance: PostgresInstance) -> Findings:
     """Check the settings, unlogged tables and slots of this node's server, as the admin role."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -96,8 +93,6 @@ async def _validate_local_server(instance: PostgresInstance, *, spans_sites: boo
                 if not await query_value(connection, _SUPERUSER, "Postgres"):
                     return Findings((f"the admin role {instance.admin.user} must be a superuser, but is not on this node",))
                 warnings = [] if await query_value(connection, _REWINDABLE, "Postgres") else [NOT_REWINDABLE]
-                if spans_sites and await query_value(connection, _KEEPS_ALL_WAL, "Postgres"):
-                    warnings.append(KEEPS_ALL_WAL)
                 if count := int(await query_value(connection, _UNLOGGED, "Postgres")):
                     warnings.append(f"database {instance.database} has {count} unlogged tables, and {UNLOGGED_ADVICE}")
                 warnings += slot_warnings(await query_value(connection, _SLOTS, "Postgres"), instance.kept_slots)

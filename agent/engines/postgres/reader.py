@@ -20,22 +20,22 @@ from psycopg.conninfo import make_conninfo
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import is_any_runnable, oldest_age_s
+from actions.instance_process import is_any_runnable, oldest_age_s, parent_of
 from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import ControlState, read_offline
-from actions.postgres.process import was_started_with
+from actions.postgres.process import is_stopping, was_started_with
 from actions.postgres.saved_files import is_rewind_unfinished
 from actions.postgres.server_log import exit_cause
 from actions.postgres.settings import configured_target
 from agent.decision.lease import Position
-from agent.decision.view import Branch, RefusalCause, Replica, ServiceState, ServiceView
+from agent.decision.view import BLOCKED_COMMIT_S, Branch, RefusalCause, Replica, ServiceState, ServiceView
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.process_watch import process_start_time
 from agent.toolkit.text import size_text
-from agent.watchdog.process import service_pids
+from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
 from checks.base import RunLog
 from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, Target, connect, parse_target
@@ -53,6 +53,9 @@ LOG_TIMEOUT_S = 0.1
 """Deadline for reading the log of a server that has exited. A failover waits for it."""
 WAL_STALL_S = 10.0
 """How long no WAL may be flushed while a session waits for it, before the disk counts as hung. A merely slow disk takes less."""
+WAL_HUNG = f"WAL writes have been stalled for {WAL_STALL_S:g} s while sessions are waiting for them"
+WAL_STALLED = "commits are waiting for the WAL disk"
+KILLED_BUT_BLOCKED = "Postgres was killed, and its processes are waiting for the disk before they can exit"
 UNKNOWN_UPSTREAM = "an unknown server"
 PAUSED = "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()"
 
@@ -92,6 +95,7 @@ class PostgresReader:
         self._restore = PendingRestore(instance)
         self._responded_process: tuple[int, int] | None = None
         """The last postmaster (pid, start time) that responded."""
+        self._last_response = ServiceView(ServiceState.UNKNOWN)
         self._offline: OfflineStatus | None = None
         self._offline_version: tuple[int, int] | None = None
         self._last_commit: tuple[Position, float | None] | None = None
@@ -110,6 +114,13 @@ class PostgresReader:
             return self._find_postmaster()
         except PermissionError:
             return None
+
+    def backend_pid(self) -> int | None:
+        """Return the pid of the status connection's backend, which exits when any other Postgres process crashes."""
+        if self._connection is None or self._connection.closed or self._responded_process is None:
+            return None
+        pid = self._connection.info.backend_pid
+        return pid if parent_of(pid) == self._responded_process[0] else None
 
     def _find_postmaster(self) -> int | None:
         """Return the postmaster's pid, or None if it is not running. Raises PermissionError if the lock file is not readable.
@@ -143,7 +154,7 @@ class PostgresReader:
 
     async def _read(self, timeout_s: float) -> ServiceView:
         pid = self._find_postmaster()
-        if pid is None:
+        if pid is None or is_killed_but_blocked(pid):
             return await self._read_stopped()
         self._offline = None
         process = (pid, process_start_time(pid) or 0)
@@ -158,7 +169,8 @@ class PostgresReader:
         except TimeoutError:
             return self._unresponsive_view(process, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s")
         self._responded_process = process
-        return self._view_of(facts, must_restart)
+        self._last_response = self._view_of(facts, must_restart)
+        return self._last_response
 
     async def _query_facts(self, timeout_s: float) -> tuple[Connection, PostgresFacts]:
         """Query the server's status, and retry once if the connection was closed.
@@ -195,8 +207,8 @@ class PostgresReader:
             self._cached_restart_reason = (process, facts.is_replay_paused, reason)
         return self._cached_restart_reason[2]
 
-    def _wal_stall(self, facts: PostgresFacts) -> str:
-        """Return a message if the WAL disk is hung, or "". Another member should then lead; if none can, this one still serves reads.
+    def _wal_stall_s(self, facts: PostgresFacts) -> float:
+        """Return for how long sessions have been waiting for WAL while none was flushed.
 
         A gap between the inserted and the flushed WAL would prove nothing: the WAL of an open transaction may stay in memory for a long
         time.
@@ -206,14 +218,15 @@ class PostgresReader:
             self._wal_stall_start = None
         elif self._wal_stall_start is None or self._wal_stall_start[0] != facts.lsn:
             self._wal_stall_start = facts.lsn, now
-        stalled_s = 0.0 if self._wal_stall_start is None else observer_elapsed_s(self._wal_stall_start[1], now)
-        return "" if stalled_s < WAL_STALL_S else f"WAL writes have been stalled for {WAL_STALL_S:g} s while sessions are waiting for them"
+        return 0.0 if self._wal_stall_start is None else observer_elapsed_s(self._wal_stall_start[1], now)
 
     async def _read_stopped(self) -> ServiceView:
         """Return the status when there is no postmaster. Its child processes may still be running."""
         if not (self._data_dir / "PG_VERSION").exists():
             return ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
         oldest_s = await asyncio.to_thread(self._oldest_process_age_s)
+        if oldest_s is not None and await asyncio.to_thread(is_service_blocked, str(self._data_dir), self._instance.owner_uid):
+            return self._blocked_view()
         if oldest_s is not None:
             # A server that has only just started has no lock file yet. Do not mistake it for the remains of a crash.
             if oldest_s < STARTUP_GRACE_S:
@@ -238,6 +251,20 @@ class PostgresReader:
             error=self._offline.exit_cause,
         )
 
+    def _blocked_view(self) -> ServiceView:
+        """Return the status of a killed server whose processes wait for the disk. Reading its files could hang too."""
+        last = self._last_response
+        return ServiceView(
+            ServiceState.DOWN,
+            sentence=KILLED_BUT_BLOCKED,
+            error=KILLED_BUT_BLOCKED,
+            position=last.position,
+            history=last.history,
+            system_identifier=last.system_identifier,
+            sealed=last.sealed,
+            is_waiting_for_disk=True,
+        )
+
     def _control_version(self) -> tuple[int, int] | None:
         """Return a value that changes when a stopped server's data is replaced or deleted, or None if there is no startable data."""
         with contextlib.suppress(FileNotFoundError, NotADirectoryError):
@@ -258,8 +285,18 @@ class PostgresReader:
     def _unresponsive_view(self, process: tuple[int, int], reason: Reason, sentence: str) -> ServiceView:
         if reason in INCONCLUSIVE_REASONS:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
+        if reason is Reason.STARTING and self._has_lost_a_process(process):
+            return ServiceView(ServiceState.CRASHED, sentence="a Postgres process has crashed, and the server is in crash recovery")
         is_hung = self._responded_process == process and reason not in TRANSIENT_REASONS
         return ServiceView(ServiceState.HUNG if is_hung else ServiceState.STARTING, sentence=sentence)
+
+    def _has_lost_a_process(self, postmaster: tuple[int, int]) -> bool:
+        """Return whether a postmaster that rejects connections is a primary in crash recovery, as after the death of one backend.
+
+        A failover is quicker than that recovery. A primary without the seal belongs to the operator, and is left to recover.
+        """
+        was_primary = self._responded_process == postmaster and self._last_response.state is ServiceState.PRIMARY
+        return was_primary and self._is_sealed() and not is_stopping(self._data_dir)
 
     def _view_of(self, facts: PostgresFacts, must_restart: str) -> ServiceView:
         streams = self.streams
@@ -268,8 +305,9 @@ class PostgresReader:
         # Without a WAL receiver, a standby's SQL functions keep reporting the timeline of its last restartpoint.
         timeline = reachable_timeline(self._data_dir, facts.timeline, facts.min_recovery_lsn) if facts.in_recovery else facts.timeline
         self._last_primary_position = None if facts.in_recovery else Position(timeline, facts.lsn)
-        stall = self._wal_stall(facts)
-        cause, refusal = self._refusal(facts, stall)
+        stalled_s = self._wal_stall_s(facts)
+        stall = WAL_HUNG if stalled_s >= WAL_STALL_S else ""
+        cause, refusal = self._refusal(facts, stalled_s)
         return ServiceView(
             state=ServiceState.STANDBY if facts.in_recovery else ServiceState.PRIMARY,
             sentence="running read-only" if facts.in_recovery else "accepts writes",
@@ -294,6 +332,7 @@ class PostgresReader:
                 if not (name := streams.member_of(replica.application_name)).startswith(UNKNOWN)
             ),
             unhealthy_reason=self._disk_space.shortage() or stall or must_restart or (PAUSED if facts.is_replay_paused else ""),
+            is_waiting_for_disk=bool(stall),
             write_refusal=refusal,
             refusal_cause=cause,
             replay_lag_bytes=None if facts.replayed_lsn is None else max(0, facts.lsn - facts.replayed_lsn),
@@ -313,11 +352,11 @@ class PostgresReader:
             self._last_commit = position, facts.replayed_commit_wall_s
         return self._last_commit[1] if facts.in_recovery else None
 
-    def _refusal(self, facts: PostgresFacts, stall: str) -> Refusal:
+    def _refusal(self, facts: PostgresFacts, stalled_s: float) -> Refusal:
         refusal = self.refusals.observe(facts, self.streams, self._clock.now())
         if not facts.in_recovery and (full := self._disk_space.exhausted()):
             return RefusalCause.DISK_FULL.value, full
-        return (RefusalCause.WAL_STALLED.value, stall) if stall else refusal
+        return (RefusalCause.WAL_STALLED.value, WAL_STALLED) if stalled_s >= BLOCKED_COMMIT_S else refusal
 
     def _upstream_of(self, facts: PostgresFacts) -> str | None:
         """Return the member that primary_conninfo points to. A user may have set it to several hosts, or to an invalid value."""
@@ -485,8 +524,6 @@ class PendingRestore:
 #
 # Detect why a client's write would fail or hang on a responsive primary. This is only reported; it never causes a failover.
 
-BLOCKED_S = 3.0
-"""A commit that has waited this long for a synchronous standby counts as blocked."""
 READ_ONLY = "default_transaction_read_only is on, so writes fail"
 WRAPAROUND = "Postgres has stopped assigning transaction IDs to prevent wraparound, so writes fail"
 
@@ -524,7 +561,7 @@ class WriteRefusalDetector:
             return RefusalCause.READ_ONLY.value, READ_ONLY
         if self.transaction_age >= _stop_age(facts.server_version):
             return RefusalCause.WRAPAROUND.value, WRAPAROUND
-        if self._wait is None or observer_elapsed_s(self._wait.since, now) < BLOCKED_S:
+        if self._wait is None or observer_elapsed_s(self._wait.since, now) < BLOCKED_COMMIT_S:
             return NO_REFUSAL
         awaited = [replica for replica in facts.replicas if replica.sync_state in ("sync", "quorum")]
         names = ", ".join(sorted({streams.member_of(replica.application_name) for replica in awaited})) or "a synchronous standby"

@@ -39,6 +39,7 @@ from agent.decision.view import Inventory, RebuildProgress, ServiceState, Servic
 from agent.engines.instances import log_of, login_of, upstream_of
 from agent.engines.redis.inventory import read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
+from agent.engines.redis.resync import ResyncForecast
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
 from agent.watchdog.deadline import TargetKind
@@ -103,6 +104,7 @@ class RedisAdapter:
         self._reader = RedisReader(instance, nodes, self._resolve_timeline)
         self._peer_key_file = peer_key_file
         self._inventory: Inventory | None = None
+        self._resync = ResyncForecast(instance, SystemClock())
         self._background_checks = BackgroundPoller((self._read_inventory,), SystemClock())
 
     @property
@@ -121,7 +123,8 @@ class RedisAdapter:
         return view if self._copying is None else replace(view, rebuild=RebuildProgress(*self._copying.progress))
 
     async def _read_inventory(self) -> str:
-        self._inventory = await read_inventory(self._instance.local, self._peer_key_file)
+        inventory = await read_inventory(self._instance.local, self._peer_key_file)
+        self._inventory = None if inventory is None else replace(inventory, switchover_warning=await self._resync.warning())
         return ""
 
     def _record_external_replica(self) -> None:
@@ -260,8 +263,10 @@ class RedisAdapter:
             self._sync_source = None if entry is None else SyncSource(process, previous_id, action.upstream, entry)
         await action.apply(guard)
 
-    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
-        del sync_names  # always empty: Redis acknowledges a write before any replica has it
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
+        del sync_names, may_start_alone  # Redis acknowledges a write before any replica has it
         before = (await self.read(self._instance.query_timeout_s)).position or Position(0, 0)
         action = Promote(self._instance, max([before.timeline, *(promotion.timeline for promotion in promotions)]) + 1)
         self._is_promoting = True

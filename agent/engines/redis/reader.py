@@ -29,7 +29,7 @@ from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.resolver import UnresolvedName, is_address
-from agent.watchdog.process import service_pids
+from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
 from checks.network import INCONCLUSIVE, LAST_KNOWN, ProbeFailed, Reason
 from checks.redis import client as redis_client
 from checks.redis.client import Refused, Target, network_target
@@ -99,7 +99,7 @@ class RedisReader:
 
     async def _read(self, timeout_s: float) -> ServiceView:
         process = await asyncio.to_thread(self._find_server)
-        if process is None:
+        if process is None or is_killed_but_blocked(process.pid):
             return await self._read_stopped()
         self.final_position = None
         try:
@@ -146,8 +146,11 @@ class RedisReader:
 
     async def _read_stopped(self) -> ServiceView:
         """Return the status when there is no server process. Its forked children may still be running."""
-        self._aof.record_exit()
         oldest_s = await asyncio.to_thread(self._oldest_process_age_s)
+        if oldest_s is not None and await asyncio.to_thread(is_service_blocked, str(self._instance.data_dir), self._instance.owner_uid):
+            blocked = "Redis was killed, and is waiting for the disk before it can exit"
+            return ServiceView(ServiceState.DOWN, sentence=blocked, error=blocked, sealed=True, is_waiting_for_disk=True)
+        self._aof.record_exit()
         if oldest_s is None:
             sentence = "Redis is not running"
             sealed = self._is_sealed()

@@ -55,11 +55,10 @@ class RedisEngine:
             return RejoinStep.COPY if leader.state is ServiceState.PRIMARY else RejoinStep.WAIT
         if service.upstream == leader.name and service.receiving:
             return RejoinStep.FOLLOW
-        if service.position is None or leader.position is None or leader.state not in (ServiceState.PRIMARY, ServiceState.STANDBY):
+        if service.position is None or leader.position is None or leader.state is not ServiceState.PRIMARY:
+            # A leader that is not promoted yet would refuse, and Redis retries only after a second, when the backlog may have moved on.
             return RejoinStep.WAIT
         is_same_timeline = service.position.timeline == leader.position.timeline and not service.is_reloaded
-        if leader.state is ServiceState.STANDBY:
-            return RejoinStep.FOLLOW if is_same_timeline and EMPTY_POSITION < service.position <= leader.position else RejoinStep.WAIT
         is_prefix = any(
             branch.timeline == service.position.timeline != 0 and service.position.lsn <= branch.switch_lsn for branch in leader.history
         )

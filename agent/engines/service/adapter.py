@@ -239,7 +239,10 @@ class ServiceAdapter:
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
         raise ActionError("a service without data cannot be rewound or reinitialised")
 
-    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
+        del sync_names, promotions, may_start_alone  # a service has no data
         guard.permit()
         await guard.step("promote")
         if self._is_everywhere:

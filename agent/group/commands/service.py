@@ -34,6 +34,9 @@ from agent.toolkit.text import format_lsn
 
 log = structlog.get_logger()
 
+FENCE_JOURNAL_TIMEOUT_S = 0.5
+"""A failover waits for this write, and the journal may be on the disk whose failure caused it."""
+
 
 @asynccontextmanager
 async def _journaled(context: ExecutorContext, command: Command) -> AsyncIterator[str]:
@@ -67,13 +70,15 @@ async def fence(context: ExecutorContext, command: FenceService) -> str:
         if context.kernel is not None:
             await context.kernel.close()
     await context.release_watchdog()
+    group = context.runtime_state.group.name
     try:
-        async with _journaled(context, command):
-            pass
-    except StorageError as error:
-        log.warning("journal.failed", group=context.runtime_state.group.name, reason=str(error))
-        await context.refresh()
-    return f"fenced the service and verified that no process remains (reason: {command.cause})"
+        async with asyncio.timeout(FENCE_JOURNAL_TIMEOUT_S):
+            entry_id = await context.journal.begin(command.stored_as, command.epoch, group)
+            await context.journal.end(entry_id, JournalOutcome.DONE, "")
+    except (StorageError, TimeoutError) as error:
+        log.warning("journal.failed", group=group, reason=str(error) or f"timed out after {FENCE_JOURNAL_TIMEOUT_S:g} s")
+    await context.refresh()
+    return f"fenced the service and verified that none of its processes can run (reason: {command.cause})"
 
 
 async def stop(context: ExecutorContext, command: StopService) -> str:
@@ -174,7 +179,8 @@ async def promote(context: ExecutorContext, command: PromoteService) -> str:
         known_timelines = [promotion.timeline for promotion in command.known_promotions]
         current_timeline = 1 if runtime_state.service.position is None else runtime_state.service.position.timeline
         await context.persistent_state.note_promotion(command.epoch, max([current_timeline, *known_timelines]) + 1)
-        await context.require_service().promote(command.sync_names, command.known_promotions, guard)
+        service = context.require_service()
+        await service.promote(command.sync_names, command.known_promotions, guard, may_start_alone=command.may_start_alone)
     position = runtime_state.service.position
     if position is not None:
         await context.persistent_state.note_promotion(command.epoch, position.timeline)

@@ -38,6 +38,8 @@ class PersistentGroupState:
         self._group = group
         self._lock = asyncio.Lock()
         self.state: GroupState = storage.load(group)
+        self._promise_on_disk = self.state.promise
+        """The failsafe acknowledgement that is on disk whatever the outcome of any unfinished write."""
         self._saved_guarantees: tuple[object, ...] | None = None
 
     async def note_seen(self, epoch: int, sequence: int, guarantees: tuple[object, ...] | None = None) -> None:
@@ -124,8 +126,12 @@ class PersistentGroupState:
     async def note_promise(self, promise: StoredPromise) -> None:
         """Record that a failsafe acknowledgement is about to be given.
 
-        Repeating the same acknowledgement needs no write, because after a restart it is binding for its full duration again.
+        If the disk has one for the same leader that lasts at least as long, this returns at once, even while the disk hangs. After a
+        restart, a stored acknowledgement is binding for its full duration again.
         """
+        stored = self._promise_on_disk
+        if stored is not None and (stored.epoch, stored.holder) == (promise.epoch, promise.holder) and stored.wait_s >= promise.wait_s:
+            return
         highest = HighWaterMark(promise.epoch, 0)
         await self._save(lambda state: replace(_with_high_water_mark(state, highest), promise=promise))
 
@@ -192,8 +198,11 @@ class PersistentGroupState:
             state = change(self.state)
             in_doubt = self._is_in_doubt
             if state == self.state and not (in_doubt and durable):
+                self._promise_on_disk = self._promise_on_disk if in_doubt else state.promise
                 return
             self._is_in_doubt = in_doubt or durable
+            if state.promise != self._promise_on_disk:
+                self._promise_on_disk = None
             try:
                 await self._storage.save(self._group, state, durable)
             except StorageError as error:
@@ -201,6 +210,8 @@ class PersistentGroupState:
                 raise
             self.state = state
             self._is_in_doubt = in_doubt and not durable
+            if not self._is_in_doubt:
+                self._promise_on_disk = state.promise
 
 
 def _with_seen_record(state: GroupState, mark: HighWaterMark) -> GroupState:

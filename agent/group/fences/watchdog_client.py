@@ -84,8 +84,8 @@ class WatchdogClient:
 
     # ------------------------------------------------------------------ connecting
 
-    async def connect(self, *, spawn: bool) -> None:
-        """Connect to the watchdog. With `spawn`, start one if none is listening.
+    async def connect(self, *, spawn: bool, wait: bool = False) -> None:
+        """Connect to the watchdog. With `spawn`, start one if none is listening. With `wait`, wait for its supervisor to do so.
 
         Raises WatchdogError if there is no connection within 3 s, or if the watchdog is incompatible.
         """
@@ -96,9 +96,9 @@ class WatchdogClient:
         connection = self._try_connect()
         if connection is None and spawn:
             await asyncio.to_thread(self._spawn_watchdog)
-            while connection is None and remaining_s(deadline, self._clock.now()) > 0:
-                await asyncio.sleep(POLL_INTERVAL_S)
-                connection = self._try_connect()
+        while connection is None and (spawn or wait) and remaining_s(deadline, self._clock.now()) > 0:
+            await asyncio.sleep(POLL_INTERVAL_S)
+            connection = self._try_connect()
         if connection is None:
             raise WatchdogError(f"cannot connect to a watchdog in {self._state_dir}{self._last_log_line() if spawn else ''}")
         self._attach(connection)

@@ -27,6 +27,7 @@ from agent.simulation.mutants import (
     service,
     shutdowns,
     sites,
+    stalls,
     strict,
 )
 from agent.simulation.mutants.mutant import Mutant
@@ -50,6 +51,7 @@ _MODULES = (
     restores,
     shutdowns,
     sites,
+    stalls,
     strict,
 )
 MUTANTS = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Mutant))

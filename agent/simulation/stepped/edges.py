@@ -272,7 +272,10 @@ class SteppedService:
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
         """Do nothing, because replication is asynchronous here."""
 
-    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
+        del sync_names, may_start_alone
         guard.permit()
         host = self._host
         if host.database.state is not ServiceState.STANDBY:

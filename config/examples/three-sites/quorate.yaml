@@ -1,7 +1,6 @@
 # yaml-language-server: $schema=../../schema.json
 # Two regions with data, and a small witness in a third (docs/regions.md). One Consul cluster has a server on e1, w1 and the witness, so no
 # region has a majority. If the primary's region is lost, the other one takes over by itself after failover_delay.
-# Set max_slot_wal_keep_size, or the slots of a lost region fill the primary's disk.
 coordination:
   consul:
     url: [http://127.0.0.1:8500, http://192.0.2.11:8500, http://198.51.100.11:8500, http://203.0.113.11:8500]

@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=../../schema.json
 # An active region and a standby region, each with its own Consul cluster (docs/regions.md). A failed host is replaced automatically inside
 # the active region. If that region is lost, run `quorate recover --site west --assume-down east` in the other one.
-# Every node needs the Consul servers of both regions. Set max_slot_wal_keep_size, or the slots of a lost region fill the primary's disk.
+# Every node needs the Consul servers of both regions.
 coordination:
   consul:
     token_file: /etc/quorate/consul.token   # the same token in both clusters, or a token_file for each site

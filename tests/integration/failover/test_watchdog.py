@@ -20,6 +20,7 @@ from agent.group.fences.watchdog_client import WatchdogClient
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
 from agent.watchdog import protocol
+from agent.watchdog.deadline_file import DeadlineFile
 from agent.watchdog.evidence import is_writable
 from tests.plugins.left_out import left_out
 from tests.polling import eventually_async, holds_async
@@ -252,21 +253,31 @@ asyncio.run(main())
     await wait_for(lambda: not server.processes(), "fenced")
 
 
-async def test_killed_watchdog_is_detected_and_its_successor_fences_the_primary(
-    client: WatchdogClient, state_dir: Path, make_postgres: MakePostgres
+@pytest.mark.parametrize("is_deadline_lost", [False, True])
+async def test_successor_of_a_killed_watchdog_fences_the_primary_only_if_the_deadline_is_lost(
+    client: WatchdogClient, state_dir: Path, make_postgres: MakePostgres, is_deadline_lost: bool
 ) -> None:
     server = make_postgres()
     await asyncio.to_thread(copy_new_cluster, server)
-    await start_armed(client, server, ahead_s=30.0)
+    await start_armed(client, server, ahead_s=300.0)
+    armed = await client.adopt("pg")
     died = asyncio.Event()
     client.on_death = died.set
     kill_watchdog(state_dir)
     async with asyncio.timeout(60):
         await died.wait()
     assert len(server.processes()) > 0
+    if is_deadline_lost:
+        status = await asyncio.to_thread(state_dir.stat)
+        await asyncio.to_thread(os.unlink, DeadlineFile((status.st_dev, status.st_ino)).path)
     await client.connect(spawn=True)
-    assert await client.adopt("pg") is None
-    await wait_for(lambda: not server.processes(), "the new watchdog has no deadline, so it fences")
+    if is_deadline_lost:
+        assert await client.adopt("pg") is None
+        await wait_for(lambda: not server.processes(), "the new watchdog has no deadline, so it fences")
+    else:
+        assert await client.adopt("pg") == armed
+        await arm(client, ahead_s=300.0)
+        assert server.psql("SELECT pg_is_in_recovery()") == "f"
 
 
 async def test_watchdog_running_as_root_fences_another_users_service(client: WatchdogClient, make_postgres: MakePostgres) -> None:

@@ -11,9 +11,10 @@ import pytest
 
 from actions.postgres.instance import parse_lsn, slot_name, stream_name
 from actions.postgres.lifecycle import EXIT_GRACE_S, Start, Stop
-from actions.postgres.promotion import Promote, SetSyncNames
+from actions.postgres.promotion import Promote
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.slots import maintain_kept_slots
+from actions.postgres.sync_names import SetSyncNames
 from agent.decision.view import ServiceState
 from agent.engines.postgres.adapter import PostgresAdapter
 from tests.polling import eventually_async

@@ -22,8 +22,9 @@ from actions.postgres.files import create_placeholders, is_sealed, known_histori
 from actions.postgres.instance import parse_lsn
 from actions.postgres.lifecycle import Start, Stop
 from actions.postgres.process import processes_of
-from actions.postgres.promotion import Promote, PromotionResult, SetSyncNames
+from actions.postgres.promotion import Promote, PromotionResult
 from actions.postgres.replication import Follow, StopReceiving
+from actions.postgres.sync_names import SetSyncNames
 from tests.polling import eventually_async, holds_async
 from tests.servers.freezing import freeze
 from tests.servers.postgres import oldest_and_newest

@@ -103,6 +103,10 @@ def for_systemd(name: str) -> Path | None:
     return _create("cgroup2", "", name)
 
 
+def can_throttle_disks() -> bool:
+    return _own_cgroup("cgroup", "blkio") is not None
+
+
 def for_disks(host: str) -> Path | None:
     """Create a version 1 cgroup that can throttle the disks of `host`. Return None if this machine does not permit one."""
     return _create("cgroup", "blkio", host)

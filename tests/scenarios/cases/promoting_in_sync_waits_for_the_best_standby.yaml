@@ -4,5 +4,5 @@ given:
   group: {durability: sync}
   lease: {sync_set: []}
   service: {state: standby}
-  members: {pg3: {position: [3, 5050]}}
-expect: {situation: promoting, rules: [promote], commands: [{PromoteService: {sync_names: [pg3]}}]}
+  members: {pg2: {position: [3, 4950]}}
+expect: {situation: promoting, rules: [promote], commands: [{PromoteService: {sync_names: [pg3], may_start_alone: true}}]}

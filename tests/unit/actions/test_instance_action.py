@@ -61,7 +61,7 @@ async def test_cancellation_is_propagated() -> None:
 
 async def test_processes_that_survive_a_kill_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     killed: list[tuple[str, int, float]] = []
-    monkeypatch.setattr(instance_action, "kill_tree", lambda *target: killed.append(target))
+    monkeypatch.setattr(instance_action, "kill_tree", lambda *target, **_: killed.append(target))
     with pytest.raises(ActionError, match=r"after SIGKILL: 4711$"):
         await ExampleAction()._kill(0.5)
     assert killed == [("/data", instance().owner_uid, 0.5)]

@@ -134,7 +134,10 @@ class FakeService:
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         await self._record_call(f"rejoin {leader} {mode.value}", guard)
 
-    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
+        del may_start_alone
         guard.permit()
         await self._record_call(f"promote {sync_names} {len(promotions)}", guard)
         self.at_step()

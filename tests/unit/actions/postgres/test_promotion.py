@@ -4,8 +4,9 @@ import pytest
 
 from actions.base import ActionError, Guard
 from actions.postgres.instance import sync_setting
-from actions.postgres.promotion import UNUSED_NAME, Promote, SetSyncNames
+from actions.postgres.promotion import Promote
 from actions.postgres.session import PostgresSession
+from actions.postgres.sync_names import UNUSED_NAME, SetSyncNames
 from tests.unit.actions.examples import instance
 
 

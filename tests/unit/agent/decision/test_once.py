@@ -18,4 +18,4 @@ def test_value_is_computed_once_per_instance() -> None:
     other = Counter()
     assert (first.answer, first.answer, first.calls) == (42, 42, 1)
     assert other.calls == 0
-    assert Counter.__dict__["answer"].__doc__ == "What it is."
+    assert Counter.__dict__["answer"].__doc__ == "Count the call, and return 42 the first time."

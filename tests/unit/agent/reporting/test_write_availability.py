@@ -105,3 +105,13 @@ def test_outage_starts_at_the_crash_time_that_the_agent_reports() -> None:
     writes = next_availability(writes, WriteObservation("pg1", at(4), "PostgreSQL has crashed", at(3), accepts_writes=False))
     assert writes.since == at(3)
     assert next_availability(writes, WriteObservation("pg2", at(6), accepts_writes=True)).last_outage == (at(3), at(6))
+
+
+def test_outage_of_waiting_commits_begins_before_it_is_reported() -> None:
+    availability = next_availability(None, WriteObservation("pg1", NOW.after(-60.0), accepts_writes=True))
+    availability = next_availability(availability, WriteObservation("pg1", NOW.after(-0.5), accepts_writes=True))
+    leader = replace(leader_heartbeat(ServiceState.PRIMARY, "commits wait", age_s=0.0)["pg1"], refusal_cause="wal_stalled")
+    stalled = observe_writes(standby_view(members={**leading_view().members, "pg1": leader}), None, NOW)
+    availability = next_availability(availability, stalled)
+    availability = next_availability(availability, WriteObservation("pg2", NOW.after(8.0), accepts_writes=True))
+    assert availability.last_outage == (NOW.after(-3.0), NOW.after(8.0))

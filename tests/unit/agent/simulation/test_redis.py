@@ -125,7 +125,7 @@ def test_promoting_a_replicating_server_and_setting_sync_standbys_are_both_refus
     host = any_replica(world)
     agent, _ = replace_agent(host)
     service = world.parts.service(agent)
-    with pytest.raises(ActionError, match="still receives"):
+    with pytest.raises(ActionError, match="still replicating"):
         run_to_completion(agent, service.promote(None, (), GUARD))
     run_to_completion(agent, service.stop_receiving(GUARD))
     assert host.database.upstream is None

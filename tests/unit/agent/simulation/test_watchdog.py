@@ -41,13 +41,14 @@ def test_frozen_watchdog_fences_as_soon_as_it_is_thawed() -> None:
     assert is_fenced(world, leader, 0.1)
 
 
-def test_restarted_watchdog_without_a_deadline_fences_a_writable_server() -> None:
+def test_restarted_watchdog_fences_at_the_deadline_of_its_predecessor() -> None:
     world = healthy_world()
     leader = leader_of(world)
     leader.kill_agent(restart_s=None)
     leader.watchdog.kill()
     assert not leader.watchdog.is_alive
-    assert is_fenced(world, leader, 1.0)
+    assert not is_fenced(world, leader, 1.0)
+    assert is_fenced(world, leader, leader.spec.terms.ttl_s)
 
 
 def test_agent_reconnects_to_a_restarted_watchdog() -> None:

@@ -138,7 +138,7 @@ def test_withheld_keepalives_are_logged_once_and_resume_when_the_problem_ends(fe
     assert feeder.report == "keepalives are withheld because the fence of g does not succeed"
     feeder.feed_if_due(at(104), "", "")
     assert pipe.read_written() == device.KEEPALIVE
-    assert [line for line in lines if "keepalives" in line] == [
+    assert [line for line in lines if line.startswith("keepalives")] == [
         "keepalives are withheld because the fence of g does not succeed",
         f"keepalives to {pipe.path} have resumed",
     ]

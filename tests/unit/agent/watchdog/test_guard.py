@@ -362,7 +362,7 @@ def test_requests_for_an_unregistered_group_are_refused(enforcer: Guard) -> None
 
 def test_restarted_watchdog_kills_a_primary_that_has_no_deadline(enforcer: Guard, data_dir: Path, start_process: StartProcess) -> None:
     mark_in_production(data_dir, start_process(data_dir))
-    enforcer.restore({"g": Target(str(data_dir), UID, 0.5)}, {})
+    enforcer.restore({"g": Target(str(data_dir), UID, 0.5)}, {}, {})
     enforce_until(enforcer, lambda: not service_pids(str(data_dir), UID))
 
 
@@ -483,7 +483,7 @@ def test_pause_restored_after_a_restart_continues_until_its_epoch_is_armed_again
     pid = start_process(data_dir)
     mark_in_production(data_dir, pid)
     now = host.read_clocks()
-    enforcer.restore({"g": Target(str(data_dir), UID, 0.5)}, {"g": Deadline(7, now, "n"), "gone": Deadline(1, now, "n")})
+    enforcer.restore({"g": Target(str(data_dir), UID, 0.5)}, {"g": Deadline(7, now, "n"), "gone": Deadline(1, now, "n")}, {})
     deadline = time.monotonic() + 0.3
     enforce_until(enforcer, lambda: time.monotonic() > deadline)
     assert service_pids(str(data_dir), UID) == (pid,)

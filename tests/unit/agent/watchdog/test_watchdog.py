@@ -253,15 +253,20 @@ def test_watchdog_defers_its_exit_until_it_has_fenced_an_armed_service(start: St
     assert "the lease expired" in watchdog.log.read_text()
 
 
-def test_restarted_watchdog_remembers_its_groups_but_no_deadline(start: Start, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("is_released", "expected"), [(False, ("armed", 1)), (True, ("held", 0))])
+def test_restarted_watchdog_continues_a_deadline_unless_it_was_released(
+    start: Start, tmp_path: Path, is_released: bool, expected: tuple[str, int]
+) -> None:
     first = start()
     first.ask(Register("g", str(tmp_path / "data"), UID, 0.5))
-    assert isinstance(first.arm(5), protocol.Acknowledged)
+    assert isinstance(first.arm(300), protocol.Acknowledged)
+    if is_released:
+        assert first.ask(protocol.Release("g")) == protocol.Done()
     first.process.kill()
     first.process.wait()
     report = start().ask(Adopt("g"))
     assert isinstance(report, GroupReport)
-    assert (report.phase, report.epoch, report.highest_epoch) == ("held", 0, 0)
+    assert (report.phase, report.epoch) == expected
 
 
 def test_corrupt_groups_file_does_not_prevent_the_start(start: Start, tmp_path: Path) -> None:

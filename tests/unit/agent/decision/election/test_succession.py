@@ -153,7 +153,9 @@ def test_takeover_is_due_only_for_an_eligible_member_after_its_delay() -> None:
     [
         ({"group": {"durability": "async"}, "lease": {"sync_set": None}}, None),
         ({}, ("pg2",)),
-        ({"members": {"pg3": {"position": [3, 5001]}}}, ("pg3",)),
+        ({"members": {"pg2": {"position": [3, 4999]}}}, ("pg3",)),
+        ({"members": {"pg2": {"position": [3, 5001]}}}, ("pg3",)),  # pg2 must be rewound first
+        ({"members": {"pg2": {"position": [3, 5001]}, "pg3": "none"}}, ()),
         ({"members": {"pg2": {"heard": "4s ago"}}}, ("pg3",)),
         ({"members": {"pg2": {"state": "down"}, "pg3": {"position": "none"}}}, ("pg3",)),
         ({"members": {"pg2": "none", "pg3": "none"}}, ()),

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from actions.instance_process import Process
 from actions.redis.aof_position import AofPosition
 from actions.redis.files import HistoryEntry
 from agent.decision.lease import Position
@@ -71,7 +72,7 @@ class FakeServer:
         self.reader = RedisReader(redis(Path("/nowhere")), {("192.0.2.1", 6379): "r1"}, self._resolve_timeline)
         self.reader.info = self._info
         self.reader._connection.execute = self._write
-        self.reader._find_server = lambda: self.process_id
+        self.reader._find_server = lambda: self.process_id and Process(*self.process_id)
         self.reader._oldest_process_age_s = lambda: self.oldest_process_age_s
         self.reader._is_sealed = lambda: True
         self.reader._aof = AofTracker(lambda *position: self.recorded_positions.append(position), lambda: self.aof_position, ShiftedClock())

@@ -32,7 +32,7 @@ PROMOTIONS = [[3, "pg3", 2, 1, 1000], [7, "pg1", 3, 2, 3000]]
         ({"service": {"position": "none", "state": "down"}, "members": {"pg1": {"state": "standby"}}}, RejoinStep.WAIT),
         ({"members": {"pg1": {"position": "none"}}}, RejoinStep.WAIT),
         ({"members": {"pg1": {"state": "down"}}}, RejoinStep.WAIT),
-        ({"members": {"pg1": {"state": "standby"}}}, RejoinStep.FOLLOW),
+        ({"members": {"pg1": {"state": "standby"}}}, RejoinStep.WAIT),
         ({"members": {"pg1": {"state": "standby"}}, "service": {"position": [3, 5001]}}, RejoinStep.WAIT),
         ({"members": {"pg1": {"state": "standby", "position": [0, 0]}}, "service": {"position": [0, 0]}}, RejoinStep.WAIT),
     ],

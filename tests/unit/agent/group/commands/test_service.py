@@ -118,7 +118,7 @@ async def test_a_fence_kills_before_anything_is_written(leader: NodeHarness) -> 
         await real(guard)
 
     leader.service.fence = fence  # type: ignore[method-assign]
-    assert "no process remains (reason: it hangs)" in await service_runner.fence(leader.context, FenceService(1, "it hangs"))
+    assert "(reason: it hangs)" in await service_runner.fence(leader.context, FenceService(1, "it hangs"))
     assert observed == [""]
     assert '"command":"FenceService"' in journal_text(leader)
     assert leader.refreshed == ["service"]

@@ -127,7 +127,7 @@ async def test_manual_weights_abort_a_rollout_and_survive_a_reload_and_consul_da
         await eventually_async(serves_only_green)
         assert time.monotonic() - reloaded_s < limit_s(5)
 
-        shop.consul.servers[0].ask("/v1/kv/quorate?recurse", "DELETE")
+        shop.consul.servers[0].request("/v1/kv/quorate?recurse", "DELETE")
         await shop.kill("edge1")
         shop.start("edge1")
         assert (await shop.until(lambda split: split.problem, "edge1")).weights == GREEN

@@ -333,7 +333,7 @@ async def test_new_member_without_data_gets_a_base_backup(oldest_diverged: Diver
 async def test_cluster_nested_in_the_data_directory_is_not_replaced(oldest_diverged: DivergedPair) -> None:
     with new_server(VERSIONS[0]) as server:
         moved = server.data_dir.rename(server.directory / "moved")
-        rejoin.keep.make_private_directory(server.data_dir, moved.stat())
+        saved_files.make_private_directory(server.data_dir, moved.stat())
         nested = moved.rename(server.data_dir / "pgdata")
         async with member(server, "fresh") as fresh:
             with pytest.raises(ActionError, match=str(nested)):

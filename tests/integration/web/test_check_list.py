@@ -98,7 +98,7 @@ class WebUi:
 
 @pytest.fixture
 async def ui(browser: Browser) -> AsyncIterator[WebUi]:
-    nodes = TwoNodes(runs=())
+    nodes = TwoNodes(remediation_runs=())
     async with serving(nodes) as port:
         yield WebUi(nodes, browser, port)
         await asyncio.to_thread(browser.open, "about:blank")

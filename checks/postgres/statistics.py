@@ -96,7 +96,7 @@ class DeepFacts(PostgresFacts):
         }
 
 
-_LONGEST = """greatest(0, max(extract(epoch FROM clock_timestamp() - {})) FILTER (WHERE {} AND pid <> pg_backend_pid()))::float8"""
+_LONGEST = """greatest(0, max(extract(epoch FROM statement_timestamp() - {})) FILTER (WHERE {} AND pid <> pg_backend_pid()))::float8"""
 _IDLE_IN_TRANSACTION = "state LIKE 'idle in transaction%'"
 _ACTIVITY = f"""
 SELECT json_build_object(

@@ -572,7 +572,7 @@ groups:                                # failover groups, each with one lease an
                                        # as in redis.conf
       #start_timeout: 1m               # a start fails if loading makes no progress for this long
       #stop_timeout: 5s                # maximum time for a clean shutdown; Redis is then stopped by force once a replica has all data
-      #rejoin_timeout: 1h              # a full resynchronisation that takes longer is restarted
+      #rejoin_timeout: 1h              # a full resynchronisation that makes no progress for this long is restarted
   scheduler:                           # any service with one active instance, such as a proxy pair, a scheduler or cron jobs
     engine: service
     members:

@@ -78,6 +78,8 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/postgres/test_rejoin.py::test_first_start_after_a_base_backup_is_not_limited_by_start_timeout",
         "integration/postgres/test_rejoin.py::test_leftover_pg_basebackup_is_killed_before_a_new_one_starts",
         "integration/postgres/test_rejoin.py::test_rewind_",
+        "integration/postgres/test_rejoin.py::test_replay_before_a_rewind",
+        "integration/redis/test_actions.py::test_full_resync_may_take_longer",
         "integration/postgres/test_rejoin.py::test_clean_stop_before",
         "integration/postgres/test_rejoin.py::test_interrupted_directory_swap_prevents_a_start_and_is_resumed",
         "integration/postgres/test_rejoin.py::test_base_backup_interrupted",

@@ -34,6 +34,11 @@ MAX_TIMELINES = 64
 _STARTUP_TITLE = re.compile(r"postgres: (?:.*: )?startup\b")
 
 
+def startup_title(data_dir: Path) -> str:
+    """Return the title of the startup process, which names the WAL segment that it is replaying, or "" if there is none."""
+    return next((title for title in map(process_title, processes_of(data_dir)) if _STARTUP_TITLE.match(title)), "")
+
+
 def restore_command_age_s(data_dir: Path) -> float:
     """Return how long the startup process has been waiting for its current restore_command, or 0 if none is running."""
     pids = processes_of(data_dir)

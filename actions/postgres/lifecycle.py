@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import math
 import signal
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -21,7 +21,7 @@ from actions.instance_process import Process, poll_until, signal_process
 from actions.ownership import create_file
 from actions.postgres import local_wal
 from actions.postgres.action import PostgresAction
-from actions.postgres.archive import NO_ARCHIVE, START_RESTORE_TIMEOUT_S, latest_timeline, restore_command_age_s
+from actions.postgres.archive import NO_ARCHIVE, START_RESTORE_TIMEOUT_S, latest_timeline, restore_command_age_s, startup_title
 from actions.postgres.commands import ProgramResult, run
 from actions.postgres.files import (
     complete_first_segment,
@@ -58,6 +58,7 @@ KILL_BUDGET_S = 5.0
 ISOLATED = "quorate.isolated"
 """A setting on the command line of an isolated server, by which a restarted agent recognises it."""
 ARCHIVE_POLL_S = 1.0
+MAX_REPLAY_S = 86400.0
 EXIT_GRACE_S = 0.5
 """How long the remaining processes may take to exit after a shutdown. The archiver may be waiting for an unresponsive archive."""
 
@@ -86,6 +87,8 @@ class Start(PostgresAction[Process]):
     from the group's leader from the start. If neither is possible it is waited for only `stuck_s`, and keeps recovering. Postgres recovers
     towards the newest timeline that it finds. If that is not one of the group's, or this member has diverged from it, the archive is left
     out.
+
+    With `on_progress`, each further WAL segment that is replayed restarts the timeout, and is reported.
     """
 
     _options: Mapping[str, str] = NO_TARGET
@@ -101,12 +104,15 @@ class Start(PostgresAction[Process]):
         has_archive: bool = True,
         group: GroupHistory = UNKNOWN_GROUP,
         stuck_s: float = math.inf,
+        on_progress: Callable[[], None] | None = None,
     ) -> None:
         super().__init__(instance, session)
         self.timeout_s = instance.start_timeout_s
         self._has_archive = has_archive
         self._group = group
         self._stuck_s = stuck_s
+        self._on_progress = on_progress
+        self._seen_titles: set[str] = set()
         self._is_stuck = False
         self._has_upstream = upstream is not None
         self._settings = standby_settings(instance, upstream, slot)
@@ -226,13 +232,15 @@ class Start(PostgresAction[Process]):
         settings = {**self._options, **({} if self._has_archive else NO_ARCHIVE), **extra_settings}
         options = [f"-c {name}={value}" for name, value in settings.items()]
         options += [] if instance.config_file is None else [f"-c config_file='{_shell_safe(instance.config_file)}'"]
-        wait_s = max(1, round(min(self.timeout_s, self._stuck_s) if self._is_stuck else self.timeout_s))
+        limit_s = self.timeout_s if self._on_progress is None else MAX_REPLAY_S
+        wait_s = max(1, round(min(limit_s, self._stuck_s) if self._is_stuck else limit_s))
         path_options = ["-D", str(instance.data_dir), "-l", str(instance.log_file)]
         arguments = ["start", "-s", "-w", "-t", str(wait_s), *path_options, "-o", " ".join(options)]
         environment = {"PGAPPNAME": stream_name(instance.node)}
-        starting = asyncio.ensure_future(run(instance, "pg_ctl", *arguments, timeout_s=self.timeout_s, extra_environment=environment))
+        starting = asyncio.ensure_future(run(instance, "pg_ctl", *arguments, timeout_s=limit_s, extra_environment=environment))
         try:
             while not (await asyncio.wait({starting}, timeout=ARCHIVE_POLL_S))[0]:
+                await self._report_progress()
                 if self._has_archive and await asyncio.to_thread(restore_command_age_s, instance.data_dir) > START_RESTORE_TIMEOUT_S:
                     self._has_archive = False
                     await stop_starting_server(instance)
@@ -240,6 +248,15 @@ class Start(PostgresAction[Process]):
             return starting.result()
         finally:
             starting.cancel()
+
+    async def _report_progress(self) -> None:
+        if self._on_progress is None:
+            return
+        title = await asyncio.to_thread(startup_title, self.instance.data_dir)
+        if title not in self._seen_titles:  # a server that lacks WAL alternates between a few titles
+            self._seen_titles.add(title)
+            self.extend_deadline()
+            self._on_progress()
 
     def _start_failure(self, result: ProgramResult, log_offset: int) -> ActionError:
         reason = start_error(self.instance, log_offset) or result.error_line

@@ -116,10 +116,10 @@ class _Rejoin(PostgresAction[None]):
         """Start as a standby of the upstream and stream from it. The data is not consistent until it has the upstream's WAL."""
         self._begin_phase("starting")
         await guard.step("start")
-        with_long_timeout = replace(
-            self.instance, start_timeout_s=self.timeout_s
-        )  # it accepts connections only after replaying the backlog
-        await Start(with_long_timeout, self.session, upstream=self.upstream, slot=facts.slot, group=facts.group).apply(guard)
+        with_long_timeout = replace(self.instance, start_timeout_s=self.timeout_s)  # it first replays the backlog
+        await Start(
+            with_long_timeout, self.session, upstream=self.upstream, slot=facts.slot, group=facts.group, on_progress=self.extend_deadline
+        ).apply(guard)
         await guard.step("follow")
         await Follow(self.instance, self.session, self.upstream).apply(guard)
 
@@ -160,7 +160,7 @@ class Rewind(_Rejoin):
 
     async def _replay_all(self, guard: Guard) -> None:
         """Replay all local WAL, read-only and without an upstream."""
-        await Start(self.instance, self.session).apply(guard)
+        await Start(self.instance, self.session, on_progress=self.extend_deadline).apply(guard)
         await StopReceiving(self.instance, self.session).apply(guard)
         await wait_for_replay_end(self.instance, self.session, self.extend_deadline)
 

@@ -153,12 +153,17 @@ class Copy(Follow):
         self.timeout_s = instance.rejoin_timeout_s
         self.progress = ("preparing", 0, 0)
         """The current phase, with the bytes that are done and their total (0 if unknown)."""
+        self._most_bytes: dict[str, int] = {}
 
     def _is_replicating(self, info: dict[str, str]) -> bool:
         if "loading_loaded_bytes" in info:
             self.progress = "loading", int(info["loading_loaded_bytes"]), int(info["loading_total_bytes"])
         elif info.get("master_sync_in_progress") == "1":
             self.progress = "copying", int(info.get("master_sync_read_bytes", 0)), max(0, int(info.get("master_sync_total_bytes", 0)))
+        phase, done_bytes, _ = self.progress
+        if done_bytes > self._most_bytes.get(phase, 0):  # a transfer that keeps restarting is no progress
+            self._most_bytes[phase] = done_bytes
+            self.extend_deadline()
         return super()._is_replicating(info)
 
 

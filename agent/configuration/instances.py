@@ -157,7 +157,7 @@ class Redis(Instance):
     stop_timeout: Duration = 5.0
     """Maximum time for a clean shutdown. After it, Redis is stopped by force once a replica has all data."""
     rejoin_timeout: Duration = 3600.0
-    """A full resynchronisation that takes longer than this is restarted."""
+    """A full resynchronisation that makes no progress for this long is restarted."""
     sync_unsupported_reason: ClassVar[str] = (
         "sync is not supported because Redis acknowledges a write before any replica has it; use async (clients can reduce data "
         "loss with WAIT)"

@@ -51,7 +51,7 @@ async def oldest_diverged() -> AsyncIterator[DivergedPair]:
         yield await make_diverged_pair(stack, VERSIONS[0])
 
 
-async def make_diverged_pair(stack: AsyncExitStack, version: str, *, config_inside: bool = False) -> DivergedPair:
+async def make_diverged_pair(stack: AsyncExitStack, version: str, *, config_inside: bool = False, segments: int = 0) -> DivergedPair:
     primary = stack.enter_context(new_server(version, config_inside=config_inside))
     old = await stack.enter_async_context(member(primary, "old", config_inside=config_inside))
     await old.do(Start(old.instance, old.session))
@@ -63,6 +63,8 @@ async def make_diverged_pair(stack: AsyncExitStack, version: str, *, config_insi
     await new.do(StopReceiving(new.instance, new.session))
     primary.psql("ALTER SYSTEM SET work_mem = '5MB'")
     primary.psql("INSERT INTO t SELECT generate_series(1, 5000)")
+    for _ in range(segments):
+        primary.psql("INSERT INTO t VALUES (-1); SELECT pg_switch_wal()")
     primary.kill()
     await new.do(Promote(new.instance, new.session))
     standby.psql("INSERT INTO t VALUES (0)")
@@ -106,6 +108,17 @@ async def test_killed_primary_with_diverged_rows_is_rewound(diverged: DivergedPa
     await assert_rejoined(diverged)
     record_property("rewind_ms", round(elapsed_ms))
     assert await diverged.old.is_done(rewind(diverged))
+
+
+async def test_replay_before_a_rewind_may_take_longer_than_the_timeouts_while_it_advances() -> None:
+    async with AsyncExitStack() as stack:
+        diverged = await make_diverged_pair(stack, VERSIONS[-1], segments=20)
+        old = diverged.old
+        await old.do(Start(old.instance, old.session))
+        old.server.psql("ALTER SYSTEM SET restore_command = 'case %f in 000000020*) sleep 0.6;; esac; false'")
+        old.server.kill()
+        await old.do(rewind(diverged, start_timeout_s=8.0, rejoin_timeout_s=12.0))
+        await assert_rejoined(diverged)
 
 
 async def test_rewind_keeps_local_configuration_files_in_the_data_directory() -> None:

@@ -294,6 +294,16 @@ async def test_full_resync_frees_the_old_data_in_the_background(redis1: RedisMem
     await redis2.wait_for_info(lazyfreed_objects="1")
 
 
+async def test_full_resync_may_take_longer_than_the_timeout_while_it_advances(redis1: RedisMember, redis2: RedisMember) -> None:
+    await start_as_master(redis1)
+    await redis1.ask("EVAL", "for key = 1, 100 do redis.call('SET', key, string.rep('x', 20000)) end", 0)
+    await redis1.ask("CONFIG", "SET", "rdbcompression", "no")
+    await redis1.ask("CONFIG", "SET", "rdb-key-save-delay", 100_000)
+    await redis2.do(Start(redis2.instance))
+    await redis2.do(Copy(replace(redis2.instance, rejoin_timeout_s=6.0), redis1.upstream))
+    assert await redis2.ask("STRLEN", "100") == 20000
+
+
 async def test_follow_stop_receiving_and_start_fail_on_a_master(redis1: RedisMember, redis2: RedisMember) -> None:
     await start_as_master(redis1)
     for action in (Follow(redis1.instance, redis2.upstream), StopReceiving(redis1.instance), Start(redis1.instance)):

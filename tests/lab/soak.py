@@ -18,7 +18,7 @@ from pathlib import Path
 import yaml
 
 from tests.lab.faults import injection
-from tests.lab.lab import Lab, ProgressCallback
+from tests.lab.lab import SMALL_DISKS, Lab, ProgressCallback
 from tests.lab.measurement import measures
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.processes import TimelineEntry
@@ -26,7 +26,7 @@ from tests.lab.network import LabFailed
 from tests.lab.runner import build_timeline, read_lost_rows
 from tests.lab.scenario import Scenario, parse
 from tests.lab.soak_rounds import Round, draw_round
-from tests.lab.steps import Disk, Fault, Step
+from tests.lab.steps import Fault, Step
 
 BASE_SCENARIO = """
 about: The group of a soak.
@@ -244,7 +244,7 @@ def _new_log_directory(seed: int) -> Path:
 
 def soak_scenario() -> Scenario:
     """Return the scenario that sets up the soak test's lab. Its steps never run; they make the lab create small disks and cgroups."""
-    needed = [f"{{at: 0s, fault: disk_full, host: leader, of: {disk.value}}}" for disk in Disk]
+    needed = [f"{{at: 0s, fault: disk_full, host: leader, of: {disk.value}}}" for disk in SMALL_DISKS]
     needed.append("{at: 0s, fault: memory_hog, host: leader, share: 90%}")
     return parse(f"{BASE_SCENARIO}steps: [{', '.join(needed)}]\n", "the soak's own scenario")
 

@@ -13,6 +13,7 @@ def test_random_rounds_include_every_fault_except_undo_steps_and_scenario_only_f
     drawn = {step.fault for soak_round in ROUNDS for step in soak_round.steps}
     excluded = {Fault.CLOCK_STEP, Fault.KILL_BACKEND, Fault.END_SERVICE, Fault.DNS_DOWN, Fault.QUORATE_DOWN}
     excluded |= {Fault.LINK_CUT, Fault.SITE_DOWN, Fault.SITE_UP, Fault.SITE_ISOLATED}  # the drawn rounds have no sites
+    excluded |= {Fault.DISK_STALL}  # it needs the busy profile
     undo = {Fault.HEAL, Fault.HOST_UP, Fault.CONSUL_UP, Fault.DNS_UP, Fault.QUORATE_UP}
     assert drawn == {*(set(Fault) - undo - excluded), None}
 

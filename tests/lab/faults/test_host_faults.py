@@ -27,7 +27,7 @@ while True:
 FILL_DISK_SCRIPT = """
 import os, subprocess, sys
 from pathlib import Path
-from tests.lab import disks, hogs
+from tests.lab.faults import disks, hogs
 folder = Path(sys.argv[1])
 disks.unshare_mounts()
 disks.mount_small(folder, 4 << 20, 0o755)

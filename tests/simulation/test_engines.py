@@ -38,6 +38,6 @@ def test_remaining_seeds_violate_no_invariant(engine: EngineName, seeds: range) 
 def test_runs_include_takeovers_and_promotions(engine: EngineName) -> None:
     """Without changes of leader the other tests would prove nothing."""
     with run.quiet():
-        results = [run.run(run.draw(seed, engine=engine)) for seed in range(4)]
-    assert sum(result.takeovers for result in results) > 4
-    assert sum(result.promotions for result in results) > 8
+        results = [run.run(run.draw(seed, engine=engine)) for seed in range(8)]
+    assert sum(result.takeovers for result in results) > 8
+    assert sum(result.promotions for result in results) > 16

@@ -110,7 +110,7 @@ def async_leader_drops_sync_set() -> Patch:
 @mutant("taker-records-its-own-terms", family="C5", violates="progress-after-heal", schedule="witness-on-the-way")
 def new_leader_records_own_settings() -> Patch:
     """A new leader records its own settings, which makes every member with a different configuration ineligible."""
-    return patch_everywhere(records._shared_settings, lambda ctx, _record: ctx.group.shared)
+    return patch_everywhere(records._shared_settings, lambda ctx, _record: ctx.group.shared_settings)
 
 
 @mutant("redis-awaits-its-memory", family="late", violates="progress-after-heal", schedule="master-ahead-of-all")

@@ -13,6 +13,7 @@ T = TypeVar("T")
 
 POLL_S = 0.02
 MAX_PAUSE_S = 0.25
+REPEAT_S = 0.1
 WAIT_LIMIT_S = 120.0
 """The minimum timeout of every wait, because the machine may be busy. A test that asserts a duration must measure it."""
 
@@ -75,3 +76,10 @@ async def holds_async(condition: Callable[[], object], for_s: float, what: str =
             f"did not hold for {for_s} s: {what or getattr(condition, '__qualname__', condition)}"
         )
         await asyncio.sleep(POLL_S)
+
+
+async def repeat_async(step: Callable[[], Coroutine[Any, Any, object]]) -> None:
+    """Run `step` again and again until the task is cancelled, as the polling loop of an agent does."""
+    while True:
+        await step()
+        await asyncio.sleep(REPEAT_S)

@@ -18,7 +18,7 @@ from agent.decision.command import RejoinMode
 from agent.decision.view import ServiceState
 from agent.engines.postgres.adapter import PostgresAdapter
 from tests.integration.postgres.test_catch_up import SMALL_WAL, recycle_wal
-from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async, repeat_async
 from tests.servers.postgres import PostgresServer, copy_new_cluster, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
@@ -44,12 +44,7 @@ class Trio:
         service = PostgresAdapter(replace(node.instance, **changes), upstreams, 2.0)
         self.stack.push_async_callback(service.close)
 
-        async def poll() -> None:
-            while True:
-                await service.read(WAIT_LIMIT_S)
-                await asyncio.sleep(0.1)
-
-        self.stack.callback(asyncio.create_task(poll()).cancel)
+        self.stack.callback(asyncio.create_task(repeat_async(lambda: service.read(WAIT_LIMIT_S))).cancel)
         return service
 
 

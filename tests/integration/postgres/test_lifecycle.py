@@ -263,7 +263,7 @@ async def test_fence_kills_all_processes_of_a_frozen_server(node: Member) -> Non
 
 async def test_fence_fails_if_a_process_survives(oldest: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     await start_and_promote(oldest)
-    monkeypatch.setattr(instance_action, "kill_tree", lambda *_: None)
+    monkeypatch.setattr(instance_action, "kill_tree", lambda *_, **__: None)
     with pytest.raises(ActionError, match="after SIGKILL"):
         await Fence(oldest.instance, oldest.session, budget_s=0.1).apply(oldest.guard)
 

@@ -24,6 +24,8 @@ REPORT_DELAYS_S: Mapping[str, float] = {
     RefusalCause.NO_STANDBY: SYNC_WAIT_REPORT_DELAY_S,
 }
 """For how long commits have already been waiting when a primary first reports each cause."""
+CONFIRMATION_S = 0.5
+"""If the leader reports this soon after a failed probe that its service has stopped, the probe has seen the stop as it happened."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +57,8 @@ class WriteAvailability:
     """When a member was last seen to accept writes."""
     last_outage: tuple[Instant, Instant] | None = None
     """The start and end of the last outage that has ended."""
+    noticed_at: Instant | None = None
+    """When the current outage was first observed, if its start is known only from the last successful probe."""
 
 
 def next_availability(previous: WriteAvailability | None, observation: WriteObservation) -> WriteAvailability:
@@ -72,23 +76,30 @@ def next_availability(previous: WriteAvailability | None, observation: WriteObse
             last_write_at=observation.at,
             last_outage=last_outage,
         )
-    if (
-        previous is not None
-        and previous.accepts_writes
-        and last_write_at is not None
-        and observation.stopped_at is not None
-        and observer_elapsed_s(last_write_at, observation.stopped_at) > 0
-    ):
-        last_write_at = observation.stopped_at
-    elif previous is not None and previous.accepts_writes and observation.report_delay_s:
-        began_at = observation.at.after(-observation.report_delay_s)
-        last_write_at = began_at if observer_elapsed_s(previous.since, began_at) > 0 else previous.since
     if previous is not None and previous.accepts_writes is observation.accepts_writes:
-        return replace(previous, node=observation.node, sentence=observation.sentence)
+        return replace(_correct_start(previous, observation), node=observation.node, sentence=observation.sentence)
+    noticed_at = None
+    if previous is not None and previous.accepts_writes and last_write_at is not None:
+        if observation.stopped_at is not None and observer_elapsed_s(last_write_at, observation.stopped_at) > 0:
+            last_write_at = observation.stopped_at
+        elif observation.report_delay_s:
+            began_at = observation.at.after(-observation.report_delay_s)
+            last_write_at = began_at if observer_elapsed_s(previous.since, began_at) > 0 else previous.since
+        elif observation.stopped_at is None and observation.accepts_writes is False:
+            noticed_at = observation.at
     since = observation.at if last_write_at is None or observation.accepts_writes is None else last_write_at
     return WriteAvailability(
-        observation.node, since, observation.sentence, last_write_at, last_outage, accepts_writes=observation.accepts_writes
+        observation.node, since, observation.sentence, last_write_at, last_outage, noticed_at, accepts_writes=observation.accepts_writes
     )
+
+
+def _correct_start(outage: WriteAvailability, observation: WriteObservation) -> WriteAvailability:
+    """Move the start of an outage from the last successful probe, up to a period earlier, to a crash that the leader confirms."""
+    if outage.noticed_at is None or observation.stopped_at is None:
+        return outage
+    if observer_elapsed_s(outage.noticed_at, observation.stopped_at) > CONFIRMATION_S:
+        return outage
+    return replace(outage, since=outage.noticed_at, last_write_at=outage.noticed_at, noticed_at=None)
 
 
 # ------------------------------------------------------------------ a single observation

@@ -2,6 +2,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from agent.decision.lease import LeaseState
 from agent.decision.replication.durability import SyncWait
 from agent.decision.view import MemberView, Observation, ServiceState, ServiceView, View, VoteView
@@ -105,6 +107,15 @@ def test_outage_starts_at_the_crash_time_that_the_agent_reports() -> None:
     writes = next_availability(writes, WriteObservation("pg1", at(4), "PostgreSQL has crashed", at(3), accepts_writes=False))
     assert writes.since == at(3)
     assert next_availability(writes, WriteObservation("pg2", at(6), accepts_writes=True)).last_outage == (at(3), at(6))
+
+
+@pytest.mark.parametrize(("reported_s", "start_s"), [(1.95, 1.9), (6.0, 1.0)], ids=["crash", "fenced long after the probe failed"])
+def test_report_that_follows_a_failed_probe_at_once_corrects_the_start_of_the_outage(reported_s: float, start_s: float) -> None:
+    writes = next_availability(None, WriteObservation("pg1", at(1), accepts_writes=True))
+    writes = next_availability(writes, WriteObservation("pg1", at(1.9), "connection refused", accepts_writes=False))
+    for second in (reported_s, reported_s + 0.2):
+        writes = next_availability(writes, WriteObservation("pg1", at(second), "PostgreSQL is down", at(second), accepts_writes=False))
+    assert next_availability(writes, WriteObservation("pg2", at(9), accepts_writes=True)).last_outage == (at(start_s), at(9))
 
 
 def test_outage_of_waiting_commits_begins_before_it_is_reported() -> None:

@@ -97,7 +97,7 @@ def _correct_start(outage: WriteAvailability, observation: WriteObservation) -> 
     """Move the start of an outage from the last successful probe, up to a period earlier, to a crash that the leader confirms."""
     if outage.noticed_at is None or observation.stopped_at is None:
         return outage
-    if observer_elapsed_s(outage.noticed_at, observation.stopped_at) > CONFIRMATION_S:
+    if not 0 <= observer_elapsed_s(outage.noticed_at, observation.stopped_at) <= CONFIRMATION_S:
         return outage
     return replace(outage, since=outage.noticed_at, last_write_at=outage.noticed_at, noticed_at=None)
 

@@ -118,6 +118,13 @@ def test_report_that_follows_a_failed_probe_at_once_corrects_the_start_of_the_ou
     assert next_availability(writes, WriteObservation("pg2", at(9), accepts_writes=True)).last_outage == (at(start_s), at(9))
 
 
+def test_state_of_the_successor_does_not_move_the_start_of_the_outage() -> None:
+    writes = next_availability(None, WriteObservation("pg1", at(1), accepts_writes=True))
+    writes = next_availability(writes, WriteObservation("pg1", at(3), "no response", accepts_writes=False))
+    writes = next_availability(writes, WriteObservation("pg2", at(6), "PostgreSQL is a standby", at(-60), accepts_writes=False))
+    assert next_availability(writes, WriteObservation("pg2", at(7), accepts_writes=True)).last_outage == (at(1), at(7))
+
+
 def test_outage_of_waiting_commits_begins_before_it_is_reported() -> None:
     availability = next_availability(None, WriteObservation("pg1", NOW.after(-60.0), accepts_writes=True))
     availability = next_availability(availability, WriteObservation("pg1", NOW.after(-0.5), accepts_writes=True))

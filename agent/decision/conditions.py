@@ -449,13 +449,14 @@ def must_restart_in_place(ctx: Context) -> bool:
 
 
 def is_waiting_for_replica_positions(ctx: Context) -> bool:
-    """Return whether to delay restarting a crashed Redis until the replicas' next heartbeats arrive.
+    """Return whether to delay restarting a stopped primary until the replicas' next heartbeats arrive.
 
-    A heartbeat from before the crash can make a replica seem to exceed max_lag. Its next one may allow a failover, which spares clients the
-    wait for a reload.
+    A heartbeat from before the stop can make a replica seem to exceed max_lag. Its next one may allow a failover, which spares clients the
+    wait for a crash recovery or a reload.
     """
     since = ctx.view.service.since
-    if ctx.engine.survives_a_crash or ctx.record is None or since is None or not safeguards.fails_over_on_crash(ctx):
+    may_hand_over = safeguards.fails_over_on_crash(ctx) or ctx.intent(IntentKind.SWITCHOVER) is not None or ctx.is_shutting_down
+    if ctx.record is None or since is None or not may_hand_over:
         return False
     lagging = (name for name, objection in ctx.forecast_ranking.objections.items() if objection.kind is ObjectionKind.LAG)
     is_early = observer_elapsed_s(since, ctx.now) < REPLICA_POSITION_WAIT_PERIODS * ctx.group.renew_s

@@ -8,7 +8,7 @@ from typing import Final, cast
 
 from agent.decision import failsafe, sites
 from agent.decision.command import Command, FenceService, PromoteService, Resource
-from agent.decision.election import candidate, cooldown, quorum, veto
+from agent.decision.election import candidate, cooldown, quorum, recent_positions, veto
 from agent.decision.election.candidate import Ranking
 from agent.decision.election.cooldown import Cooldown
 from agent.decision.election.veto import Veto
@@ -584,7 +584,8 @@ class Context:
         assert self.record is not None
         replicas = self.view.service.replicas if self.held_lease is not None else ()
         record = candidate.record_for_release(self.record, self.view.node, self.view.service)
-        return candidate.forecast_ranking(self.group, record, self.members_before_fence, replicas, self.engine, self.now)
+        earlier_lsn = recent_positions.earlier_lsn(self.memory.leader_lsns, self.group.renew_s, self.now)
+        return candidate.forecast_ranking(self.group, record, self.members_before_fence, replicas, self.engine, self.now, earlier_lsn)
 
     @property
     def members_before_fence(self) -> Mapping[str, MemberView]:

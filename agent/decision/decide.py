@@ -13,6 +13,7 @@ from agent.decision import forecast, rules, safeguards, sites, timers
 from agent.decision.command import Command, Resource
 from agent.decision.context import Context
 from agent.decision.diagnosis import diagnose
+from agent.decision.election import recent_positions
 from agent.decision.engine_contract import Engine
 from agent.decision.forecast import FailoverForecast
 from agent.decision.memory import Memory
@@ -112,8 +113,15 @@ def _updated_memory(ctx: Context) -> Memory:
         outranked_since=since(ctx.is_outranked, memory.outranked_since),
         rerouted_since=since(stale_clients.is_rerouted(ctx), memory.rerouted_since),
         last_primary_epoch=held_lease.epoch if held_lease is not None and is_writable else memory.last_primary_epoch,
+        leader_lsns=recent_positions.with_sample(memory.leader_lsns, _asynchronous_primary_lsn(ctx), ctx.group.renew_s, ctx.now),
     )
     return memory if updated == memory else updated
+
+
+def _asynchronous_primary_lsn(ctx: Context) -> int | None:
+    record = ctx.record
+    leader = None if record is None or record.sync_set is not None else ctx.view.members.get(record.holder)
+    return None if leader is None or leader.state is not ServiceState.PRIMARY or leader.position is None else leader.position.lsn
 
 
 def _is_not_streaming(ctx: Context) -> bool:

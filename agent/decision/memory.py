@@ -36,3 +36,5 @@ class Memory:
     """Since when another member has been the leader, with its DNS records and proxies pointing to it."""
     last_primary_epoch: int | None = None
     """The latest epoch in which this node held the lease and its service was seen to accept writes."""
+    leader_lsns: tuple[tuple[Instant, int], ...] = ()
+    """In `async`, the running primary's positions in the last few seconds, oldest first, each with the time at which it was first seen."""

@@ -27,6 +27,12 @@ kill_one_backend() {
 # in_background STATEMENT
 in_background() { setsid psql -XAtq -c "$1" < /dev/null &> /dev/null & }
 
+# write_wal MEGABYTES: write that much WAL a second, evenly, until the server stops.
+write_wal() {
+    in_background "DO \$\$ BEGIN LOOP
+        PERFORM pg_logical_emit_message(true, 'load', repeat('x', $1 * 20000)), pg_sleep(0.02); COMMIT; END LOOP; END \$\$"
+}
+
 # limit_data_disk CGROUP read|write BYTES_PER_S: CGROUP is relative to this host's.
 limit_data_disk() {
     mkdir -p "$LAB/$QUORATE_NODE/blkio/$1"

@@ -133,12 +133,19 @@ def _failed_promotions(member: MemberView, record: LeaseRecord) -> int:
 
 
 def forecast_ranking(
-    group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], replicas: tuple[Replica, ...], engine: Engine, now: Instant
+    group: GroupSpec,
+    record: LeaseRecord,
+    members: Mapping[str, MemberView],
+    replicas: tuple[Replica, ...],
+    engine: Engine,
+    now: Instant,
+    earlier_lsn: int | None = None,
 ) -> Ranking:
     """Rank the members that could take over if the leader failed now. The leader itself is never a candidate.
 
     Unlike `rank`, this does not require the standbys to have stopped replicating. `replicas` are the standbys as the leader sees them, and
-    are empty on other nodes. They are needed because the standbys' heartbeats may be a second behind the leader's position.
+    are empty on other nodes. They are needed because the standbys' heartbeats may be a second behind the leader's position. For the
+    same reason, a streaming standby is compared with `earlier_lsn`, if that is known (see recent_positions.py).
     """
     flushed_lsns = {replica.name: replica.flushed_lsn for replica in replicas}
     leader_lsn = last_leader_position(group, record, members, engine, now).lsn
@@ -150,7 +157,8 @@ def forecast_ranking(
         if not objections[name] and not members[name].receiving:  # the heartbeat of a streaming standby may be older than the record
             objections[name] = _data_loss_objection(members[name], record)
         if not objections[name]:
-            objections[name] = _lag_objection(max(_position(members[name]).lsn, flushed_lsns.get(name, 0)), leader_lsn, group, record)
+            expected_lsn = min(leader_lsn, earlier_lsn) if members[name].receiving and earlier_lsn is not None else leader_lsn
+            objections[name] = _lag_objection(max(_position(members[name]).lsn, flushed_lsns.get(name, 0)), expected_lsn, group, record)
     order = sorted((n for n in group.members if not objections[n]), key=lambda n: _sort_key(members[n], group, record))
     return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
 

@@ -155,6 +155,9 @@ class App:
             on_started()
             sd_notify.notify("READY=1")
             release_free_memory()
+            for group_loop in parts.groups.values():
+                group_loop.context.runtime_state.is_agent_starting = False
+                group_loop.wake()
             code = await self._run_until_stopped(parts, self._services)
             if self._shutdown is not None:
                 await shut_down(parts.groups, self._shutdown)
@@ -236,6 +239,7 @@ class App:
         persistent_state = PersistentGroupState(parts.state_dir, spec.name)
         highest = persistent_state.state.highest
         runtime_state = GroupRuntimeState(parts.node, incarnation, spec, highest)
+        runtime_state.is_agent_starting = True
         runtime_state.own_timelines = persistent_state.own_timelines
         runtime_state.took_writes = persistent_state.state.took_writes
         restore_saved_state(runtime_state, persistent_state.state, parts.clock.now())

@@ -86,12 +86,13 @@ def can_bootstrap(ctx: Context) -> bool:
     """Return whether this node may write the group's first lease now.
 
     All members must have confirmed that they are read-only, and this node must have the best data. Its own confirmation must still be true
-    at this moment: its service is not writable, unless it is the running primary that the group adopts.
+    at this moment: its service is not writable, unless it is the running primary that the group adopts. An agent that is still starting
+    neither confirms nor bootstraps, because a short lease could expire before its first renewal.
     """
     is_ready = (
         ctx.needs_bootstrap and ctx.view.coordination.session is not None and (not ctx.may_be_writable or can_adopt_running_primary(ctx))
     )
-    is_ready = is_ready and not ctx.is_shutting_down and ctx.is_site_active
+    is_ready = is_ready and not ctx.is_shutting_down and not ctx.view.is_agent_starting and ctx.is_site_active
     return is_ready and is_best_for_bootstrap(ctx) and ctx.may_try(BootstrapGroup) and not safeguards.missing_fences_for_promotion(ctx)
 
 
@@ -694,6 +695,7 @@ def must_confirm_bootstrap(ctx: Context) -> bool:
     service = ctx.view.service
     is_read_only = ctx.state is ServiceState.STANDBY or (ctx.state is ServiceState.DOWN and not service.initialised)
     is_ready = ctx.needs_bootstrap and not ctx.view.coordination.went_back and ctx.is_member and is_read_only
+    is_ready = is_ready and not ctx.view.is_agent_starting
     confirmation = ctx.view.confirmations.get(ctx.view.node)
     position = service.position
     if (

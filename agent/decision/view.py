@@ -579,6 +579,8 @@ class View:
     """The epochs that the record lists as ended by force, each with when this node first saw it there."""
     shutdown_since: Instant | None = None
     """When this node began to leave the group because its host or its watchdog is about to stop, or None."""
+    is_agent_starting: bool = False
+    """Whether this agent is still loading its other services. It is slow meanwhile, and does not answer failsafe requests."""
     orders: tuple[OpenOrder, ...] = ()
     joined_epoch: int = 0
     """The first epoch that this node saw or, if later, the last override that it has passed (divergence.py). 0 if unknown."""

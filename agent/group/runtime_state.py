@@ -121,6 +121,7 @@ class GroupRuntimeState:
     """Why this leader's data rules out its promotion, as of the last iteration."""
     restart_reason: str = ""
     """Why this standby's service must be restarted, or "" if no restart is requested."""
+    is_agent_starting: bool = False
     shutdown_since: Instant | None = None
     vips: tuple[VipView, ...] = ()
     endpoints: tuple[EndpointView, ...] = ()
@@ -678,6 +679,7 @@ class GroupRuntimeState:
             undecided_takeover_index=self.undecided_takeover_index,
             promise=self.promise,
             shutdown_since=self.shutdown_since,
+            is_agent_starting=self.is_agent_starting,
             vips=self.vips,
             endpoints=self.endpoints,
             last_hook_run=self.last_hook_run,

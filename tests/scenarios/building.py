@@ -569,6 +569,7 @@ class SceneBuilder:
             promise=self._promise(pop("promise")),
             vote_is_uncertain=pop("vote_is_uncertain", default=False),
             shutdown_since=self._optional_instant(pop("shutdown")),
+            is_agent_starting=bool(pop("agent_starting")),
             vips=vips(pop("vips", []), self._optional_instant),
             endpoints=endpoints(pop("endpoints", [])),
             last_hook_run=None if last_hook_run is None else LastHookRun(last_hook_run["epoch"], HookRole(last_hook_run["role"])),

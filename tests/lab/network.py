@@ -374,7 +374,8 @@ class Network:
     def _load_rules(self) -> None:
         drops = [self._drop_rule(self.hosts[source], self.hosts[target]) for source, target in sorted(self._cuts)]
         for name, share in sorted(self._losses.items()):
-            drops += [f'  {direction} "{name}" numgen random mod 100 < {round(100 * share)} drop' for direction in ("iifname", "oifname")]
+            sample = "" if round(100 * share) >= 100 else f"numgen random mod 100 < {round(100 * share)} "
+            drops += [f'  {direction} "{name}" {sample}drop' for direction in ("iifname", "oifname")]
         chain = "chain forward {\n  type filter hook forward priority 0; policy accept;\n" + "\n".join(drops) + "\n}"
         self._bridge.nft(f"table bridge cuts\ndelete table bridge cuts\ntable bridge cuts {{\n{chain}\n}}\n")
 

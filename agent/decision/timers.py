@@ -24,6 +24,7 @@ from agent.decision.election.candidate import POSITION_WAIT_S
 from agent.decision.election.cooldown import WINDOW_S, cooldown_end
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.election.succession import takeover_due_at
+from agent.decision.election.votes import silence_s
 from agent.decision.failsafe import binding_period_s
 from agent.decision.operator.order import ABANDON_AFTER_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S
 from agent.decision.routing.stale_clients import converged_after_s
@@ -109,7 +110,11 @@ def _lease_limits(ctx: Context) -> list[TimeLimit]:
     ]
     limits.append((ctx.view.coordination.connected_since, terms.takeover_wait_s))
     if observed_lease is not None:
-        limits += [(observed_lease.since, terms.ttl_s / 2), (observed_lease.since, max(observed_lease.wait_s, terms.takeover_wait_s))]
+        limits += [
+            (observed_lease.since, terms.ttl_s / 2),
+            (observed_lease.since, silence_s(terms)),
+            (observed_lease.since, max(observed_lease.wait_s, terms.takeover_wait_s)),
+        ]
     if ctx.view.promise is not None:
         limits.append((ctx.view.promise.since, binding_period_s(ctx.view.promise, terms, ctx.record)))
     if held_lease is not None:

@@ -26,6 +26,8 @@ from agent.toolkit.http_session import open_session
 from agent.toolkit.tls import Tls, TlsError
 
 MAX_REPLY_BYTES = 16 << 10
+MAX_ATTEMPTS = 5
+MIN_REPEAT_INTERVAL_S = 0.2
 KEEPALIVE_S = 25.0
 """Shorter than the server's idle timeout, so that the server never closes a connection during a request."""
 STALE_STAMP_STATUS = 409
@@ -85,7 +87,25 @@ class PeerClient:
         self._is_closed = False
 
     async def request_promise(self, node: str, request: PromiseRequest, timeout_s: float) -> PromiseReply:
-        """Request a failsafe acknowledgement from `node`, and return its reply. Raises `PeerError` if there is no authentic reply."""
+        """Request a failsafe acknowledgement from `node`, and return its reply. Raises `PeerError` if there is no authentic reply.
+
+        A request that has no reply yet is repeated on another connection. After a network stall, TCP would wait for up to a second before
+        it sent the first one again, and the lease may end sooner. An acknowledgement may be requested any number of times.
+        """
+        attempts: list[asyncio.Task[PromiseReply]] = []
+        try:
+            while True:
+                attempts.append(asyncio.create_task(self._request_promise_once(node, request, timeout_s)))
+                pause_s = max(MIN_REPEAT_INTERVAL_S, timeout_s / MAX_ATTEMPTS) if len(attempts) < MAX_ATTEMPTS else None
+                done, _ = await asyncio.wait(attempts, timeout=pause_s, return_when=asyncio.FIRST_COMPLETED)
+                if done:
+                    return done.pop().result()
+        finally:
+            for attempt in attempts:
+                attempt.cancel()
+            await asyncio.gather(*attempts, return_exceptions=True)
+
+    async def _request_promise_once(self, node: str, request: PromiseRequest, timeout_s: float) -> PromiseReply:
         reply = await self._send(node, f"/api/v1/peers/{request.group}/promise", dumps(request), timeout_s)
         if reply.status != 200:
             raise PeerError(f"the agent responded with HTTP {reply.status}")

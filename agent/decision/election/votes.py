@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from agent.decision.context import Context
 from agent.decision.election.quorum import FRESH_PERIODS
+from agent.decision.lease import Terms
 from agent.decision.view import Observation, VoteView
 from agent.toolkit.instant import observer_elapsed_s
 
@@ -29,10 +30,18 @@ def _failed_probe(ctx: Context) -> Observation | None:
     return observation if observer_elapsed_s(observation.probed_at, ctx.now) <= FRESH_PERIODS * ctx.group.renew_s else None
 
 
+def silence_s(terms: Terms) -> float:
+    """Return how long the lease must be unchanged for a vote: until the leader's own deadline.
+
+    A node that has voted gives no failsafe acknowledgement, which a leader needs if it returns from a short partition just in time.
+    """
+    return max(terms.ttl_s / 2, terms.ttl_s - terms.fence_budget_s)
+
+
 def _is_leader_down(ctx: Context) -> bool:
     """Return whether this voter considers the leader to be down.
 
-    Its probe of the leader must fail. In addition, the lease must have been unchanged for half its ttl, or the probe must have failed for
+    Its probe of the leader must fail. In addition, the lease must have been unchanged for `silence_s`, or the probe must have failed for
     `patience`. Without these delays, a voter with a brief network fault would vote against a healthy primary. `patience` counts only from
     when the leader was allowed to promote, not while it had a pending fencing wait.
     """
@@ -40,7 +49,7 @@ def _is_leader_down(ctx: Context) -> bool:
     debts_seen_at = ctx.memory.debts_seen_at
     if observation is None:
         return False
-    if ctx.lease_unchanged_s >= ctx.group.terms.ttl_s / 2:
+    if ctx.lease_unchanged_s >= silence_s(ctx.group.terms):
         return True
     had_time_to_promote = debts_seen_at is None or observer_elapsed_s(debts_seen_at, ctx.now) >= ctx.group.patience_s
     return had_time_to_promote and observer_elapsed_s(observation.since, ctx.now) >= ctx.group.patience_s

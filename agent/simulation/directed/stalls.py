@@ -81,6 +81,18 @@ def primary_recovers_as_it_is_voted_out(scenario: Scenario) -> Script:
     yield from _expect_no_restart(scenario, candidate, 8.0, "a primary that had just recovered was stopped")
 
 
+@directed("network-stalls", family="stall", plan=default_plan(32.0))
+def network_of_the_leader_stalls(scenario: Scenario) -> Script:
+    """The leader is cut off for more than half of its ttl, and returns before its deadline."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    yield from scenario.wait_for_renewal()
+    scenario.isolate(holder)
+    yield 3.0
+    scenario.reconnect(holder.name, [name for name in scenario.world.hosts if name != holder.name])
+    yield from _expect_no_restart(scenario, holder, 8.0, "a healthy primary was stopped after a short partition")
+
+
 @directed("watchdog-is-restarted", family="stall", plan=_with_kernel_fence)
 def watchdog_of_the_leader_is_restarted(scenario: Scenario) -> Script:
     """The leader's watchdog is killed, and its supervisor restarts it."""

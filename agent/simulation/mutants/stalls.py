@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from agent.decision import conditions, records
 from agent.decision.context import Context
+from agent.decision.election import votes
 from agent.group import failsafe_voter
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere
@@ -38,6 +39,12 @@ def primary_starts_alone_with_a_sync_set() -> Patch:
 def recovered_primary_is_stopped() -> Patch:
     """A primary that has just recovered is stopped before the voters can withdraw their votes."""
     return patch_everywhere(conditions._has_just_become_primary, lambda _: False)
+
+
+@mutant("votes-before-the-deadline", family="stall", violates="progress-after-heal", schedule="network-stalls")
+def voters_vote_before_the_deadline() -> Patch:
+    """Voters vote after half of the ttl, and so stop a leader that returns from a short partition."""
+    return patch_everywhere(votes.silence_s, lambda terms: terms.ttl_s / 2)
 
 
 @mutant("watchdog-forgets-its-deadline", family="stall", violates="progress-after-heal", schedule="watchdog-is-restarted")

@@ -146,6 +146,11 @@ def write_role_settings(data_dir: Path, settings: Mapping[str, str]) -> None:
     write_auto_conf(data_dir, [*other_lines, *new_lines])
 
 
+def append_setting(file: Path, name: str, value: str) -> None:
+    """Add a setting at the end of a configuration file, where it overrides the earlier lines."""
+    write_durably(file, read_bytes(file) + f"\n{setting_line(name, value)}\n".encode())
+
+
 def setting_line(name: str, value: str) -> str:
     return f"{name} = '{_quote(value)}'"
 
@@ -367,6 +372,25 @@ def complete_first_segment(data_dir: Path, reached_lsn: int = 0) -> None:
         suffix = segment_suffix(switch_lsn // size, size)
         if first.name[8:] == suffix and (source := wal / f"{parent:08X}{suffix}").is_file():
             _fill_prefix(first, source, switch_lsn % size)
+
+
+def restore_partial_segment(data_dir: Path, timeline: int) -> None:
+    """After a promotion to `timeline`, give the parent's last segment its name back if the parent also began in it.
+
+    With archive_mode, Postgres renames that segment to `.partial`. A WAL sender needs it for the end of the timeline before the parent, so
+    an absent standby could not catch up. It is copied, because each name is recycled on its own, and it is never archived.
+    """
+    wal = data_dir / "pg_wal"
+    history = read_history(data_dir, timeline)
+    if len(history) < 2:
+        return
+    (_, began_lsn), (parent, ended_lsn) = history[-2:]
+    for partial in wal.glob(f"{parent:08X}*.partial"):
+        size = partial.stat().st_size
+        segment = partial.with_suffix("")
+        if size and began_lsn // size == ended_lsn // size and not segment.exists():
+            write_durably(wal / "archive_status" / f"{segment.name}.done", b"")
+            replace_file(segment, read_bytes(partial, size), partial.stat(), 0o600)
 
 
 def _fill_prefix(path: Path, source: Path, length: int) -> None:

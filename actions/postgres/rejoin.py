@@ -37,6 +37,7 @@ from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, s
 from actions.postgres.lifecycle import Start, Stop, standby_settings
 from actions.postgres.misplaced_data import refuse_nested_cluster
 from actions.postgres.offline import read_offline, read_setting
+from actions.postgres.own_files import MAIN_CONFIG
 from actions.postgres.process import current_postmaster, kill_leftovers
 from actions.postgres.replication import (
     UPSTREAM_TIMEOUT_S,
@@ -392,7 +393,10 @@ class Copy(_Rejoin):
         staging = staging_directory(self.instance.data_dir)
         files.seal(staging)
         saved_dir = saved_files.saved_files_dir(self.instance.data_dir)
-        saved_files.copy_own_files(saved_dir if saved_dir.is_dir() else self.instance.data_dir, staging)
+        own_dir = saved_dir if saved_dir.is_dir() else self.instance.data_dir
+        saved_files.copy_own_files(own_dir, staging)
+        if not (own_dir / MAIN_CONFIG).exists() and self.instance.config_file is None and self.instance.port != self.upstream.port:
+            files.append_setting(staging / MAIN_CONFIG, "port", str(self.instance.port))  # the file is the upstream's
         files.write_role_settings(staging, standby_settings(self.instance, self.upstream, facts.slot))
         files.write_durably(staging / COMPLETE_MARKER, b"")
 

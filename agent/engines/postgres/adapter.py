@@ -15,7 +15,7 @@ import psycopg
 from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
 from actions.postgres import rejoin
 from actions.postgres.archive import START_RESTORE_TIMEOUT_S, configured_restore_command, latest_timeline
-from actions.postgres.files import is_initialised, newest_timeline, renew_passfile
+from actions.postgres.files import is_initialised, newest_timeline, renew_passfile, restore_partial_segment
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated, restart_reason
@@ -309,6 +309,8 @@ class PostgresAdapter:
         action = Promote(self._instance, self._session, names, highest, commit_waits=self._commit_waits, may_start_alone=may_start_alone)
         self._reader.effective_sync = None  # forget an earlier promotion's value: the same names may be set again, and take effect later
         promoted = await action.apply(guard)
+        with contextlib.suppress(ActionError, OSError):  # a failure costs an absent member a base backup
+            await asyncio.to_thread(restore_partial_segment, self.data_dir, promoted.timeline)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
             self._reader.effective_sync = (sync_names or (), promoted.switch_lsn)
 

@@ -57,7 +57,7 @@ WAL_HUNG = f"WAL writes have been stalled for {WAL_STALL_S:g} s while sessions a
 WAL_STALLED = "commits are waiting for the WAL disk"
 KILLED_BUT_BLOCKED = "Postgres was killed, and its processes are waiting for the disk before they can exit"
 UNKNOWN_UPSTREAM = "an unknown server"
-PAUSED = "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()"
+PAUSED = "WAL replay is paused, but a failover with no other candidate would resume it. To resume it, run SELECT pg_wal_replay_resume()"
 
 
 @dataclass(frozen=True, slots=True)

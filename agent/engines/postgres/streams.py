@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from actions.postgres.instance import stream_name
+from actions.postgres.instance import APPLICATION, stream_name
 from agent.configuration.section import NAME_PATTERN
 from agent.decision.replication.durability import NO_STANDBY
 from checks.postgres.facts import ReplicaFacts
@@ -51,7 +51,8 @@ class Streams:
     def unexpected_replicas(self, replicas: Iterable[ReplicaFacts]) -> tuple[str, ...]:
         """Describe the replicas that are not members, and the members that are connected from two addresses at once."""
         addresses: dict[str, set[str]] = {}
-        for replica in replicas:
+        copying = {f"{APPLICATION} of {member}" for member in self.members}
+        for replica in (replica for replica in replicas if replica.application_name not in copying):
             addresses.setdefault(self.member_of(replica.application_name), set()).add(replica.address or "this host")
         unknown = (f"{name[1:]} from {' and '.join(sorted(hosts))}" for name, hosts in addresses.items() if name.startswith(UNKNOWN))
         duplicates = (

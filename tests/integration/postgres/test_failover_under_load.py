@@ -158,6 +158,28 @@ async def test_members_that_are_absent_during_a_failover_catch_up_without_a_base
     await eventually_async(lambda: slot_names(trio.b.server) == ["quorate_a", "quorate_c"])
 
 
+async def test_absent_member_catches_up_after_two_failovers_within_one_segment(trio: Trio) -> None:
+    """With archive_mode, the second promotion renames the segment from which Postgres streams the end of the first timeline."""
+    trio.b.server.stop()
+    with trio.b.server.config_file.open("a") as file:
+        file.write("archive_mode = on\narchive_command = 'true'\n")
+    service = trio.service(trio.b)
+    await service.start(GUARD)
+    await service.follow("a", GUARD)
+    trio.c.server.stop()
+    trio.a.server.stop()
+    for _ in range(2):
+        await service.fence(GUARD)
+        await service.start(GUARD)
+        await service.stop_receiving(GUARD)
+        await service.promote((), (), GUARD)
+    trio.b.server.psql("INSERT INTO t VALUES (7)")
+    absent = trio.service(trio.c)
+    await absent.start(GUARD)
+    await absent.follow("b", GUARD)
+    await eventually_async(lambda: trio.c.server.psql("SELECT array_agg(i) FROM t") == "{7}")
+
+
 async def test_rewind_does_not_wait_for_a_spread_checkpoint(trio: Trio) -> None:
     """The checkpoint after the promotion is spread over most of checkpoint_timeout, which is an hour here."""
     trio.b.server.psql("ALTER SYSTEM SET checkpoint_timeout = '1h'")

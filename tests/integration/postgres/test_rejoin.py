@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from actions.base import ActionError, ReinitRequired
+from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance import Login
 from actions.postgres import rejoin, saved_files
 from actions.postgres.files import is_sealed, newest_timeline
@@ -23,9 +23,10 @@ from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
+from actions.postgres.session import PostgresSession
 from tests.polling import eventually_async
 from tests.servers.postgres import PASSWORDS, chown_to_os_user, free_port, make_server_dir, oldest_and_newest
-from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, standby_of
+from tests.servers.postgres_member import Crash, Member, crash_at, instance_of, member, new_server, standby_of
 
 VERSIONS = oldest_and_newest()
 RejoinFactory = Callable[..., Rewind | Copy]
@@ -341,6 +342,18 @@ async def test_new_member_without_data_gets_a_base_backup(oldest_diverged: Diver
             await fresh.do(Copy(fresh.instance, fresh.session, oldest_diverged.new.upstream))
             assert server.psql("SELECT count(*) FROM t") == "101"
             assert server.data_dir.stat().st_uid == server.directory.stat().st_uid
+
+
+async def test_clone_that_gets_the_configuration_file_of_its_upstream_keeps_its_own_port() -> None:
+    with new_server(VERSIONS[0]) as primary, new_server(VERSIONS[0]) as server:
+        primary.start()
+        (primary.data_dir / "postgresql.conf").write_text(primary.config_file.read_text().replace("data_directory", "#"))
+        rejoin.shutil.rmtree(server.data_dir)
+        instance = replace(instance_of(server, "fresh", config_inside=True), socket_dir=primary.socket_dir)
+        session = PostgresSession(instance)
+        await Copy(instance, session, Upstream("old", primary.host, primary.port)).apply(Guard())
+        assert (await session.rows("SHOW port"))[0][0] == str(server.port)
+        await Stop(instance, session).apply(Guard())
 
 
 async def test_cluster_nested_in_the_data_directory_is_not_replaced(oldest_diverged: DivergedPair) -> None:

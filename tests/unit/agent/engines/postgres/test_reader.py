@@ -18,7 +18,7 @@ from actions.postgres.instance import Upstream
 from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
 from agent.engines.postgres import reader as postgres_reader
-from agent.engines.postgres.reader import OfflineStatus, PostgresReader, parse_sync_names
+from agent.engines.postgres.reader import PAUSED, OfflineStatus, PostgresReader, parse_sync_names
 from checks.network import ProbeFailed, Reason
 from checks.postgres.client import Connection
 from checks.postgres.facts import PostgresFacts, ReceiverFacts, ReplicaFacts
@@ -354,7 +354,7 @@ async def test_standby_with_settings_below_the_primarys_must_be_restarted(server
     server.settings["max_connections"] = 100
     server.start()
     status = await server.reader.read(1.0)
-    assert (status.restart_reason, status.unhealthy_reason) == ("", "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
+    assert (status.restart_reason, status.unhealthy_reason) == ("", PAUSED)
 
 
 @pytest.mark.parametrize(("is_started_by_agent", "must_restart"), [(True, False), (False, True), (None, False)])

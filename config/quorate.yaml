@@ -539,6 +539,7 @@ groups:                                # failover groups, each with one lease an
         #user: quorate_rewind
         #password: secret
         #password_file: /etc/quorate/rewind.password
+      #logical_slots: ignore           # failover: logical slots with the option `failover` survive a failover (Postgres 17, sync)
       #keep_slots: [dr_site]           # physical slots of servers outside the group; kept on every member to survive a failover
       start_timeout: 1m                # maximum time for Postgres to start
       stop_timeout: 5s                 # maximum time for a clean shutdown, after which Postgres is stopped by force

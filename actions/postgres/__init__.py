@@ -13,6 +13,6 @@
 | SetSyncNames | commits provably wait for these standbys | promotion |
 | Rewind, Copy | a diverged member streams again | rejoin |
 
-Only quorate's role settings are touched (primary_conninfo, primary_slot_name, synchronous_standby_names, standby.signal). The status of a
-running server is read in `checks`, and that of a stopped server by `read_offline`.
+Only quorate's role settings are touched (primary_conninfo, primary_slot_name, synchronous_standby_names, standby.signal), and those
+of logical_slots.py. The status of a running server is read in `checks`, and that of a stopped server by `read_offline`.
 """

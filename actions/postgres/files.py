@@ -12,7 +12,7 @@ import os
 import re
 import stat
 import threading
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import BinaryIO
 
@@ -26,6 +26,10 @@ RECOVERY_SIGNAL = "recovery.signal"
 SEAL_POLL_S = 0.0005
 AUTO_CONF = "postgresql.auto.conf"
 ROLE_SETTINGS = ("primary_conninfo", "primary_slot_name", "synchronous_standby_names")
+LOGICAL_SLOT_MARKER = "quorate.logical_slots"
+LOGICAL_SLOT_SETTINGS = ("synchronized_standby_slots", "sync_replication_slots", "hot_standby_feedback", LOGICAL_SLOT_MARKER)
+"""The settings of logical_slots.py. The marker shows that quorate has made the others, and is removed last."""
+OWN_SETTINGS = (*ROLE_SETTINGS, *LOGICAL_SLOT_SETTINGS)
 PLACEHOLDER = "# quorate: this number is taken by a promotion on another node; it is no parent of anything here\n"
 MAX_PLACEHOLDERS = 1000
 CHUNK_BYTES = 1 << 20
@@ -124,22 +128,23 @@ def start_options(data_dir: Path) -> frozenset[str]:
 
 def read_role_settings(data_dir: Path) -> dict[str, str]:
     """Return the role settings in postgresql.auto.conf. The last occurrence wins, and a missing setting is empty."""
-    return {**dict.fromkeys(ROLE_SETTINGS, ""), **read_explicit_role_settings(data_dir)}
+    explicit = read_explicit_settings(data_dir)
+    return {name: explicit.get(name, "") for name in ROLE_SETTINGS}
 
 
-def read_explicit_role_settings(data_dir: Path) -> dict[str, str]:
-    """Return only the role settings that postgresql.auto.conf contains. For the others, the remaining configuration files apply."""
+def read_explicit_settings(data_dir: Path) -> dict[str, str]:
+    """Return those of quorate's settings that postgresql.auto.conf contains. For the others, the remaining configuration files apply."""
     settings = {}
     for line in _read_lines(data_dir / AUTO_CONF):
         name, text = _parse_setting(line)
-        if name in ROLE_SETTINGS:
+        if name in OWN_SETTINGS:
             settings[name] = _unquote(text)
     return settings
 
 
 def write_role_settings(data_dir: Path, settings: Mapping[str, str]) -> None:
     """Set these role settings while the server is down. Every other line stays as it is; duplicates of these are collapsed."""
-    unknown = set(settings) - set(ROLE_SETTINGS)
+    unknown = set(settings) - set(OWN_SETTINGS)
     assert not unknown, f"not quorate's to set: {unknown}"
     other_lines = [line for line in read_auto_conf(data_dir) if _parse_setting(line)[0] not in settings]
     new_lines = [setting_line(name, value) for name, value in settings.items()]
@@ -149,6 +154,11 @@ def write_role_settings(data_dir: Path, settings: Mapping[str, str]) -> None:
 def append_setting(file: Path, name: str, value: str) -> None:
     """Add a setting at the end of a configuration file, where it overrides the earlier lines."""
     write_durably(file, read_bytes(file) + f"\n{setting_line(name, value)}\n".encode())
+
+
+def remove_settings(data_dir: Path, names: Collection[str]) -> None:
+    """Remove these settings from postgresql.auto.conf, which the server must not be writing."""
+    write_auto_conf(data_dir, [line for line in read_auto_conf(data_dir) if _parse_setting(line)[0] not in names])
 
 
 def setting_line(name: str, value: str) -> str:

@@ -53,6 +53,9 @@ class PostgresInstance(Instance):
     """The credentials with which pg_rewind connects to the leader, or None to use `admin`."""
     kept_slots: tuple[str, ...] = ()
     """Physical slots of servers outside the group, which every member keeps."""
+    other_members: tuple[str, ...] = ()
+    keeps_logical_slots: bool = False
+    """Whether logical replication slots are carried across a failover (`logical_slots: failover`)."""
     tls: Mapping[str, str] = field(default_factory=dict)
     """The connection parameters (sslmode and others) for connections to other servers."""
     is_strict: bool = False

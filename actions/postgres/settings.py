@@ -23,7 +23,7 @@ from actions.base import ActionError
 from actions.instance_process import POLL_S, poll_until, signal_process
 from actions.postgres import local_wal
 from actions.postgres.archive import FAILOVER_RESTORE_TIMEOUT_S, ArchiveHangs, restore_command_age_s
-from actions.postgres.files import ROLE_SETTINGS, read_explicit_role_settings, write_role_settings
+from actions.postgres.files import OWN_SETTINGS, read_explicit_settings, remove_settings, write_role_settings
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.offline import read_setting
 from actions.postgres.process import current_postmaster, signal_server_process, sleep_count
@@ -67,10 +67,10 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
 
     Each must be in postgresql.auto.conf, even if empty, because only there does it override the other configuration files.
     """
-    assert set(settings) <= set(ROLE_SETTINGS), f"not quorate's to set: {settings.keys()}"
-    current = await asyncio.to_thread(read_explicit_role_settings, instance.data_dir)
+    assert set(settings) <= set(OWN_SETTINGS), f"not quorate's to set: {settings.keys()}"
+    current = await asyncio.to_thread(read_explicit_settings, instance.data_dir)
     changed = {name: value for name, value in settings.items() if current.get(name) != value}
-    if changed and (await session.rows("SELECT current_setting('allow_alter_system', true)"))[0][0] == "off":
+    if changed and await _forbids_alter_system(session):
         await asyncio.to_thread(write_role_settings, instance.data_dir, changed)  # without ALTER SYSTEM, the server does not write it
         changed = {}
     for name, value in changed.items():
@@ -78,6 +78,20 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
     await session.rows("SELECT pg_reload_conf()")
     for name, value in settings.items():
         await _wait_for_setting(session, name, value)
+
+
+async def reset_settings(instance: PostgresInstance, session: PostgresSession, names: tuple[str, ...]) -> None:
+    """Remove these settings from postgresql.auto.conf in their order, and request a reload."""
+    if await _forbids_alter_system(session):
+        await asyncio.to_thread(remove_settings, instance.data_dir, names)
+    else:
+        for name in names:
+            await session.rows(SQL("ALTER SYSTEM RESET {}").format(Identifier(name)))
+    await session.rows("SELECT pg_reload_conf()")
+
+
+async def _forbids_alter_system(session: PostgresSession) -> bool:
+    return bool((await session.rows("SELECT current_setting('allow_alter_system', true)"))[0][0] == "off")
 
 
 async def configured_target(instance: PostgresInstance) -> str:
@@ -102,7 +116,7 @@ async def reject_recovery_target(instance: PostgresInstance, session: PostgresSe
 async def _wait_for_setting(session: PostgresSession, name: str, value: str) -> None:
     """Wait until this session has the new value, which proves that the postmaster has it. Raises ActionError if it is overridden."""
     for poll in range(1000):
-        rows = await session.rows("SELECT current_setting(%s)", (name,))
+        rows = await session.rows("SELECT current_setting(%s, true)", (name,))
         if rows[0][0] == value:
             return
         if (

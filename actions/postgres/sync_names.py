@@ -6,9 +6,13 @@ from or to an empty list therefore takes effect only afterwards. A change from o
 
 from __future__ import annotations
 
+import asyncio
+
 from actions.base import ActionError, Guard
 from actions.instance_process import poll_until
+from actions.postgres import logical_slots
 from actions.postgres.action import PostgresAction
+from actions.postgres.files import read_explicit_settings
 from actions.postgres.instance import PostgresInstance, parse_lsn, sync_setting
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import change_settings, read_recovery_status, wait_for_checkpointer_reload
@@ -30,6 +34,7 @@ class CommitWaits:
         self._proven: tuple[object, ...] | None = None
         """The checkpointer that has loaded a list of standbys, and the current list. The list has not been empty in between."""
         self._change_count = 0
+        self._lock = asyncio.Lock()
 
     async def set_names(self, session: PostgresSession, names: tuple[str, ...]) -> None:
         """Configure the standbys that commits wait for."""
@@ -37,8 +42,21 @@ class CommitWaits:
         was_proven = self._proven == (checkpointer, previous)
         self._proven = None
         self._change_count += 1
-        await change_settings(self._instance, session, {"synchronous_standby_names": sync_setting(names)})
+        async with self._lock:
+            for_consumers = await logical_slots.wanted_settings(self._instance, session, sync_setting(names))
+            await change_settings(self._instance, session, {**for_consumers, "synchronous_standby_names": sync_setting(names)})
         self._proven = (checkpointer, sync_setting(names)) if was_proven and names else None
+
+    async def repair_logical_slot_settings(self, session: PostgresSession) -> None:
+        """Make the settings for logical slots match the current standbys, as is needed when the option has just been turned on."""
+        if await self._missing_logical_slot_settings(session):  # without the lock, which a promotion may need
+            async with self._lock:
+                await change_settings(self._instance, session, await self._missing_logical_slot_settings(session))
+
+    async def _missing_logical_slot_settings(self, session: PostgresSession) -> dict[str, str]:
+        current = await asyncio.to_thread(read_explicit_settings, self._instance.data_dir)
+        wanted = await logical_slots.wanted_settings(self._instance, session, current.get("synchronous_standby_names", ""))
+        return {name: value for name, value in wanted.items() if current.get(name) != value}
 
     async def wait_until_enabled(self, session: PostgresSession) -> None:
         """If standbys are configured, wait until the checkpointer makes commits wait for them. The caller enforces the deadline."""

@@ -109,6 +109,8 @@ class Postgres(Instance):
     """Credentials with which pg_rewind connects to the primary. Default: the `admin` user, over the network."""
     keep_slots: tuple[Annotated[str, Field(pattern=r"^[a-z0-9_]{1,63}$")], ...] = ()
     """Physical replication slots of servers outside the group. They are kept on every member so that they survive a failover."""
+    logical_slots: Literal["ignore", "failover"] = "ignore"
+    """failover: logical slots with the option `failover` survive a failover. Needs Postgres 17 or later, and `durability: sync`."""
     start_timeout: Duration = 60.0
     """Maximum time for Postgres to start."""
     stop_timeout: Duration = 5.0

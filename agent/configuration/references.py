@@ -294,6 +294,9 @@ def _instance_problems(configuration: Configuration, document: Document, path: P
         yield Problem(
             (*group_path, "fence"), f"the kernel fence needs a port to block, but the instance on {node} has none that can be blocked"
         )
+    if isinstance(instance, Postgres) and instance.logical_slots == "failover" and group.durability is not Durability.SYNC:
+        sentence = "this needs `durability: sync`, because a consumer could otherwise get ahead of the standby that is promoted"
+        yield Problem((*group_path, "postgres", "logical_slots"), sentence, ((*group_path, "durability"),))
     if not instance.has_data and group.durability is not Durability.ASYNC:
         yield Problem((*group_path, "durability"), f"engine {group.engine} does not replicate data; remove this key")
     if not instance.has_data and group.on_diverged != "rejoin":

@@ -13,7 +13,7 @@ from typing import ClassVar, TypeVar, cast
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
 from agent.decision.operator.order import Divergence, NodeEpochState
 from agent.decision.transaction import Operation, Verb
-from agent.decision.view import Branch, EndpointView, Inventory, PrimarySighting, RebuildProgress, ServiceState, Storage
+from agent.decision.view import Branch, EndpointView, Inventory, LogicalSlots, PrimarySighting, RebuildProgress, ServiceState, Storage
 from agent.toolkit.codec import CodecError, dumps, loads
 
 DECODE_CACHE_SIZE = 128
@@ -74,6 +74,7 @@ class MemberValue:
     refusal_cause: str = ""
     replay_lag_bytes: int | None = None
     inventory: Inventory | None = None
+    logical_slots: LogicalSlots | None = None
     is_shutting_down: bool = False
     max_lag_bytes: int | None = None
     recollection: NodeEpochState | None = None

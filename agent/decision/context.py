@@ -649,7 +649,7 @@ class Context:
         record = self.record
         if intent is None or intent.node is None or record is None or intent.epoch != record.epoch or record.paused:
             return None
-        if candidate.has_replay_backlog(self.view.members.get(intent.node)):
+        if not candidate.is_ready_for_switchover(self.view, intent.node):
             return None
         return intent.node if candidate.needs_only_sync_set(intent.node, self.forecast_ranking, self.view.service.replicas) else None
 

@@ -6,7 +6,7 @@ from typing import cast
 
 from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
-from agent.decision.election.candidate import has_replay_backlog
+from agent.decision.election.candidate import is_ready_for_switchover
 from agent.decision.election.quorum import is_fresh
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import CAUSE_KILLED, LeaseState
@@ -160,7 +160,7 @@ def switchover_target(ctx: Context) -> str | None:
         targets = tuple(name for name in ctx.forecast_ranking.order if intent.node in (None, name))
     if not targets and ctx.is_shutting_down and has_begun:
         targets = ctx.forecast_ranking.order
-    ready = [name for name in targets if not has_replay_backlog(ctx.view.members.get(name))]
+    ready = [name for name in targets if is_ready_for_switchover(ctx.view, name)]
     if ready:
         return ready[0]
     return targets[0] if targets and has_begun else None

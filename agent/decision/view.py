@@ -117,6 +117,19 @@ class RedisAccess:
 
 
 @dataclass(frozen=True, slots=True)
+class LogicalSlots:
+    """What a Postgres server contributes to keeping logical replication slots across a failover."""
+
+    may_grow: ClassVar[bool] = True
+    failover: tuple[str, ...] = ()
+    """On a primary, the valid slots with the option `failover`. On a standby, the copies of them that could be used after a promotion."""
+    awaited: tuple[str, ...] = ()
+    """On a primary, the members that must have a change before the consumers of those slots get it."""
+    is_managed: bool = False
+    """Whether the member has `logical_slots: failover`."""
+
+
+@dataclass(frozen=True, slots=True)
 class Inventory:
     """Server objects and settings that replication does not copy, for comparing members. Reported only; no rule reads it."""
 
@@ -218,6 +231,7 @@ class ServiceView:
     replay_lag_bytes: int | None = None
     """The WAL that a standby has received but not yet replayed. None if unknown, or if it is not a Postgres standby."""
     inventory: Inventory | None = None
+    logical_slots: LogicalSlots | None = None
     is_busy: bool = False
     """Whether a hung service is still working: it reports that it is busy, or it is using the CPU."""
     is_waiting_for_disk: bool = False
@@ -443,6 +457,7 @@ class MemberView:
     refusal_cause: str = ""
     replay_lag_bytes: int | None = None
     inventory: Inventory | None = None
+    logical_slots: LogicalSlots | None = None
     """These three are as in ServiceView."""
     is_shutting_down: bool = False
     max_lag_bytes: int | None = None

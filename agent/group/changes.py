@@ -85,6 +85,7 @@ def _stable_member_fields(member: MemberView) -> tuple[object, ...]:
         member.problem,
         member.replication_name,
         member.is_reloaded,
+        member.logical_slots,
         member.has_duplicate_name,
         member.is_shutting_down,
         member.max_lag_bytes,

@@ -497,6 +497,7 @@ class GroupRuntimeState:
             diverged=self.diverged,
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             inventory=for_heartbeat(service.inventory, others),
+            logical_slots=service.logical_slots,
             state=service.state,
             position=service.position,
             history=service.history,

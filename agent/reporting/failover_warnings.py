@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from agent.decision.election.candidate import exclusion_by_settings, has_replay_backlog
 from agent.decision.election.quorum import is_fresh
-from agent.decision.view import Inventory, View
+from agent.decision.view import Inventory, LogicalSlots, MemberView, View
 from agent.reporting.access_warnings import access_warnings
 from agent.toolkit.instant import Instant
 from agent.toolkit.text import size_text
@@ -37,7 +37,8 @@ def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str
     primary = view.members.get(leader or "")
     if primary is not None and primary.inventory is not None:
         others = {name: member.inventory for name, member in standbys.items() if member.inventory is not None}
-        warnings += _lost_slots(primary.inventory, others)
+        warnings += _logical_slot_warnings(view, primary, {name: standbys[name] for name in others})
+        warnings += _lost_physical_slots(primary.inventory, others)
         warnings += filter(None, (_different_rules(primary.name, primary.inventory, name, other) for name, other in others.items()))
         if primary.inventory.switchover_warning:
             warnings.append(primary.inventory.switchover_warning)
@@ -47,10 +48,24 @@ def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str
     return tuple(warnings)
 
 
-def _lost_slots(primary: Inventory, others: Mapping[str, Inventory]) -> Iterator[str]:
-    for slot in primary.logical_slots:
-        if standbys_without := " or ".join(name for name, other in others.items() if slot not in other.logical_slots):
-            yield f"logical replication slot {slot} is lost if {standbys_without} is promoted. Its consumer will have to resynchronise"
+def _logical_slot_warnings(view: View, primary: MemberView, standbys: Mapping[str, MemberView]) -> Iterator[str]:
+    """Yield a warning for each slot that a promotion would lose, or whose consumer may be ahead of a standby that can be promoted."""
+    state = primary.logical_slots or LogicalSlots()
+    sync_set = None if view.lease.record is None else view.lease.record.sync_set
+    not_awaited = " or ".join(name for name in standbys if (sync_set is None or name in sync_set) and name not in state.awaited)
+    for slot in () if primary.inventory is None else primary.inventory.logical_slots:
+        without_copy = (name for name, member in standbys.items() if slot not in (member.logical_slots or LogicalSlots()).failover)
+        if names := " or ".join(without_copy):
+            yield f"logical replication slot {slot} is lost if {names} is promoted. Its consumer will have to resynchronise"
+        elif not_awaited:
+            remedy = "Check max_replication_slots" if state.is_managed else "Set `logical_slots: failover`"
+            yield (
+                f"the consumer of logical replication slot {slot} can skip changes if {not_awaited} is promoted, because "
+                f"synchronized_standby_slots does not hold it back. {remedy}"
+            )
+
+
+def _lost_physical_slots(primary: Inventory, others: Mapping[str, Inventory]) -> Iterator[str]:
     for slot in primary.physical_slots:
         if standbys_without := " or ".join(name for name, other in others.items() if slot not in other.physical_slots):
             yield (

@@ -149,7 +149,7 @@ def _read_slots(settings: Settings, reading: ImportResult, group: str) -> None:
             path = f"{settings.prefix}{section}.{name}"
             slot = Settings(definition if isinstance(definition, dict) else {}, f"{path}.")
             if slot.has("plugin") or (slot.text("type") or "physical").lower() != "physical":
-                reading.warn(path, "quorate does not keep logical slots, so a failover loses this one; see docs/status.md#warnings")
+                reading.warn(path, "a failover loses this logical slot, unless you follow docs/postgres.md#logical-replication")
             elif slot.text("cluster_type") == "standby" or not re.fullmatch("[a-z0-9_]{1,63}", name):
                 reading.warn(path, f"{NOT_IMPORTED}, because the name is invalid or the slot is only for a standby cluster")
             else:

@@ -16,9 +16,10 @@ Query = Callable[[], Awaitable[str]]
 class BackgroundPoller:
     """Runs its queries in sequence at intervals, and keeps the first problem that they report."""
 
-    def __init__(self, queries: Sequence[Query], clock: Clock) -> None:
+    def __init__(self, queries: Sequence[Query], clock: Clock, interval_s: float | None = None) -> None:
         self._queries = queries
         self._clock = clock
+        self._interval_s = interval_s
         self._started_at: Instant | None = None
         self._task: asyncio.Task[None] | None = None
         self._problem = ""
@@ -26,7 +27,7 @@ class BackgroundPoller:
     def latest_problem(self) -> str:
         """Return the first problem that the last poll found, or "". Start the next poll if it is due."""
         now = self._clock.now()
-        is_due = self._started_at is None or observer_elapsed_s(self._started_at, now) >= POLL_INTERVAL_S
+        is_due = self._started_at is None or observer_elapsed_s(self._started_at, now) >= (self._interval_s or POLL_INTERVAL_S)
         if is_due and (self._task is None or self._task.done()):
             self._started_at = now
             self._task = asyncio.ensure_future(self._run_queries())

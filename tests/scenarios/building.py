@@ -43,6 +43,7 @@ from agent.decision.view import (
     IntentKind,
     LastHookRun,
     LeaseView,
+    LogicalSlots,
     MemberView,
     Observation,
     Outcome,
@@ -268,6 +269,7 @@ class SceneBuilder:
         polled_at = self._instant_or_default(section.pop("seen"), 0.05)
         view = ServiceView(
             state=state,
+            logical_slots=_logical_slots(section.pop("logical_slots")),
             polled_at=polled_at,
             since=self._instant_or_default(section.pop("since"), 100.0),
             sentence=section.pop("sentence", ""),
@@ -390,6 +392,7 @@ class SceneBuilder:
             has_duplicate_name=section.pop("has_duplicate_name", default=False),
             is_shutting_down=section.pop("is_shutting_down", default=False),
             replay_lag_bytes=section.pop("replay_lag_bytes"),
+            logical_slots=_logical_slots(section.pop("logical_slots")),
             epoch_state=None if section.pop("is_old", default=False) else self._epoch_state(name, section),
             consent=section.pop("consent", ""),
             diverged=Divergence("it has more") if section.pop("diverged", default=False) else None,
@@ -610,3 +613,7 @@ def context(given: Mapping[str, Any] | None = None, at_s: float = 0.0, **memory_
     """
     built_scene = build(resolve(given or {}, at_s), at_s)
     return Context(built_scene.view, memory(memory_times), ENGINES[built_scene.view.group.engine], built_scene.now)
+
+
+def _logical_slots(names: list[str] | None) -> LogicalSlots | None:
+    return None if names is None else LogicalSlots(tuple(names), is_managed=True)

@@ -16,7 +16,7 @@ from agent.decision.group import Candidacy, GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.replication import acknowledged
 from agent.decision.replication.divergence import EMPTY_POSITION
-from agent.decision.view import MemberView, Replica, ServiceState, ServiceView
+from agent.decision.view import LogicalSlots, MemberView, Replica, ServiceState, ServiceView, View
 from agent.decision.wording import state_text
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.text import size_text
@@ -180,6 +180,20 @@ def needs_only_sync_set(name: str, ranking: Ranking, replicas: tuple[Replica, ..
 def has_replay_backlog(member: MemberView | None) -> bool:
     """Return whether clients would have to wait for this member's replay after a switchover. This never blocks a failover."""
     return member is not None and (member.replay_lag_bytes or 0) > REPLAY_BACKLOG_BYTES
+
+
+def missing_logical_slots(primary: LogicalSlots | None, member: MemberView | None) -> tuple[str, ...]:
+    """Return the logical slots that quorate is to keep, and of which this standby has no usable copy yet."""
+    if primary is None or not primary.is_managed or member is None:
+        return ()
+    copied = () if member.logical_slots is None else member.logical_slots.failover
+    return tuple(slot for slot in primary.failover if slot not in copied)
+
+
+def is_ready_for_switchover(view: View, name: str) -> bool:
+    """Return whether the leader can hand over to this candidate without a delay or a lost slot. A failover does not wait for that."""
+    member = view.members.get(name)
+    return not has_replay_backlog(member) and not missing_logical_slots(view.service.logical_slots, member)
 
 
 def with_only_candidate(group: GroupSpec, name: str | None) -> GroupSpec:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.decision.command import IntentOutcome
 from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
-from agent.decision.election.candidate import has_replay_backlog, needs_only_sync_set
+from agent.decision.election.candidate import has_replay_backlog, missing_logical_slots, needs_only_sync_set
 from agent.decision.safeguards import resume_refusal, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.decision.wording import state_text
@@ -112,17 +112,22 @@ def _evaluate_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, s
     if intent.node == ctx.view.node:
         return IntentOutcome.REFUSED, f"{intent.node} is already the leader"
     if ctx.state is ServiceState.PRIMARY and switchover_target(ctx) is None and ctx.target_awaiting_sync is None:
-        backlog = _replay_backlog(ctx, intent)
-        if not backlog or observer_elapsed_s(intent.seen_at, ctx.now) >= REPLAY_WAIT_S:
-            return IntentOutcome.REFUSED, backlog or _no_target_text(ctx, intent)
+        obstacle = _passing_obstacle(ctx, intent)
+        if not obstacle or observer_elapsed_s(intent.seen_at, ctx.now) >= REPLAY_WAIT_S:
+            return IntentOutcome.REFUSED, obstacle or _no_target_text(ctx, intent)
     return None
 
 
-def _replay_backlog(ctx: Context, intent: Intent) -> str:
-    """Return a message if only a replay backlog keeps a suitable standby from being promoted, or else an empty string."""
+def _passing_obstacle(ctx: Context, intent: Intent) -> str:
+    """Return a message if a suitable standby lacks only the replay of its WAL or a logical slot, or else an empty string."""
     joins_the_sync_set = intent.node is not None and needs_only_sync_set(intent.node, ctx.forecast_ranking, ctx.view.service.replicas)
     for name, member in sorted(ctx.view.members.items()):
-        if intent.node in (None, name) and (joins_the_sync_set or name in ctx.forecast_ranking.order) and has_replay_backlog(member):
+        if intent.node not in (None, name) or not (joins_the_sync_set or name in ctx.forecast_ranking.order):
+            continue
+        if slots := missing_logical_slots(ctx.view.service.logical_slots, member):
+            lack = f"{name} has no usable copy of the logical replication slot {slots[0]} yet, so the slot would be lost"
+            return f"{lack}. Check that its consumer is running, and see the server log on {name}"
+        if has_replay_backlog(member):
             backlog = f"{name} still has {size_text(member.replay_lag_bytes or 0)} of WAL to replay, and clients would have to wait for it"
             return f"{backlog}. Check for queries that block replay on {name}"
     return ""

@@ -119,6 +119,9 @@ def _promotion_warnings(ctx: Context, target: MemberView) -> Iterator[str]:
     for name, member in sorted(ctx.view.members.items()):
         if member.epoch_state is None and name in ctx.group.members:
             yield f"{name} last ran an older agent, which cannot rejoin after this command. Upgrade it when its host is back."
+    slots = {slot for member in ctx.view.members.values() if member.inventory is not None for slot in member.inventory.logical_slots}
+    if slots:
+        yield f"Resynchronise the consumers of the logical replication slots ({', '.join(sorted(slots))}), or they may skip changes."
     if target.is_delayed:
         yield f"{target.name} is a delayed standby. It replays all its WAL before the promotion, so save what you need from it first."
     if target.state is ServiceState.STANDBY and running_primary(ctx) is None:

@@ -19,6 +19,7 @@ from actions.postgres.files import is_initialised, newest_timeline, renew_passfi
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated, restart_reason
+from actions.postgres.logical_slots import stop_slot_synchronisation
 from actions.postgres.member_slots import create_member_slots
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
@@ -34,6 +35,7 @@ from agent.decision.view import Inventory, RebuildProgress, ServiceState, Servic
 from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.inventory import read_inventory
+from agent.engines.postgres.logical_slots import LogicalSlotKeeper
 from agent.engines.postgres.logins import login_rejection, standby_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
@@ -87,6 +89,7 @@ class PostgresAdapter:
         self._meter = StorageMeter(instance, SystemClock())
         self._commit_waits = CommitWaits(instance)
         self._upkeep = Upkeep(instance, upstreams, self._commit_waits, self._meter.data_bytes, SystemClock())
+        self._logical_slots = LogicalSlotKeeper(instance, self._commit_waits, SystemClock())
         self._rejoining: Rewind | Copy | None = None
         self._last_facts: PostgresFacts | None = None
         self._stuck_start = StuckStart(instance, SystemClock())
@@ -108,6 +111,7 @@ class PostgresAdapter:
         view = await self._reader.read(timeout_s)
         self._current_upstream = view.upstream
         self._upkeep.observe(view)
+        self._logical_slots.observe(view)
         if view.state in (ServiceState.DOWN, ServiceState.STARTING):
             self._inventory = None  # a restart applies the pending settings
         gap = self._audit.gap(view)
@@ -116,6 +120,7 @@ class PostgresAdapter:
         view = replace(view, restart_reason=view.restart_reason or stuck_reason, archived_timeline=archived_timeline)
         rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
         view = replace(view, storage=self._meter.storage(), rebuild=rebuild)
+        view = replace(view, logical_slots=self._logical_slots.state)
         return replace(view, inventory=self._inventory, archive_gap=gap, warning=gap or view.warning)
 
     def use_backups(self, newest_timeline: int | None) -> None:
@@ -305,6 +310,8 @@ class PostgresAdapter:
         if await asyncio.to_thread(is_isolated, self.data_dir):
             highest = await self._latest_archived_timeline(highest)
         await create_member_slots(self._session, self._upstreams)
+        if self._instance.keeps_logical_slots:
+            await stop_slot_synchronisation(self._session)
         names = self._replica_names_of(sync_names or ())
         action = Promote(self._instance, self._session, names, highest, commit_waits=self._commit_waits, may_start_alone=may_start_alone)
         self._reader.effective_sync = None  # forget an earlier promotion's value: the same names may be set again, and take effect later
@@ -350,6 +357,7 @@ class PostgresAdapter:
         await self._audit.close()
         await self._meter.close()
         await self._upkeep.close()
+        await self._logical_slots.close()
         await self._session.disconnect()
         await self._reader.close()
 

@@ -27,7 +27,7 @@ NOT_COMPARED = frozenset(
         *("listen_addresses", "port", "unix_socket_directories", "cluster_name", "application_name"),
         *("data_directory", "config_file", "hba_file", "ident_file", "external_pid_file", "stats_temp_directory"),
         *("log_directory", "log_filename", "syslog_ident", "ssl_cert_file", "ssl_key_file", "ssl_passphrase_command", "krb_server_keyfile"),
-        *("recovery_min_apply_delay", "promote_trigger_file"),
+        *("recovery_min_apply_delay", "promote_trigger_file", "synchronized_standby_slots"),
     }
 )
 """Settings that quorate manages, or that identify one member."""

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import psycopg
 
 from actions.base import ActionError, Guard
+from actions.postgres import logical_slots
 from actions.postgres.files import is_sealed
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.session import PostgresSession, error_summary
@@ -26,10 +28,12 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
     Raises ActionError with instructions if something has to be done first.
     """
     instance, _ = instance_and_upstreams(configuration, group, node)
+    instance = replace(instance, keeps_logical_slots=False)
     session = PostgresSession(instance)
     try:
         if (await read_recovery_status(session)).in_recovery:
             await change_settings(instance, session, {"synchronous_standby_names": ""})  # left over from when it was the primary
+            await logical_slots.remove_settings(instance, session)
             await drop_kept_slots(instance, session)
             await _require_slots_dropped(instance, session)
             if not await _is_streaming(session):
@@ -41,6 +45,7 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
                 f"Postgres would start read-only next time. Start the agents again, run `quorate pause {group}`, then stop them"
             )
         await SetSyncNames(instance, session, ()).apply(Guard())
+        await logical_slots.remove_settings(instance, session)
     except psycopg.Error as error:
         raise ActionError(f"Postgres returned an error: {error_summary(error)}") from None
     finally:

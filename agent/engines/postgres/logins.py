@@ -44,6 +44,9 @@ def standby_logins(instance: PostgresInstance, upstreams: Mapping[str, Upstream]
     for name, upstream in upstreams.items():
         conninfo = make_conninfo(instance.remote_conninfo(upstream, instance.replication, None), replication="true")
         yield login_target(name, instance.replication, "replication", conninfo)
+        if instance.keeps_logical_slots:
+            conninfo = instance.remote_conninfo(upstream, instance.replication, instance.database)
+            yield login_target(name, instance.replication, "slot synchronisation", conninfo)
         if instance.rewind is not None:
             yield login_target(name, instance.rewind, "pg_rewind", instance.remote_conninfo(upstream, instance.rewind, instance.database))
 

@@ -32,6 +32,7 @@ SELECT coalesce(json_agg(json_build_array(slot_name, slot_type = 'logical') ORDE
 FROM pg_replication_slots AS slot, to_jsonb(slot) AS its
 WHERE NOT pg_is_in_recovery() AND NOT temporary AND (its ->> 'failover') IS DISTINCT FROM 'true'
 """
+_CAN_KEEP_LOGICAL_SLOTS = "SELECT current_setting('server_version_num')::int >= 170000 AND current_setting('wal_level') = 'logical'"
 _REWINDABLE = "SELECT current_setting('wal_log_hints') = 'on' OR current_setting('data_checksums') = 'on'"
 
 
@@ -73,8 +74,8 @@ def slot_warnings(slots: Iterable[tuple[str, bool]], kept_slots: Collection[str]
     for name, is_logical in slots:
         if is_logical:
             yield (
-                f"logical slot {name} will be lost at the first failover. Only PostgreSQL 17 or later can preserve it (slot option "
-                "`failover`)"
+                f"logical slot {name} will be lost at the first failover. Only PostgreSQL 17 or later can preserve it, with the slot's "
+                "option `failover` and `logical_slots: failover`"
             )
         elif name not in kept_slots and not name.startswith(SLOT_PREFIX):
             advice = "If a server outside the group uses it, add it to `keep_slots`, or it will be lost at the first failover"
@@ -95,6 +96,10 @@ async def _validate_local_server(instance: PostgresInstance) -> Findings:
                 warnings = [] if await query_value(connection, _REWINDABLE, "Postgres") else [NOT_REWINDABLE]
                 if count := int(await query_value(connection, _UNLOGGED, "Postgres")):
                     warnings.append(f"database {instance.database} has {count} unlogged tables, and {UNLOGGED_ADVICE}")
+                if instance.keeps_logical_slots and not await query_value(connection, _CAN_KEEP_LOGICAL_SLOTS, "Postgres"):
+                    warnings.append(
+                        "`logical_slots: failover` has no effect, because it needs Postgres 17 or later and wal_level = logical"
+                    )
                 warnings += slot_warnings(await query_value(connection, _SLOTS, "Postgres"), instance.kept_slots)
                 return Findings(
                     await unsafe_settings(connection, FORBIDDEN_SETTINGS), (*warnings, *await unsafe_settings(connection, RISKY_SETTINGS))

@@ -39,6 +39,8 @@ def instance_and_upstreams(configuration: Configuration, group: str, node: str) 
         rewind=None if settings.rewind is None else login_of(settings.rewind),
         tls={} if settings.tls is None else settings.tls.parameters,
         kept_slots=settings.keep_slots,
+        other_members=tuple(upstreams),
+        keeps_logical_slots=settings.logical_slots == "failover",
         is_strict=section.sync_timeout == "never",
         start_timeout_s=settings.start_timeout,
         stop_timeout_s=settings.stop_timeout,

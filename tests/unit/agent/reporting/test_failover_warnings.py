@@ -4,16 +4,17 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.view import Inventory
+from agent.decision.view import Inventory, LogicalSlots
 from agent.reporting.failover_warnings import failover_warnings
 from tests.unit.agent.reporting.samples import NOW, leading_view
 
 PRIMARY = Inventory(("cdc",), ("barman",), ((1, "a"), (2, "b")))
 
 
-def warnings(**standby: object) -> list[str]:
+def warnings(awaited: tuple[str, ...] = ("pg2",), **standby: object) -> list[str]:
     view = leading_view()
-    members = {"pg1": replace(view.members["pg1"], inventory=PRIMARY), "pg2": replace(view.members["pg2"], **standby)}  # type: ignore[arg-type]
+    primary = replace(view.members["pg1"], inventory=PRIMARY, logical_slots=LogicalSlots(("cdc",), awaited))
+    members = {"pg1": primary, "pg2": replace(view.members["pg2"], **{"logical_slots": LogicalSlots(("cdc",)), **standby})}
     return [warning.partition(". ")[0] for warning in failover_warnings(replace(view, members=members), "pg1", NOW)]
 
 
@@ -39,3 +40,10 @@ def test_extra_or_reordered_pg_hba_rules_on_the_standby_are_warnings() -> None:
 
 def test_large_replay_backlog_is_a_warning() -> None:
     assert warnings(replay_lag_bytes=62 << 20) == ["pg2 has 62.0 MiB of WAL to replay before it could accept writes"]
+
+
+def test_logical_slot_is_a_warning_until_it_is_synchronised_and_its_consumer_is_held_back() -> None:
+    (lost,) = warnings(inventory=PRIMARY, logical_slots=LogicalSlots())
+    assert "is lost if pg2" in lost, "a slot of the same name is not a copy"
+    (ahead,) = warnings(awaited=(), inventory=PRIMARY)
+    assert "synchronized_standby_slots" in ahead

@@ -12,9 +12,10 @@ library at the top level; put that in a separate module or inside a function.
 from __future__ import annotations
 
 import abc
+from collections.abc import Collection
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 from pydantic import BaseModel
 
@@ -45,6 +46,8 @@ class EndpointState:
     """The epoch of the last update, if the system stores it."""
     sentence: str = ""
     """A message for the operator: where the route points, and which part of an update is incomplete."""
+    warning: str = ""
+    """Why clients are not served although the route is current. quorate does not correct it."""
 
 
 class Superseded(Exception):
@@ -101,6 +104,32 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
 
 
 AnyEndpoint = LeaderEndpoint[Any]
+
+
+class PauseRegister(Protocol):
+    """The record, shared by all members, of the databases that quorate has paused in each proxy. All methods raise CoordinationError.
+
+    With `only_own`, the entries of other nodes are ignored.
+    """
+
+    async def add(self, proxy: str, databases: Collection[str]) -> None: ...
+    async def read(self, proxy: str, *, only_own: bool = False) -> frozenset[str]: ...
+    async def clear(self, proxy: str, *, only_own: bool = False) -> None: ...
+
+
+class PausableEndpoint(LeaderEndpoint[OptionsT]):
+    """A proxy that can make its clients wait while the primary is replaced. `update` ends a pause that any node has begun."""
+
+    register: PauseRegister
+    """Set before any other method is called."""
+
+    @abc.abstractmethod
+    async def pause(self) -> None:
+        """Hold new transactions, and wait a limited time for the running ones. Raises ActionError if clients may see errors."""
+
+    @abc.abstractmethod
+    async def resume(self) -> None:
+        """End a pause that this node has begun, if it is still in effect. Raises ActionError."""
 
 
 class EndpointEventKind(StrEnum):

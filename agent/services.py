@@ -6,7 +6,7 @@ app.py imports this module in a thread after the first renewal. The control loop
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -17,6 +17,8 @@ import structlog
 from agent.configuration.address import host_and_port
 from agent.configuration.group_spec import is_in_a_group
 from agent.coordination.peers.signing import PeerVerifier
+from agent.coordination.proxy_pauses import ProxyPauses
+from agent.decision.view import EndpointView
 from agent.engines.contract import SupportsHealthChecks
 from agent.groups import Groups
 from agent.jobs.host import Host
@@ -34,6 +36,9 @@ from agent.remediation.remediations import Remediations
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.reporting.metrics import CheckKey
 from agent.routing.endpoint_builder import local_endpoints
+from agent.routing.endpoints import LeaderEndpoints
+from agent.routing.vip_builder import addresses_to_reset
+from agent.routing.vip_connections import VipConnections
 from agent.status_service import StatusService
 from agent.toolkit.errors import ConfigurationError
 from agent.traffic.context import TrafficContext
@@ -121,7 +126,12 @@ class Services:
 
     async def _build_endpoints(self) -> None:
         parts = self._parts
-        build = partial(local_endpoints, parts.configuration, parts.node, parts.clock, partial(report_endpoint_event, parts.audit))
+
+        async def build(name: str, on_change: Callable[[tuple[EndpointView, ...]], None]) -> LeaderEndpoints | None:
+            pauses = ProxyPauses(parts.coordinator, name, parts.node)
+            on_event = partial(report_endpoint_event, parts.audit)
+            return await local_endpoints(parts.configuration, parts.node, parts.clock, pauses, on_event, name, on_change)
+
         for name, loop in parts.groups.items():
             loop.context.endpoints = await build(name, loop.context.runtime_state.set_endpoints)
             loop.wake()

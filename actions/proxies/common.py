@@ -247,7 +247,8 @@ async def read_all(reads: Iterable[Awaitable[EndpointState]]) -> EndpointState:
     problems = [state.sentence for state in states if not state.is_current]
     sentence = _join((*problems, *map(str, errors))) or states[0].sentence
     epochs = [state.epoch for state in states if state.epoch is not None]
-    return EndpointState(not problems and not errors, max(epochs, default=None), sentence)
+    warning = _join(state.warning for state in states if state.warning)
+    return EndpointState(not problems and not errors, max(epochs, default=None), sentence, warning)
 
 
 async def update_all(updates: Iterable[Awaitable[None]]) -> None:

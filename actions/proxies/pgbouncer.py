@@ -9,22 +9,26 @@ New transactions then go to the new leader. One that is still running on the old
 has vanished, its clients would otherwise wait for hours. Set PgBouncer's `server_login_retry` to 1: after failing to reach the old leader
 it tries no other server for that long, and the default of 15 s costs clients 14 s, whereas 1 costs them 0.7 s. Even if both leaders are
 healthy, a client can be rejected once ("server login has been failing") if it arrives just after a login to the old leader was aborted.
+
+With `prepared`, a leader that steps down as planned first pauses the databases, and the next leader resumes them. PgBouncer does not show
+who paused a database, so quorate records its own pauses beforehand and leaves all others alone. KILL pauses a database too.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
-from actions.endpoint import EndpointState, Leader, LeaderEndpoint
+from actions.endpoint import EndpointState, Leader, PausableEndpoint
 from actions.proxies.common import MarkedFile, join_address, poll_with_timeout, port_of, read_all, resolve_host, update_all
 from actions.proxies.pgbouncer_options import PgBouncerOptions
+from agent.toolkit.errors import CoordinationError
 
 if TYPE_CHECKING:
     from actions.proxies.pgbouncer_console import Console
@@ -39,26 +43,26 @@ class DatabaseTargets:
     misrouted: Mapping[str, str]
     """The databases that are routed elsewhere, with their targets."""
     paused: tuple[str, ...]
-    """The databases whose clients are waiting, after a KILL or a manual PAUSE."""
+    """The databases that quorate has paused."""
     lingering: tuple[str, ...]
     """The databases with a client that is still connected to the old leader."""
-    all_paused: bool | None = False
-    """Whether a global PAUSE is in effect, which no database shows. None before PgBouncer 1.19, which does not report it."""
+    paused_manually: tuple[str, ...] = ()
+    """The databases that an operator has paused. Before 1.19, PgBouncer does not report a PAUSE without a database."""
 
     @property
     def is_current(self) -> bool:
-        return not (self.misrouted or self.paused or self.lingering or self.all_paused)
+        return not (self.misrouted or self.paused or self.lingering)
 
     @property
     def sentence(self) -> str:
         """A description of what differs from the desired state."""
         problems = [f"routes {name} to {target}" for name, target in self.misrouted.items()]
-        problems += [f"has {name} paused" for name in (*self.paused, *(["all databases"] if self.all_paused else []))]
+        problems += [f"has {name} paused" for name in self.paused]
         problems += [f"still has clients of {name} on the old leader" for name in self.lingering]
         return ", ".join(problems) or "routes clients to the leader"
 
 
-class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
+class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
     """Updates one or more PgBouncer instances. All of them must apply the change."""
 
     kind: ClassVar[str] = "pgbouncer"
@@ -75,7 +79,7 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
     include: /etc/pgbouncer/databases.ini        # a file that its configuration includes
     settings: {app: dbname=app pool_size=20}     # with include
     port: 5432
-    patience: 3s                # how long a transaction may continue on the old leader; at most 5s
+    patience: 3s                # how long a running transaction is waited for; at most 5s
     timeout: 2s
     site: dfw                   # only a leader in this site updates it; default: every leader
 """
@@ -86,6 +90,8 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
         super().__init__(options)
         self._console = partial(open_console, options)
         self._file = None if options.include is None else MarkedFile(options.include, ";;", options.timeout)
+        self._paused: dict[str, tuple[str, ...]] = {}
+        """By console, what this agent has paused and not yet resumed. It is used only while the register cannot be read."""
 
     @property
     def name(self) -> str:
@@ -101,7 +107,7 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
             return EndpointState(
                 is_current=False, epoch=epoch, sentence=f"{self._file.path} points to another node, or was changed manually"
             )
-        return EndpointState(state.is_current, epoch, state.sentence)
+        return replace(state, epoch=epoch)
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         if self._file is not None:
@@ -116,7 +122,9 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
     async def _read_one(self, socket: str, leader: Leader) -> EndpointState:
         async with self._console(socket) as console:
             targets = await self._read_targets(console, leader)
-            return EndpointState(targets.is_current, sentence=f"{console.name} {targets.sentence}")
+        names = ", ".join(targets.paused_manually)
+        warning = f"an operator has paused {names} in {console.name}, so its clients wait until RESUME" if names else ""
+        return EndpointState(targets.is_current, sentence=f"{console.name} {targets.sentence}", warning=warning)
 
     async def _update_one(self, socket: str, leader: Leader, guard: Guard) -> None:
         async with self._console(socket) as console:
@@ -128,28 +136,86 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
                 guard.permit()
                 await console.execute("RELOAD")
                 targets = await self._read_targets(console, leader)
-            if targets.all_paused:
+            if targets.paused:
                 guard.permit()
-                await console.execute("RESUME")
-            elif targets.all_paused is None:  # the state is unknown; if nothing is paused, RESUME fails harmlessly
-                with contextlib.suppress(ActionError):
-                    await console.execute("RESUME")
-            for name in targets.paused:
-                guard.permit()
-                await console.execute_for_database("RESUME", name)
+                await self._resume_databases(console, targets.paused)
             read_targets = partial(self._read_targets, console, leader)  # wait until no client uses the old leader
             targets = await poll_with_timeout(read_targets, lambda state: not state.lingering, self._options.patience, POLL_S)
-            for name in targets.lingering:
-                guard.permit()
-                await console.execute_for_database("KILL", name)
-                await console.execute_for_database(
-                    "RESUME", name
-                )  # no new permission check, because KILL alone would leave all clients blocked
             if targets.lingering:
+                await self._disconnect_lingering(console, targets, guard)
                 targets = await self._read_targets(console, leader)
             if not targets.is_current:
                 hint = f"See its log and {self._file_for(leader)}"
                 raise ActionError(f"{console.name} {targets.sentence} even after the update. {hint}")
+
+    async def _disconnect_lingering(self, console: Console, targets: DatabaseTargets, guard: Guard) -> None:
+        to_resume = tuple(name for name in targets.lingering if name not in targets.paused_manually)
+        with contextlib.suppress(ActionError):  # clients of a dead host must not wait for the coordinator
+            await self._record_pause(console.socket, to_resume)
+        guard.permit()
+        for name in targets.lingering:
+            await console.execute_for_database("KILL", name)
+        await self._resume_databases(console, to_resume)  # no new permission check, because KILL alone would leave all clients waiting
+
+    # ------------------------------------------------------------------ pauses
+
+    async def pause(self) -> None:
+        if self._options.prepared is not None:  # the next leader does not control a PgBouncer that uses `include`
+            await update_all(map(self._pause_one, self._options.consoles))
+
+    async def _pause_one(self, socket: str) -> None:
+        async with self._console(socket) as console:
+            if await console.is_all_paused():
+                return
+            rows = await _databases(console)
+        names = tuple(name for name in self._options.databases if name in rows and not rows[name]["paused"])
+        if names:
+            await self._record_pause(socket, names)
+            await update_all(self._pause_database(socket, name) for name in names)
+
+    async def _pause_database(self, socket: str, name: str) -> None:
+        """Pause one database. Each needs its own connection, because PAUSE does not return until the transactions have ended."""
+        patience_s = self._options.patience
+        async with self._console(socket) as console:
+            if not await console.pause(name, patience_s):
+                raise ActionError(f"{console.name} still has a transaction or session of {name} after {patience_s:g} s, which will fail")
+
+    async def resume(self) -> None:
+        await update_all(map(self._resume_one, self._options.consoles))
+
+    async def _resume_one(self, socket: str) -> None:
+        if names := await self._recorded_pauses(socket, only_own=True):
+            async with self._console(socket) as console:
+                rows = await _databases(console)
+                await self._resume_databases(console, tuple(name for name in names if name in rows and rows[name]["paused"]))
+
+    async def _resume_databases(self, console: Console, names: tuple[str, ...]) -> None:
+        """Resume databases, and delete the record of the pause.
+
+        Another node's record is deleted only if there was a pause to end. A console on loopback is a different PgBouncer on each host.
+        """
+        for name in names:
+            await console.execute_for_database("RESUME", name)
+        self._paused.pop(console.socket, None)
+        with contextlib.suppress(CoordinationError):  # the node that wrote the record tries again
+            await self.register.clear(console.socket, only_own=not names)
+
+    async def _record_pause(self, socket: str, names: tuple[str, ...]) -> None:
+        self._paused[socket] = names
+        try:
+            await self.register.add(socket, names)
+        except CoordinationError as error:
+            raise ActionError(f"PgBouncer at {socket} was not paused, because that could not be recorded: {error}") from None
+
+    async def _recorded_pauses(self, socket: str, *, only_own: bool = False) -> frozenset[str]:
+        try:
+            return await self.register.read(socket, only_own=only_own)
+        except CoordinationError as error:
+            if socket in self._paused:
+                return frozenset(self._paused[socket])
+            raise ActionError(f"cannot tell whether quorate has paused PgBouncer at {socket}: {error}") from None
+
+    # ------------------------------------------------------------------ reading
 
     def _file_for(self, leader: Leader) -> str:
         return str(self._options.include or self._options.prepared).replace("{node}", leader.node)
@@ -158,7 +224,7 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
         databases = self._options.databases
         port = port_of(leader, self._options.port)
         addresses = await resolve_host(leader.address, console.timeout_s)
-        rows = {str(row["name"]): row for row in await console.execute("SHOW DATABASES")}
+        rows = await _databases(console)
         misrouted = {name: "no server" for name in databases if name not in rows}
         for name in (name for name in databases if name in rows):
             host = str(rows[name]["host"] or "a socket")
@@ -169,8 +235,15 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
             for row in await console.execute("SHOW SERVERS")
             if row["close_needed"] and (row["addr"] not in addresses or row["port"] != port)
         }
-        paused = tuple(name for name in databases if name in rows and rows[name]["paused"])
-        return DatabaseTargets(misrouted, paused, tuple(name for name in databases if name in on_old_leader), await console.is_all_paused())
+        lingering = tuple(name for name in databases if name in on_old_leader)
+        paused = [name for name in databases if name in rows and rows[name]["paused"]]
+        recorded = await self._recorded_pauses(console.socket) if paused else frozenset()
+        paused_manually = databases if await console.is_all_paused() else tuple(name for name in paused if name not in recorded)
+        return DatabaseTargets(misrouted, tuple(name for name in paused if name in recorded), lingering, paused_manually)
+
+
+async def _databases(console: Console) -> dict[str, Mapping[str, Any]]:
+    return {str(row["name"]): row for row in await console.execute("SHOW DATABASES")}
 
 
 async def _resolve_or_empty(host: str, timeout_s: float) -> frozenset[str]:

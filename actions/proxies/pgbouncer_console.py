@@ -12,7 +12,7 @@ import psycopg
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
-from actions.base import ActionError
+from actions.base import ActionError, ActionTimeout
 from actions.postgres.session import Connection, error_summary, with_deadline
 from actions.proxies.common import request_deadline, split_socket
 from actions.proxies.pgbouncer_options import PgBouncerOptions
@@ -27,6 +27,7 @@ SHOW_STATE_VERSION = (1, 19)
 class Console:
     """An open connection to the admin console. Each command has its own deadline."""
 
+    socket: str
     name: str
     connection: Connection
     timeout_s: float
@@ -38,6 +39,16 @@ class Console:
     async def execute_for_database(self, command: LiteralString, database: str) -> None:
         """Run a command for one database."""
         await self.execute(sql.SQL(command + " {}").format(sql.Identifier(database)))
+
+    async def pause(self, database: str, patience_s: float) -> bool:
+        """Pause a database, and return whether its running transactions ended in time. If not, this connection is unusable afterwards."""
+        try:
+            await with_deadline(self.connection, self._rows(sql.SQL("PAUSE {}").format(sql.Identifier(database))), patience_s)
+        except ActionTimeout:
+            return False
+        except psycopg.Error as error:
+            raise ActionError(f"{self.name} rejected the command: {clean(error_summary(error))}") from None
+        return True
 
     async def is_all_paused(self) -> bool | None:
         """Return whether all databases are paused, or None if this version does not report it."""
@@ -87,6 +98,6 @@ async def open_console(options: PgBouncerOptions, socket: str) -> AsyncIterator[
     except psycopg.Error as error:
         raise ActionError(f"cannot connect to {name} as {options.user}: {clean(error_summary(error))}") from None
     try:
-        yield Console(name, connection, options.timeout)
+        yield Console(socket, name, connection, options.timeout)
     finally:
         await connection.close()

@@ -35,7 +35,7 @@ class PgBouncerOptions(EndpointOptions):
     port: Port | None = None
     """The leader's port. Defaults to the port of the group's service."""
     patience: Annotated[Duration, Field(le=5)] = 3.0
-    """How long a transaction may continue on the old leader, at most 5s. After that, all clients of its database are disconnected."""
+    """How long a running transaction may delay a switchover, or continue on the old leader after a failover. At most 5s."""
 
     @model_validator(mode="after")
     def _check_consistency(self) -> Self:

@@ -162,12 +162,13 @@ class StopService(Command, resource=Resource.SERVICE):
     """Stop the service cleanly, so that it flushes to its standbys, or by force if that takes too long.
 
     With `immediate`, it stops serving at once, even if it could keep serving while it writes dirty data. With `saves_data`, it writes its
-    data set even if persistence is off.
+    data set even if persistence is off. With `pauses_clients`, the proxies that can do so hold their clients until there is a new primary.
     """
 
     cause: str
     immediate: bool = False
     saves_data: bool = False
+    pauses_clients: bool = False
 
 
 @dataclass(frozen=True, slots=True)

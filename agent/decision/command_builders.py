@@ -158,7 +158,14 @@ def stop(cause: str, *, immediate: bool = False) -> Callable[[Context], tuple[Co
 
     The command carries the highest epoch seen, because a restored coordinator shows an old one that would make the command stale.
     """
-    return lambda ctx: (StopService(max(conditions.current_epoch(ctx), ctx.view.highest_epoch), cause, immediate),)
+
+    def build(ctx: Context) -> tuple[Command, ...]:
+        epoch = max(conditions.current_epoch(ctx), ctx.view.highest_epoch)
+        is_routed_here = any(endpoint.epoch is not None for endpoint in ctx.view.endpoints)
+        is_planned = not immediate and not ctx.view.service.unhealthy_reason
+        return (StopService(epoch, cause, immediate, pauses_clients=is_routed_here and is_planned),)
+
+    return build
 
 
 def promote(ctx: Context) -> tuple[Command, ...]:

@@ -9,7 +9,7 @@ from functools import partial
 from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
-from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointState, Leader, LeaderEndpoint
+from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointState, Leader, LeaderEndpoint, PausableEndpoint, PauseRegister
 from actions.loading import Package, known_kinds, load_kind
 from agent.configuration.engine_section import instance_of
 from agent.configuration.model import Configuration, FollowsLeaderEntry, Group
@@ -88,6 +88,7 @@ async def local_endpoints(
     configuration: Configuration,
     node: str,
     clock: Clock,
+    register: PauseRegister,
     on_event: Callable[[str, EndpointEvent], None],
     group: str,
     on_change: Callable[[tuple[EndpointView, ...]], None],
@@ -99,6 +100,9 @@ async def local_endpoints(
         if node in settings.members
         else ()
     )
+    for endpoint in endpoints:
+        if isinstance(endpoint, PausableEndpoint):
+            endpoint.register = register
     return (
         LeaderEndpoints(endpoints, local_leader(configuration, group, node), clock, on_change, partial(on_event, group))
         if endpoints

@@ -1,21 +1,22 @@
 """Keeps DNS records and proxies (endpoints) pointed at this node while it is the leader, and repairs any drift.
 
-Each has its own task, so a provider that hangs delays neither the others nor the failover. The decision core says when to update
-(decision/signposts), and the lease guard is consulted right before each write. A task reads the target, updates it if necessary, and reads
-it again; every call has a timeout. Changes are reported as events, and the current state is kept for the status.
+Each has its own task, so a provider that hangs delays neither the others nor the failover. The decision core says when to update,
+and the lease guard is consulted right before each write. A task reads the target, updates it if necessary, and reads it again;
+every call has a timeout. Changes are reported as events, and the current state is kept for the status.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
+from typing import Any
 
 import structlog
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointEventKind, EndpointState, Leader, RateLimited, Superseded
+from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointEventKind, EndpointState, Leader, PausableEndpoint, RateLimited, Superseded
 from agent.decision.view import CircuitState, EndpointView
 from agent.routing.circuit_breaker import Circuit, backoff_s, with_jitter
 from agent.toolkit.clock import Clock
@@ -29,6 +30,10 @@ GUARD_RETRY_S = 1.0
 READ_TIMEOUT_S = 5.0
 UPDATE_TIMEOUT_S = 10.0
 CLOSE_TIMEOUT_S = 1.0
+PAUSE_TIMEOUT_S = 7.0
+"""The most that pausing the proxies delays a planned stop. A proxy's own options normally end the wait sooner."""
+MAX_PAUSE_S = 30.0
+"""If no leader has ended a pause by then, the node that began it does, so that clients get an error instead of waiting."""
 BOOTSTRAP_HINT = " (if the group was bootstrapped again, delete the old epoch marker; see QuorateSignpostElsewhere in alerts/README.md)"
 MAX_RETRY_AFTER_S = 300.0
 """The limit on the delay that a provider can request before it is contacted again."""
@@ -51,7 +56,13 @@ class LeaderEndpoints:
         self._leader = leader
         self._on_change = on_change
         self._reconcilers = tuple(_Reconciler(endpoint, clock, self._publish_views, on_event) for endpoint in endpoints)
+        self._on_event = on_event
         self._tasks: list[asyncio.Task[None]] = []
+        self._target: tuple[Leader, Guard] | None = None
+        """The leader and its guard, while this node manages the endpoints."""
+        self._pausable = tuple(endpoint for endpoint in endpoints if isinstance(endpoint, PausableEndpoint))
+        self._resuming: asyncio.Task[None] | None = None
+        self._resume_after(0.0)  # the previous agent process may have left a pause
         self._publish_views()
 
     def _publish_views(self) -> None:
@@ -60,18 +71,68 @@ class LeaderEndpoints:
     def point_here(self, epoch: int, guard: Guard) -> None:
         """Start pointing the endpoints to this node, each in its own task. Returns immediately."""
         self.release()
-        leader = replace(self._leader, epoch=epoch)
+        self._target = (replace(self._leader, epoch=epoch), guard)
         for reconciler in self._reconcilers:
             reconciler.begin(epoch)
-        self._tasks = [
-            asyncio.create_task(reconciler.run(leader, guard), name=f"turn {reconciler.view.name}") for reconciler in self._reconcilers
-        ]
+        self._start_reconcilers()
         self._publish_views()
+
+    def _start_reconcilers(self) -> None:
+        self._cancel_reconcilers()
+        if self._target is not None:
+            self._tasks = [asyncio.create_task(item.run(*self._target), name=f"turn {item.view.name}") for item in self._reconcilers]
+
+    def _cancel_reconcilers(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+
+    @contextlib.asynccontextmanager
+    async def clients_paused(self) -> AsyncIterator[None]:
+        """Make the proxies hold their clients while the block stops the primary. A proxy that fails is reported, and prevents nothing.
+
+        The next leader ends the pause. If the block fails, this node does so at once.
+        """
+        if self._target is None or not self._pausable:
+            yield
+            return
+        epoch = self._target[0].epoch
+        self._cancel_reconcilers()
+        self._resume_after(MAX_PAUSE_S)
+        try:
+            await asyncio.gather(*(self._pause(endpoint, epoch) for endpoint in self._pausable))
+            yield
+        except BaseException:
+            self._resume_after(0.0)
+            self._start_reconcilers()
+            raise
+
+    async def _pause(self, endpoint: PausableEndpoint[Any], epoch: int) -> None:
+        try:
+            async with asyncio.timeout(PAUSE_TIMEOUT_S):
+                await endpoint.pause()
+        except (ActionError, TimeoutError) as error:
+            sentence = f"{endpoint.name}: {str(error) or 'pausing it timed out'}"
+            self._on_event(EndpointEvent(EndpointEventKind.FAILED, endpoint.name, epoch, sentence))
+
+    def _resume_after(self, delay_s: float) -> None:
+        if self._resuming is not None:
+            self._resuming.cancel()
+        if self._pausable:
+            self._resuming = asyncio.create_task(self._resume(delay_s), name="resume the proxies")
+
+    async def _resume(self, delay_s: float) -> None:
+        """End this node's pauses, and try again for as long as a proxy or the coordinator is unreachable."""
+        await asyncio.sleep(delay_s)
+        while True:
+            outcomes = await asyncio.gather(*(endpoint.resume() for endpoint in self._pausable), return_exceptions=True)
+            if not any(outcomes):
+                return
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     def release(self) -> None:
         """Stop managing the endpoints, and leave them as they are."""
-        for task in self._tasks:
-            task.cancel()
+        self._target = None
+        self._cancel_reconcilers()
         for reconciler in self._reconcilers:
             reconciler.end()
         self._publish_views()
@@ -79,6 +140,8 @@ class LeaderEndpoints:
     async def close(self) -> None:
         """Stop managing the endpoints and close their connections. It takes at most CLOSE_TIMEOUT_S, so that the agent can restart soon."""
         self.release()
+        if self._resuming is not None:
+            self._resuming.cancel()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -160,7 +223,7 @@ class _Reconciler:
         if state.is_current and not self.view.here:
             took_s = holder_elapsed_s(self._started_at, self._clock.now())
             self._emit(EndpointEventKind.UPDATED, f"now points to {leader.node} (updated in {took_s:.2f} s)")
-        self._update_view(here=state.is_current, sentence="" if state.is_current else state.sentence)
+        self._update_view(here=state.is_current, sentence=state.warning if state.is_current else state.sentence)
         self._unconfirmed_updates = 0 if state.is_current else self._unconfirmed_updates + 1
         return POLL_INTERVAL_S if state.is_current else backoff_s(self._unconfirmed_updates)
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import ClassVar
 
-from actions.endpoint import AnyEndpoint, Leader
+from actions.endpoint import AnyEndpoint, Leader, PausableEndpoint
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan, free_loopback_addresses
 from tests.plugins.left_out import require_part
 from tests.servers.named_backend import named_backend
@@ -22,6 +22,19 @@ NODES = ("pg1", "pg2")
 TIMEOUT = "10s"
 """Long enough that nothing times out on a busy machine."""
 DNS_PORT = 8600
+
+
+class MemoryPauses(dict[str, frozenset[str]]):
+    """A PauseRegister for a single node."""
+
+    async def add(self, proxy, databases):
+        self[proxy] = frozenset(databases)
+
+    async def read(self, proxy, **_):
+        return self.get(proxy, frozenset())
+
+    async def clear(self, proxy, **_):
+        self.pop(proxy, None)
 
 
 class ProxyHarness(abc.ABC):
@@ -33,6 +46,7 @@ class ProxyHarness(abc.ABC):
 
     def __init__(self, stack: ExitStack) -> None:
         self.stack = stack
+        self.pauses = MemoryPauses()
         self.ports = self.backends()
         self._epochs = count(9_999_000_000)  # a recovery sets the epoch to a Unix time
 
@@ -46,7 +60,10 @@ class ProxyHarness(abc.ABC):
 
     def endpoint(self, timeout: str = TIMEOUT) -> AnyEndpoint:
         """Return a new endpoint, like that of an agent that has just started."""
-        return self.endpoint_type(self.endpoint_type.options_model.model_validate({**self.options(), "timeout": timeout}))
+        endpoint = self.endpoint_type(self.endpoint_type.options_model.model_validate({**self.options(), "timeout": timeout}))
+        if isinstance(endpoint, PausableEndpoint):
+            endpoint.register = self.pauses
+        return endpoint
 
     @abc.abstractmethod
     def options(self) -> Mapping[str, object]:

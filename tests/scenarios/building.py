@@ -493,7 +493,8 @@ class SceneBuilder:
             "site": "west",
             "order": raw_fields.get("order", ""),
             **{
-                flag: raw_fields.get(flag, False) for flag in ("releases_lease", "saves_data", "isolated", "finish_recovery", "keeps_lease")
+                flag: raw_fields.get(flag, False)
+                for flag in ("releases_lease", "saves_data", "pauses_clients", "isolated", "finish_recovery", "keeps_lease")
             },
             "keeps_files": False,
             "position": Position(*raw_fields["position"]) if "position" in raw_fields else None,

@@ -90,7 +90,9 @@ async def stop(context: ExecutorContext, command: StopService) -> str:
         if isinstance(service, SupportsCheckpoint) and not command.immediate:
             await service.flush()
         stop_method = service.save_and_stop if command.saves_data and isinstance(service, SupportsSavingStop) else service.stop
-        position = await stop_method(context.unrestricted_guard(command, entry_id))
+        endpoints = context.endpoints if command.pauses_clients else None
+        async with contextlib.nullcontext() if endpoints is None else endpoints.clients_paused():
+            position = await stop_method(context.unrestricted_guard(command, entry_id))
         await context.release_watchdog()
     if position is None:
         return "stopped the service by force"

@@ -5,16 +5,21 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from psycopg.rows import dict_row
 
 from actions.base import ActionError
 from actions.endpoint import Leader
 from actions.proxies.pgbouncer import PgBouncerEndpoint
 from actions.proxies.pgbouncer_options import PgBouncerOptions
+from agent.coordination.local.coordinator import LocalCoordinator
+from agent.coordination.proxy_pauses import ProxyPauses
+from agent.toolkit.clock import SystemClock
+from tests.contract.proxy_harness import MemoryPauses
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
@@ -52,11 +57,25 @@ def leader(nodes: Mapping[str, PostgresServer], node: str, address: str = "127.0
     return Leader("pg-main", 1, node, address, nodes[node].port)
 
 
-def endpoint(server: PgBouncerServer, **options: object) -> PgBouncerEndpoint:
+def endpoint(server: PgBouncerServer, register: ProxyPauses | None = None, **options: object) -> PgBouncerEndpoint:
     password_file = server.directory / "password"
     password_file.write_text(PASSWORDS["quorate"], encoding="utf-8")
     raw = {"consoles": [server.socket], "databases": [DATABASE], "prepared": server.prepared, "password_file": str(password_file)}
-    return PgBouncerEndpoint(PgBouncerOptions.model_validate({**raw, "timeout": "10s", **options}))
+    pgbouncer = PgBouncerEndpoint(PgBouncerOptions.model_validate({**raw, "timeout": "10s", **options}))
+    pgbouncer.register = MemoryPauses() if register is None else register
+    return pgbouncer
+
+
+@pytest.fixture
+async def registers(tmp_path: Path) -> AsyncIterator[Mapping[str, ProxyPauses]]:
+    coordinator = await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock())
+    yield {node: ProxyPauses(coordinator, "pg-main", node) for node in ("pg1", "pg2")}
+    await coordinator.close()
+
+
+def is_paused(server: PgBouncerServer) -> bool:
+    with server.connect("quorate", "pgbouncer") as console:
+        return any(row["paused"] for row in console.cursor(row_factory=dict_row).execute("SHOW DATABASES"))
 
 
 async def test_connected_client_moves_to_the_new_leader_without_reconnecting(
@@ -77,14 +96,61 @@ async def test_a_console_without_tls_is_refused_if_tls_is_required(
         await endpoint(server, consoles=[f"127.0.0.1:{server.port}"], tls={"mode": "require"}).update(leader(nodes, "pg2"), GUARD)
 
 
-async def test_globally_paused_pgbouncer_is_resumed(start_pgbouncer: PgBouncerFactory, nodes: Mapping[str, PostgresServer]) -> None:
-    """After PAUSE without a database name, each database still reports that it is not paused."""
+async def test_next_leader_ends_the_pause_and_a_waiting_client_gets_no_error(start_pgbouncer, nodes, registers) -> None:
     server = start_pgbouncer("transaction")
-    server.console("PAUSE")
-    await endpoint(server).update(leader(nodes, "pg2"), GUARD)
     with server.connect() as client:
-        client.execute("SET statement_timeout = '5s'")
-        assert port_behind(client) == nodes["pg2"].port
+        await endpoint(server, registers["pg1"]).pause()
+        nodes["pg1"].stop("fast")
+        waiting = asyncio.ensure_future(asyncio.to_thread(port_behind, client))
+        await endpoint(server, registers["pg2"]).resume()
+        assert is_paused(server), "an agent that starts ends only its own pauses"
+        await endpoint(server, registers["pg2"]).update(leader(nodes, "pg2"), GUARD)
+        assert await waiting == nodes["pg2"].port
+    assert await registers["pg1"].read(server.socket) == frozenset()
+
+
+async def test_restarted_agent_ends_its_own_pause(start_pgbouncer, registers) -> None:
+    server = start_pgbouncer("transaction")
+    await endpoint(server, registers["pg1"]).pause()
+    assert is_paused(server)
+    await endpoint(server, registers["pg1"]).resume()
+    assert not is_paused(server)
+
+
+async def test_pause_of_an_operator_outlasts_a_switchover_and_is_reported(start_pgbouncer, nodes, registers) -> None:
+    server = start_pgbouncer("transaction")
+    old = endpoint(server, registers["pg1"])
+    new = endpoint(server, registers["pg2"])
+    server.console(f'PAUSE "{DATABASE}"')
+    await old.pause()
+    await new.update(leader(nodes, "pg2"), GUARD)
+    await old.resume()
+    state = await new.read_state(leader(nodes, "pg2"))
+    assert is_paused(server)
+    assert state.is_current
+    assert DATABASE in state.warning
+
+
+async def test_pause_that_a_transaction_outlasts_is_reported_and_still_ended(start_pgbouncer, nodes, registers) -> None:
+    server = start_pgbouncer("transaction")
+    with server.connect() as client:
+        client.execute("BEGIN")
+        client.execute("SELECT 1")
+        with pytest.raises(ActionError, match=r"after 0\.2 s"):
+            await endpoint(server, registers["pg1"], patience="200ms").pause()
+        assert is_paused(server)
+        await endpoint(server, registers["pg2"], patience="200ms").update(leader(nodes, "pg2"), GUARD)
+        assert port_behind(client) is None
+    assert not is_paused(server)
+
+
+async def test_nothing_is_paused_if_the_pause_cannot_be_recorded(start_pgbouncer, tmp_path: Path) -> None:
+    server = start_pgbouncer("transaction")
+    coordinator = await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock())
+    await coordinator.close()
+    with pytest.raises(ActionError, match="could not be recorded"):
+        await endpoint(server, ProxyPauses(coordinator, "pg-main", "pg1")).pause()
+    assert not is_paused(server)
 
 
 async def test_update_waits_for_a_running_transaction_to_finish(

@@ -30,13 +30,11 @@ def test_include_file_points_each_database_to_the_leader() -> None:
 
 def test_state_message_lists_every_problem() -> None:
     assert DatabaseTargets({}, (), ()).is_current
-    assert DatabaseTargets({}, (), (), all_paused=None).is_current, "an old PgBouncer does not report this"
-    assert DatabaseTargets({}, (), (), all_paused=True).sentence == "has all databases paused"
+    assert DatabaseTargets({}, (), (), paused_manually=("app",)).is_current
     for targets in (
         DatabaseTargets({"app": "nowhere"}, (), ()),
         DatabaseTargets({}, ("app",), ()),
         DatabaseTargets({}, (), ("app",)),
-        DatabaseTargets({}, (), (), all_paused=True),
     ):
         assert not targets.is_current
     everything = DatabaseTargets({"app": "192.0.2.12:5432"}, ("log",), ("app",))
@@ -102,6 +100,7 @@ class PgBouncerHarness(ProxyHarness):
 
     def tamper(self) -> None:
         """Simulate an agent that crashed between sending KILL and RESUME to PgBouncer."""
+        self.pauses[self.pgbouncer.address] = frozenset({DATABASE})
         self.pgbouncer.console(f'KILL "{DATABASE}"')
 
     def restart(self) -> None:

@@ -25,7 +25,7 @@ class NewerConsole(Console):
 
 @pytest.mark.parametrize(("paused", "all_paused"), [("yes", True), ("no", False)])
 async def test_newer_pgbouncer_reports_whether_it_is_paused(paused: str, all_paused: bool) -> None:
-    assert await NewerConsole(paused, cast("Connection", None), 1.0).is_all_paused() is all_paused
+    assert await NewerConsole("", paused, cast("Connection", None), 1.0).is_all_paused() is all_paused
 
 
 async def test_connection_failures_are_reported_clearly() -> None:

@@ -13,6 +13,7 @@ from agent.configuration.model import Configuration
 from agent.reporting.events import EventLog
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.routing.endpoint_builder import UnavailableEndpoint, build_endpoints, local_endpoints, local_leader
+from tests.contract.proxy_harness import MemoryPauses
 from tests.unit.agent.engines.sentinel.test_loop import CONFIG_TEXT as SENTINEL_CONFIG
 from tests.unit.agent.node_harness import ShiftedClock
 
@@ -69,9 +70,11 @@ async def test_sentinel_group_gets_endpoints_on_members_but_not_on_witnesses() -
     clock = ShiftedClock()
     views = list[object]()
     audit = EventLog(clock, structlog.get_logger())
-    endpoints = await local_endpoints(sentinel, "r1", clock, partial(report_endpoint_event, audit), "cache", views.append)
+    endpoints = await local_endpoints(sentinel, "r1", clock, MemoryPauses(), partial(report_endpoint_event, audit), "cache", views.append)
     assert endpoints is not None
     await endpoints.close()
     assert len(views) == 2
     assert local_leader(sentinel, "cache", "r2").port == 6380
-    assert await local_endpoints(sentinel, "eye", clock, partial(report_endpoint_event, audit), "cache", views.append) is None
+    assert (
+        await local_endpoints(sentinel, "eye", clock, MemoryPauses(), partial(report_endpoint_event, audit), "cache", views.append) is None
+    )

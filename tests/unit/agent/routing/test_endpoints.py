@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Callable
 
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import EndpointEvent, EndpointEventKind, RateLimited, Superseded
+from actions.endpoint import EndpointEvent, EndpointEventKind, PausableEndpoint, RateLimited, Superseded
 from agent.decision.view import CircuitState, EndpointView
 from agent.routing.endpoints import (
     BOOTSTRAP_HINT,
     CLOSE_TIMEOUT_S,
+    MAX_PAUSE_S,
     MAX_RETRY_AFTER_S,
     POLL_INTERVAL_S,
     READ_TIMEOUT_S,
@@ -33,7 +36,7 @@ class Harness:
         self.loop = VirtualLoop(lambda: self.seconds)
         self.views: tuple[EndpointView, ...] = ()
         self.events: list[EndpointEvent] = []
-        self.endpoints = LeaderEndpoints(endpoints, LEADER, self, self._set_views, self.events.append)
+        self.run_on_loop(lambda: setattr(self, "endpoints", LeaderEndpoints(endpoints, LEADER, self, self._set_views, self.events.append)))
 
     def _set_views(self, views: tuple[EndpointView, ...]) -> None:
         self.views = views
@@ -232,3 +235,39 @@ def test_close_releases_connections_even_if_an_endpoint_hangs() -> None:
     assert close_task.done()
     assert endpoint.closed
     assert endpoint.updated_epoch == 7, "closing does not change where it points"
+
+
+class Pooler(FakeDnsEndpoint, PausableEndpoint):
+    """Like PgBouncer's endpoint, it ends its own pause whenever it is polled."""
+
+    is_paused = False
+
+    async def pause(self) -> None:
+        self.is_paused = True
+
+    async def resume(self) -> None:
+        self.is_paused = False
+
+    async def read_state(self, leader):
+        self.is_paused = False
+        return await super().read_state(leader)
+
+
+@pytest.mark.parametrize(("does_stop_fail", "paused_s"), [(False, MAX_PAUSE_S), (True, 15.0)], ids=["no successor", "failed stop"])
+def test_pause_outlasts_the_polls_and_ends_without_a_successor(does_stop_fail: bool, paused_s: float) -> None:
+    pooler = Pooler("pooler")
+    harness = Harness(pooler)
+
+    async def stop() -> None:
+        with contextlib.suppress(ActionError):
+            async with harness.endpoints.clients_paused():
+                await asyncio.wait({harness.loop.create_future()}, timeout=15.0)
+                if does_stop_fail:
+                    raise ActionError("cannot stop")
+
+    harness.point_here()
+    harness.run_on_loop(lambda: harness.loop.create_task(stop()))
+    harness.advance(paused_s - 1)
+    assert pooler.is_paused
+    harness.advance(2)
+    assert not pooler.is_paused

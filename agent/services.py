@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from agent.configuration.address import host_and_port
+from agent.configuration.discovery import discovery_of
 from agent.configuration.group_spec import is_in_a_group
 from agent.coordination.peers.signing import PeerVerifier
 from agent.coordination.proxy_pauses import ProxyPauses
@@ -50,6 +51,8 @@ from agent.web.source import Sources
 from agent.wiring import tokens_of
 
 if TYPE_CHECKING:
+    from agent.coordination.peers.client import PeerClient
+    from agent.engines.redis.discovery.server import DiscoveryServer
     from agent.monitoring.worker.pool import WorkerPool
 
 log = structlog.get_logger()
@@ -73,12 +76,17 @@ class Services:
         self._workers: WorkerPool | None = None
         """The pool that runs the checks. None on a node that is in no group, where checks run in the agent itself."""
         self._serving: RunningServer | None = None
+        self._discovery: list[DiscoveryServer] = []
+        self._vip_connections: dict[str, VipConnections] = {}
+        self._update_client: PeerClient | None = None
+        """Sends the lists of VIP connections. It is not the client of failsafe mode, whose requests must not wait behind them."""
 
     async def start(self) -> None:
         """Start all services. The HTTP server starts last."""
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
         await self._build_endpoints()
+        await self._start_discovery()
         status = StatusService(
             parts.node,
             parts.clock,
@@ -89,7 +97,7 @@ class Services:
             watchdog=parts.watchdog,
             sentinel_groups=parts.sentinel_groups,
             state_dir=parts.state_dir,
-            reload_errors=self._reload_errors,
+            problems=lambda: (*self._reload_errors, *(server.problem for server in self._discovery if server.problem)),
             gates=self._gates,
             watches=parts.watches,
             remediations=self._remediations,
@@ -123,6 +131,30 @@ class Services:
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
         await write_result(parts.state_dir.path, ReloadResult(started_wall_s))
+
+    async def _start_discovery(self) -> None:
+        parts = self._parts
+        if any(discovery_of(parts.configuration.groups[name], parts.node) for name in parts.groups):
+            builder = await asyncio.to_thread(import_module, "agent.engines.redis.discovery.builder")
+            views = {name: loop.fresh_view for name, loop in parts.groups.items()}
+            self._discovery = builder.start_servers(parts.configuration, parts.node, views, parts.clock)
+
+    def _watch_vip_connections(self) -> None:
+        parts = self._parts
+        all_vips = {name: loop.context.vips for name, loop in parts.groups.items()}
+        all_vips |= {name: loop.follower.vips for name, loop in parts.sentinel_groups.items()}
+        for name, vips in all_vips.items():
+            group = parts.configuration.groups[name]
+            addresses = {member: addresses_to_reset(group, site_of_node(parts.configuration, group, member)) for member in group.members}
+            own_addresses = addresses.pop(parts.node, ())
+            if vips is None or not own_addresses:
+                continue
+            if parts.peer_keys is not None and self._update_client is None:
+                self._update_client = peers_of(parts.configuration, parts.node, parts.peer_keys, parts.clock)
+            send = None if self._update_client is None else partial(_send_update, self._update_client, name)
+            members = [member for member, theirs in addresses.items() if set(theirs) & set(own_addresses)]
+            self._vip_connections[name] = VipConnections(name, own_addresses, members, send, parts.clock)
+            vips.watch_connections(self._vip_connections[name])
 
     async def _build_endpoints(self) -> None:
         parts = self._parts
@@ -188,5 +220,9 @@ class Services:
         await asyncio.gather(self._remediations.stop(), self._notifications.stop(), *([] if jobs is None else [jobs.stop()]))
         await asyncio.gather(self._traffic.stop(), self._gates.stop())
         await asyncio.gather(self._scheduler.close(), self._history_file.close())
+        await asyncio.gather(*(server.close() for server in self._discovery))
+        await asyncio.gather(*(connections.close() for connections in self._vip_connections.values()))
+        if self._update_client is not None:
+            await self._update_client.close()
         if self._workers is not None:
             await self._workers.close()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -71,7 +71,7 @@ class StatusService:
         watchdog: WatchdogClient | None = None,
         sentinel_groups: Mapping[str, SentinelLoop] | None = None,
         state_dir: StateDirectory | None = None,
-        reload_errors: Sequence[str] = (),
+        problems: Callable[[], Iterable[str]] = tuple,
         gates: GateKeeper | None = None,
         watches: dict[str, GroupWatch] | None = None,
         remediations: Remediations | None = None,
@@ -87,7 +87,7 @@ class StatusService:
         self._watchdog = watchdog
         self._sentinel_groups = sentinel_groups or {}
         self._state_dir = state_dir
-        self._reload_errors = reload_errors
+        self._problems = problems
         self._gates = gates
         self._watches = {} if watches is None else watches
         self._remediations = remediations
@@ -119,7 +119,7 @@ class StatusService:
             watchdog=None if self._watchdog is None else _watchdog_status(self._watchdog),
             state_problems=(
                 *(() if self._state_dir is None else self._state_dir.problems),
-                *self._reload_errors,
+                *self._problems(),
                 *(() if self._notifications is None else self._notifications.problems),
             ),
             gates=gates,

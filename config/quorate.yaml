@@ -574,6 +574,19 @@ groups:                                # failover groups, each with one lease an
       #start_timeout: 1m               # a start fails if loading makes no progress for this long
       #stop_timeout: 5s                # maximum time for a clean shutdown; Redis is then stopped by force once a replica has all data
       #rejoin_timeout: 1h              # a full resynchronisation that makes no progress for this long is restarted
+      #discovery:                      # every agent of the group answers the clients that find the primary through Sentinel
+        #master: mymaster              # the master's name that clients ask for
+        #port: 26379                   # groups with different master names can share it
+        #listen: 192.0.2.11            # default: all addresses, including a VIP
+        #announce: vip                 # clients are told the group's first VIP, if it has one; member: the address of the primary's node
+        #user: default                 # with a password, clients must log in to this port
+        #password_file: /etc/quorate/sentinel.password
+        #password: secret              # prefer password_file
+        #max_connections: 1000
+        #tls:                          # default: plain TCP
+          #cert: /etc/quorate/tls/sentinel.pem
+          #key: /etc/quorate/tls/sentinel.key
+          #client_ca: /etc/quorate/tls/ca.pem   # require client certificates signed by this CA
   scheduler:                           # any service with one active instance, such as a proxy pair, a scheduler or cron jobs
     engine: service
     members:

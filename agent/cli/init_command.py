@@ -32,6 +32,7 @@ FROM_HELP = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a 
 CONSUL_HELP = "URL of a Consul server or agent. Repeatable."
 CONSUL_CONFIG_HELP = "Also write a configuration for Consul servers on these hosts."
 CONSUL_POLICY_HELP = "Also write the Consul ACL policy for quorate's token."
+REPLACE_SENTINEL_HELP = "Let quorate fail over the Redis that Sentinel manages, and answer Sentinel's clients."
 ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 
 
@@ -59,6 +60,7 @@ def init(
     consul_policy: Annotated[Path | None, typer.Option("--consul-policy", metavar="FILE", help=CONSUL_POLICY_HELP)] = None,
     vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address to assign to the primary.")] = None,
     *,
+    replace_sentinel: Annotated[bool, typer.Option("--replace-sentinel", help=REPLACE_SENTINEL_HELP)] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not prompt.")] = False,
     apply: Annotated[bool, typer.Option("--apply", help="Create the roles and pg_hba.conf entries in the local PostgreSQL.")] = False,
 ) -> int:
@@ -84,6 +86,7 @@ def init(
         witnesses=tuple(witnesses or ()),
         consul=tuple(consul or ()),
         vip=vip,
+        replaces_sentinel=replace_sentinel,
     )
     draft, server = assembly.discover(options)
     if not yes and sys.stdin.isatty():

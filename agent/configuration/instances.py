@@ -6,6 +6,7 @@ To add an engine, add its model here, an entry in INSTANCES, a section in `model
 from __future__ import annotations
 
 from collections.abc import Mapping
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Annotated, ClassVar, Literal, Self
 
@@ -14,7 +15,7 @@ from pydantic import AfterValidator, Field, model_validator
 from agent.configuration.address import docker_address
 from agent.configuration.model import Host, HostPort, Text
 from agent.configuration.section import Name, Secret, Section
-from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrZero
+from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrZero, normalise
 from agent.toolkit.tls_options import PostgresTls, TlsOptions
 
 Port = Annotated[int, Field(ge=1, le=65535)]
@@ -127,6 +128,40 @@ class RedisTls(TlsOptions):
     """TLS settings for quorate's connections to Redis. Replication uses Redis' own settings (tls-replication and others)."""
 
 
+class DiscoveryTls(Section):
+    """TLS settings of the Sentinel port."""
+
+    cert: AbsolutePath
+    """Server certificate and chain, in PEM format."""
+    key: AbsolutePath
+    """Private key, in PEM format."""
+    client_ca: AbsolutePath | None = None
+    """Require client certificates signed by this CA."""
+
+
+def _validate_listen_address(text: str) -> str:
+    return normalise(ip_address, text, "expected an IP address of the host, without a port", is_valid="%" not in text)
+
+
+class Discovery(Login):
+    """A port on which the agents tell clients where the primary is, as Sentinel does. A password is required only if one is set here."""
+
+    master: Annotated[str, Field(pattern=r"^[A-Za-z0-9._:-]{1,128}$")]
+    """The master's name that clients ask for."""
+    port: Port = 26379
+    """TCP port. Groups with different master names can share it."""
+    listen: Annotated[str, AfterValidator(_validate_listen_address)] | None = None
+    """IP address to listen on. Default: all, including a VIP."""
+    announce: Literal["vip", "member"] = "vip"
+    """The address that clients are told. vip: the group's first VIP, if it has one. member: that of the primary's node."""
+    user: Text = "default"
+    """User name with which clients log in to this port."""
+    tls: DiscoveryTls | None = None
+    """TLS settings. Default: plain TCP."""
+    max_connections: Annotated[int, Field(ge=1, le=10_000)] = 1000
+    """Further clients are refused."""
+
+
 class Redis(Instance):
     """Settings of one Redis (7.0 or later) or Valkey instance: the group's `redis` section merged with the member's overrides."""
 
@@ -160,6 +195,8 @@ class Redis(Instance):
     """Maximum time for a clean shutdown. After it, Redis is stopped by force once a replica has all data."""
     rejoin_timeout: Duration = 3600.0
     """A full resynchronisation that makes no progress for this long is restarted."""
+    discovery: Discovery | None = None
+    """Answer the clients that find the primary through Sentinel. Default: no Sentinel port."""
     sync_unsupported_reason: ClassVar[str] = (
         "sync is not supported because Redis acknowledges a write before any replica has it; use async (clients can reduce data "
         "loss with WAIT)"

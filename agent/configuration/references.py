@@ -12,6 +12,7 @@ from dataclasses import replace
 from agent.configuration.address import is_ip_address
 from agent.configuration.backup_references import backup_problems
 from agent.configuration.check_kinds import validate_options
+from agent.configuration.discovery import discovery_problems
 from agent.configuration.document import Document, Path, Problem
 from agent.configuration.drill_references import validate_drills
 from agent.configuration.engine_section import merged_section
@@ -48,6 +49,7 @@ def cross_validate(configuration: Configuration, document: Document, *, skip_plu
         *_engine_problems(configuration, document),
         *validate_external_failover(configuration),
         *validate_routing(configuration),
+        *discovery_problems(configuration),
         *validate_failsafe(configuration),
         *validate_remote_fences(configuration),
         *backup_problems(configuration),

@@ -14,6 +14,7 @@ from agent.setup import catalogue, defaults, detect_postgres, neighbours, source
 from agent.setup.detect_redis import RunningRedis, read_redis, running_redis
 from agent.setup.draft import PER_MEMBER_KEYS, Draft, as_list, subsections
 from agent.setup.import_result import SECRETS_DIR, WILDCARDS, Keys, Remark, ThisHost, Value, host_and_port, to_name
+from agent.setup.replace_sentinel import replace_sentinel
 from agent.toolkit.errors import ConfigurationError, UsageError
 
 Server = detect_postgres.RunningPostgres | RunningRedis
@@ -37,6 +38,7 @@ class InitOptions:
     witnesses: tuple[str, ...] = ()
     consul: tuple[str, ...] = ()
     vip: str | None = None
+    replaces_sentinel: bool = False
 
 
 def discover(options: InitOptions) -> tuple[Draft, Server | None]:
@@ -44,6 +46,13 @@ def discover(options: InitOptions) -> tuple[Draft, Server | None]:
 
     Return the draft and the local server, which is None unless it is a member. Raises ConfigurationError or ServerUnavailable.
     """
+    draft, server = _import_and_detect(options)
+    if options.replaces_sentinel:
+        replace_sentinel(draft, options.node)
+    return draft, server
+
+
+def _import_and_detect(options: InitOptions) -> tuple[Draft, Server | None]:
     draft = Draft()
     host = ThisHost(options.node, None if options.address is None else _parse_host("--address", options.address))
     for path in options.sources:

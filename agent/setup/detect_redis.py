@@ -72,11 +72,7 @@ def read_redis(server: RunningRedis, node: str, address: str | None) -> ImportRe
     reading.add_members(
         GROUP, [(local_address, server.port), *((entry["ip"], int(entry["port"])) for entry in replicas)], {local_address: node}, "redis"
     )
-    section: Keys = {"data_dir": info["dir"], "config_file": info["config_file"]}
-    if Path(info["executable"]).is_file():  # a server that was started through PATH reports a path that does not exist
-        section["bin_dir"] = str(Path(info["executable"]).parent)
-    if info["unixsocket"]:
-        section["socket"] = str(Path(info["dir"], info["unixsocket"]))
+    section = server_paths(info)
     if password is not None:
         file = reading.store_secret("redis.password", password)
         section |= {login: {"user": "default", "password_file": file} for login in ("admin", "monitor", "replication")}
@@ -87,16 +83,26 @@ def read_redis(server: RunningRedis, node: str, address: str | None) -> ImportRe
     return reading
 
 
+def server_paths(info: dict[str, str]) -> Keys:
+    """Return the paths of the `redis` section, from the result of `query_server`."""
+    paths: Keys = {"data_dir": info["dir"], "config_file": info["config_file"]}
+    if Path(info["executable"]).is_file():  # a server that was started through PATH reports a path that does not exist
+        paths["bin_dir"] = str(Path(info["executable"]).parent)
+    if info["unixsocket"]:
+        paths["socket"] = str(Path(info["dir"], info["unixsocket"]))
+    return paths
+
+
 def first_master(info: dict[str, str]) -> dict[str, str]:
     """Return the name, address and state of the first master in a Sentinel's INFO, or nothing if it monitors none."""
     return info_subfields(info["master0"]) if "master0" in info else {}
 
 
-def query_server(server: RunningRedis, password: str | None) -> dict[str, str]:
+def query_server(server: RunningRedis, password: str | None, user: str = "default") -> dict[str, str]:
     """Return the fields of INFO and, unless this is a Sentinel, the settings dir, unixsocket and bind. Raises ServerUnavailable."""
     label = f"{'Sentinel' if server.is_sentinel else 'Redis'} on port {server.port}"
     try:
-        return asyncio.run(asyncio.wait_for(_query(server, password), QUERY_TIMEOUT_S))
+        return asyncio.run(asyncio.wait_for(_query(server, Login(user, password)), QUERY_TIMEOUT_S))
     except (ActionError, TimeoutError) as error:
         if isinstance(error, RedisRefused) and error.code in ("NOAUTH", "WRONGPASS"):
             raise ServerUnavailable(
@@ -107,8 +113,8 @@ def query_server(server: RunningRedis, password: str | None) -> dict[str, str]:
         ) from None
 
 
-async def _query(server: RunningRedis, password: str | None) -> dict[str, str]:
-    async with connected(Address(server.host, server.port, Login("default", password))) as session:
+async def _query(server: RunningRedis, login: Login) -> dict[str, str]:
+    async with connected(Address(server.host, server.port, login)) as session:
         info = await session.info()
         for name in () if server.is_sentinel else ("dir", "unixsocket", "bind"):
             reply = await session.execute("CONFIG", "GET", name)

@@ -33,6 +33,8 @@ class Draft:
     """What the operator must still provide, in order and without repetition."""
     redis_access: dict[str, Keys] = field(default_factory=dict)
     """By Sentinel group: the credentials for its Redis servers, and their `data_dir` if it is known."""
+    sentinel_ports: dict[str, Keys] = field(default_factory=dict)
+    """By Sentinel group: the `port` and `tls` on which its Sentinels answer clients."""
     neighbours: dict[str, Keys] = field(default_factory=dict)
     """By name: the check keys of this host's servers that belong to no group."""
     _origins: dict[KeyPath, str] = field(default_factory=dict)
@@ -53,6 +55,7 @@ class Draft:
                 raise ConfigurationError((f"{name}: {first} and {source} have different passwords; all members must use the same one",))
             self._origins.setdefault(("secret", name), source)
         self.redis_access = reading.redis_access | self.redis_access
+        self.sentinel_ports = reading.sentinel_ports | self.sentinel_ports
         self.remarks += [(source, remark) for remark in reading.remarks]
         for group, (authority, settings) in reading.group_wide.items():
             self._group_wide.setdefault(group, []).append((authority, settings, source))

@@ -77,6 +77,8 @@ class ImportResult:
     """By group: settings on which members' files may differ, with this source's authority. Only the highest authority counts."""
     redis_access: dict[str, Keys] = field(default_factory=dict)
     """By Sentinel group: the credentials for its Redis servers, which only checks use."""
+    sentinel_ports: dict[str, Keys] = field(default_factory=dict)
+    """By Sentinel group: the `port` and `tls` on which this Sentinel answers clients."""
 
     def put(self, path: Iterable[str], value: Value | None) -> None:
         """Set a value, unless it is None."""

@@ -90,7 +90,8 @@ def read(text: str, host: ThisHost) -> ImportResult:
     reading = ImportResult()
     settings = Settings(file.values)
     tls_port = settings.number("tls-port", 0)
-    port = settings.number("sentinel announce-port", 0) or tls_port or settings.number("port", SENTINEL_PORT)
+    listen_port = tls_port or settings.number("port", SENTINEL_PORT)
+    port = settings.number("sentinel announce-port", 0) or listen_port
     address = _local_address(settings, host)
     if address is None and host.is_source:
         address = "127.0.0.1"
@@ -103,6 +104,7 @@ def read(text: str, host: ThisHost) -> ImportResult:
         reading.add_members(group, master.servers, {host.address: host.name} if host.address else {}, "redis")
         sentinels: list[Value] = [with_port(*entry) for entry in dict.fromkeys((*local_sentinel, *master.sentinels))]
         reading.put(("groups", group, "sentinel"), {"sentinels": sentinels, "master": name, **section})
+        reading.sentinel_ports[group] = {"port": tls_port, "tls": _server_tls(settings)} if tls_port else {"port": listen_port}
         user, password = (file.logins.get((f"sentinel auth-{key}", name)) for key in ("user", "pass"))
         with contextlib.suppress(ConfigurationError):  # a placeholder here only means that no checks are generated
             reading.redis_access[group] = ({"user": user} if user else {}) | reading.password(f"{group}-redis", password or None)
@@ -172,4 +174,11 @@ def _tls(settings: Settings) -> Keys:
     if (settings.text("tls-auth-clients") or "yes").lower() != "no":
         prefix = "tls-client" if settings.has("tls-client-cert-file") else "tls"
         files |= {"cert": f"{prefix}-cert-file", "key": f"{prefix}-key-file"}
+    return {key: path for key, directive in files.items() if (path := settings.text(directive))}
+
+
+def _server_tls(settings: Settings) -> Keys:
+    files = {"cert": "tls-cert-file", "key": "tls-key-file"}
+    if (settings.text("tls-auth-clients") or "yes").lower() == "yes":
+        files["client_ca"] = "tls-ca-cert-file"
     return {key: path for key, directive in files.items() if (path := settings.text(directive))}

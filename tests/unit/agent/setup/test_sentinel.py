@@ -105,3 +105,15 @@ def test_masters_whose_names_differ_only_in_case_get_separate_groups(tmp_path: P
 )
 def test_unusable_sentinel_conf_is_rejected_with_its_cause(tmp_path: Path, line: str, prefix: str) -> None:
     assert refusal(tmp_path, FILE + line).startswith(f"file0: {prefix}")
+
+
+def test_replacing_sentinel_keeps_its_name_port_login_and_hosts(tmp_path: Path) -> None:
+    tls = "tls-port 26381\ntls-cert-file /c\ntls-key-file /k\ntls-ca-cert-file /ca\nsentinel client-reconfig-script Cache /x\n"
+    result = imported(tmp_path, f"{FILE}{tls}requirepass other\n", replaces_sentinel=True)
+    section = result.group["redis"]
+    assert (result.problems, result.group["engine"], "consul" in result.keys["coordination"]) == ((), "redis", True)
+    assert [result.addresses[name] for name in result.group["witnesses"]] == ["192.0.2.21", "192.0.2.22"]
+    discovery = section["discovery"]
+    assert (discovery["master"], discovery["port"], discovery["tls"]) == ("Cache", 26381, {"cert": "/c", "key": "/k", "client_ca": "/ca"})
+    assert (result.password(discovery), result.password(section["replication"])) == ("other", "{x,~")
+    assert result.warnings == {"data_dir and config_file", "sentinel client-reconfig-script"}

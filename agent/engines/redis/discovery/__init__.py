@@ -1,0 +1,1 @@
+"""Answers the requests with which clients ask Redis Sentinel for the primary, so that they need no change."""

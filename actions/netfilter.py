@@ -20,14 +20,14 @@ from dataclasses import dataclass
 from enum import IntEnum
 from ipaddress import IPv4Address, IPv6Address
 
+from actions.netlink_messages import ERROR, error_number, pack_attribute, pack_message, split_attributes, split_messages
+
 NETLINK_NETFILTER = 12
 SOL_NETLINK = 270
 NETLINK_CAP_ACK = 10
 SUBSYSTEM = 10
 BATCH_BEGIN = 0x10
 BATCH_END = 0x11
-ERROR = 0x02
-REQUEST = 0x1
 ACK = 0x4
 EXCLUSIVE = 0x200
 CREATE = 0x400
@@ -90,32 +90,16 @@ class Element:
 # ------------------------------------------------------------------ attributes
 
 
-def _attribute(kind: int, value: bytes) -> bytes:
-    size = 4 + len(value)
-    return struct.pack("=HH", size, kind) + value + bytes(-size % 4)
-
-
 def _nested(kind: int, *parts: bytes) -> bytes:
-    return _attribute(kind | NESTED, b"".join(parts))
+    return pack_attribute(kind | NESTED, b"".join(parts))
 
 
 def _text(kind: int, value: str) -> bytes:
-    return _attribute(kind, value.encode("ascii") + b"\0")
+    return pack_attribute(kind, value.encode("ascii") + b"\0")
 
 
 def _u32(kind: int, value: int) -> bytes:
-    return _attribute(kind, struct.pack(">i" if value < 0 else ">I", value))
-
-
-def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type (without flags) and value of each attribute in a reply."""
-    offset = 0
-    while offset + 4 <= len(data):
-        size, kind = struct.unpack_from("=HH", data, offset)
-        if size < 4:
-            return
-        yield kind & 0x3FFF, data[offset + 4 : offset + size]
-        offset += size + -size % 4
+    return pack_attribute(kind, struct.pack(">i" if value < 0 else ">I", value))
 
 
 # ------------------------------------------------------------------ tables, chains, sets, elements
@@ -168,7 +152,7 @@ def flush_set(table: str, name: str) -> Message:
 
 def add_port(table: str, name: str, port: int, remaining_ms: int | None) -> Message:
     """Add an element, which must not exist yet. It expires after `remaining_ms`, or never if that is None."""
-    timeout = b"" if remaining_ms is None else _attribute(4, struct.pack(">Q", remaining_ms))
+    timeout = b"" if remaining_ms is None else pack_attribute(4, struct.pack(">Q", remaining_ms))
     return Message(MessageType.NEW_ELEMENT, CREATE | EXCLUSIVE, _element(table, name, port, timeout))
 
 
@@ -178,7 +162,7 @@ def delete_port(table: str, name: str, port: int) -> Message:
 
 
 def _element(table: str, name: str, port: int, extra_attributes: bytes) -> bytes:
-    key = _nested(1, _attribute(1, struct.pack(">H", port)))
+    key = _nested(1, pack_attribute(1, struct.pack(">H", port)))
     return _text(1, table) + _text(2, name) + _nested(3, _nested(1, key, extra_attributes))
 
 
@@ -195,7 +179,7 @@ def _expression(name: str, *parts: bytes) -> bytes:
 
 
 def _compare(value: bytes, *, equal: bool = True) -> bytes:
-    return _expression("cmp", _u32(1, 1), _u32(2, 0 if equal else 1), _nested(3, _attribute(1, value)))
+    return _expression("cmp", _u32(1, 1), _u32(2, 0 if equal else 1), _nested(3, pack_attribute(1, value)))
 
 
 def _meta(key: int) -> bytes:
@@ -237,7 +221,7 @@ def peer_traffic(peer: Address, excluded_addresses: Iterable[Address], hook: Hoo
 
 def tcp_reset() -> bytes:
     """Match packets with the RST flag."""
-    mask = _nested(4, _attribute(1, bytes([RST]))) + _nested(5, _attribute(1, bytes(1)))
+    mask = _nested(4, pack_attribute(1, bytes([RST]))) + _nested(5, pack_attribute(1, bytes(1)))
     return _payload(2, 13, 1) + _expression("bitwise", _u32(1, 1), _u32(2, 1), _u32(3, 1), mask) + _compare(bytes([RST]))
 
 
@@ -293,20 +277,20 @@ class Netfilter:
         reply = self._query(Message(MessageType.GET_ELEMENT, 0, _element(table, name, port, b"")))
         if reply is None:
             return None
-        elements = dict(_attributes(reply)).get(3, b"")
-        fields = dict(_attributes(dict(_attributes(elements)).get(1, b"")))
+        elements = dict(split_attributes(reply)).get(3, b"")
+        fields = dict(split_attributes(dict(split_attributes(elements)).get(1, b"")))
         expiration = fields.get(5)
         return Element(None if expiration is None else int.from_bytes(expiration, "big"))
 
     def count_in_table(self, table: str) -> int | None:
         """Return the number of chains, sets and other objects in the table, or None if it does not exist. Raises NetfilterError."""
         reply = self._query(Message(MessageType.GET_TABLE, 0, _text(1, table)))
-        return None if reply is None else int.from_bytes(dict(_attributes(reply)).get(3, b""), "big")
+        return None if reply is None else int.from_bytes(dict(split_attributes(reply)).get(3, b""), "big")
 
     def count_rules(self, table: str, chain: str) -> int | None:
         """Return the number of rules in the chain, or None if it does not exist. Raises NetfilterError."""
         reply = self._query(Message(MessageType.GET_CHAIN, 0, _text(1, table) + _text(3, chain)))
-        return None if reply is None else int.from_bytes(dict(_attributes(reply)).get(6, b""), "big")
+        return None if reply is None else int.from_bytes(dict(split_attributes(reply)).get(6, b""), "big")
 
     def close(self) -> None:
         """Close the socket. The changes to the packet filter remain."""
@@ -335,7 +319,7 @@ class Netfilter:
             self._socket = _open()
         try:
             self._socket.sendto(request, (0, 0))
-            return [reply for data in _datagrams(self._socket) for reply in _split_messages(data) if reply[1] >= first_sequence]
+            return [reply for data in _datagrams(self._socket) for reply in split_messages(data) if reply[1] >= first_sequence]
         except OSError:
             self.close()
             raise
@@ -363,20 +347,10 @@ def _datagrams(sock: socket.socket) -> Iterator[bytes]:
 
 def _pack_message(kind: int, flags: int, sequence: int, body: bytes, resource: int) -> bytes:
     family = FAMILY_INET if kind not in (BATCH_BEGIN, BATCH_END) else 0
-    return struct.pack("=IHHII", 20 + len(body), kind, REQUEST | flags, sequence, 0) + struct.pack(">BBH", family, 0, resource) + body
+    return pack_message(kind, flags, sequence, struct.pack(">BBH", family, 0, resource) + body)
 
 
 def _raise_on_error(data: bytes) -> None:
-    code = -struct.unpack_from("=i", data)[0]
+    code = error_number(data)
     if code:
         raise NetfilterError(code, os.strerror(code))
-
-
-def _split_messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
-    offset = 0
-    while offset + 16 <= len(data):
-        size, kind, _, sequence, _ = struct.unpack_from("=IHHII", data, offset)
-        if size < 16:
-            return
-        yield kind, sequence, data[offset + 16 : offset + size]
-        offset += size + -size % 4

@@ -17,6 +17,7 @@ import structlog
 from agent.configuration.address import host_and_port
 from agent.configuration.discovery import discovery_of
 from agent.configuration.group_spec import is_in_a_group
+from agent.configuration.routing import site_of_node
 from agent.coordination.peers.signing import PeerVerifier
 from agent.coordination.proxy_pauses import ProxyPauses
 from agent.decision.view import EndpointView
@@ -36,6 +37,7 @@ from agent.reloading import FileReader, should_restart
 from agent.remediation.remediations import Remediations
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.reporting.metrics import CheckKey
+from agent.routing.connection_lists import ConnectionUpdate, UpdateReply
 from agent.routing.endpoint_builder import local_endpoints
 from agent.routing.endpoints import LeaderEndpoints
 from agent.routing.vip_builder import addresses_to_reset
@@ -48,7 +50,7 @@ from agent.web.access import Access
 from agent.web.peers import PeerHandlers
 from agent.web.server import RunningServer, make_app, serve
 from agent.web.source import Sources
-from agent.wiring import tokens_of
+from agent.wiring import peers_of, tokens_of
 
 if TYPE_CHECKING:
     from agent.coordination.peers.client import PeerClient
@@ -85,6 +87,7 @@ class Services:
         """Start all services. The HTTP server starts last."""
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
+        self._watch_vip_connections()
         await self._build_endpoints()
         await self._start_discovery()
         status = StatusService(
@@ -125,9 +128,9 @@ class Services:
         await self._apply_configuration(await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=self._workers))
         self._scheduler.start()
         verifier = None if parts.peer_keys is None else PeerVerifier(parts.node, parts.peer_keys, parts.clock)
-        application = make_app(
-            Sources(status, groups, self._remediations), parts.metrics, self._access, PeerHandlers(verifier, parts.failsafe_voters)
-        )
+        receivers = {name: connections.receive for name, connections in self._vip_connections.items()}
+        peers = PeerHandlers(verifier, parts.failsafe_voters, receivers)
+        application = make_app(Sources(status, groups, self._remediations), parts.metrics, self._access, peers)
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
         await write_result(parts.state_dir.path, ReloadResult(started_wall_s))
@@ -226,3 +229,7 @@ class Services:
             await self._update_client.close()
         if self._workers is not None:
             await self._workers.close()
+
+
+async def _send_update(client: PeerClient, group: str, member: str, update: ConnectionUpdate, timeout_s: float) -> UpdateReply:
+    return await client.exchange(member, f"/api/v1/peers/{group}/connections", update, UpdateReply, timeout_s)

@@ -356,6 +356,7 @@ groups:                                # failover groups, each with one lease an
                                        # assigned while another host responds on it
           #interface: eth0             # default: the interface that has an address in the same network
           #site: dfw                   # only a leader in this site assigns the address; default: every leader
+          #reset_connections: true     # end the address's TCP connections when it moves, so that no client waits for the old host
           #label: eth0:db              # label of an IPv4 address in `ip addr`; at most 15 characters
           #routes:                     # added and removed with the VIP, which is their source address
             #- to: default             # or a network: 198.51.100.0/24
@@ -370,6 +371,7 @@ groups:                                # failover groups, each with one lease an
           #address: 192.0.2.101/24     # as in keepalived.conf; quorate checks every second whether it is assigned
           #interface: eth0             # interface on which to probe for address conflicts; default: as above
           #site: dfw                   # as above
+          #reset_connections: true     # as above
           #track_file: /run/quorate/pg-main.vip   # keepalived's track_file; the agent's user must be able to write to its directory
           #leader: 0                   # file content on the leader, and on the other nodes; these values suit `weight 0`
           #others: 1
@@ -381,6 +383,7 @@ groups:                                # failover groups, each with one lease an
           #address: 203.0.113.7/32
           #interface: eth0             # only passed to the commands
           #site: dfw                   # as above
+          #reset_connections: true     # as above
           #up: [/usr/local/bin/vip, up]        # exit code 0: the address is assigned to this host
           #down: [/usr/local/bin/vip, down]    # exit code 0: the address is removed
           #check: [/usr/local/bin/vip, check]  # runs every second on every member; exit code 0: assigned, 1: not
@@ -478,7 +481,7 @@ groups:                                # failover groups, each with one lease an
           #include: /etc/pgbouncer/databases.ini        # a file that its configuration includes
           #settings: {app: dbname=app pool_size=20}     # with include
           #port: 5432
-          #patience: 3s                # how long a transaction may continue on the old leader; at most 5s
+          #patience: 3s                # how long a running transaction is waited for; at most 5s
           #timeout: 2s
           #site: dfw                   # only a leader in this site updates it; default: every leader
       #- traefik_consul:               # a Traefik service, through Traefik's Consul provider

@@ -98,6 +98,8 @@ class VipOptions(BaseModel):
     """The network interface. Defaults to the one that has an address in the same network."""
     site: str | None = None
     """Only a leader in this site assigns the address. Default: every leader."""
+    reset_connections: bool = True
+    """End the address's TCP connections when it moves, so that no client waits for the old host."""
 
     @property
     def addresses(self) -> tuple[IPv4Interface | IPv6Interface, ...]:

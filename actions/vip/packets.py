@@ -112,13 +112,13 @@ def _link_address(options: bytes) -> bytes:
 
 def _icmpv6(mac: bytes, source: IPv6Address, destination: IPv6Address, message: bytes) -> bytes:
     """Build a complete Ethernet frame with an ICMPv6 message to a multicast group."""
-    checksum = _checksum(source.packed + destination.packed + struct.pack("!II", len(message), _ICMPV6) + message)
-    body = message[:2] + struct.pack("!H", checksum) + message[4:]
+    total = checksum(source.packed + destination.packed + struct.pack("!II", len(message), _ICMPV6) + message)
+    body = message[:2] + struct.pack("!H", total) + message[4:]
     header = struct.pack("!IHBB", 6 << 28, len(body), _ICMPV6, _HOP_LIMIT) + source.packed + destination.packed
     return _ethernet(b"\x33\x33" + destination.packed[12:], mac, ETHERTYPE_IPV6) + header + body
 
 
-def _checksum(data: bytes) -> int:
+def checksum(data: bytes) -> int:
     """Return the Internet checksum: the one's complement of the sum of the 16-bit words."""
     total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
     while total >> 16:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from actions.vip.options import ExecVipOptions, KeepalivedVipOptions
 from actions.vip.options import Vip as Options
 from agent.configuration.model import Group
-from agent.configuration.routing import applies_in
+from agent.configuration.routing import applies_in, vips_of
 from agent.routing.vips import VipDriver
 from agent.toolkit.errors import ConfigurationError
 
@@ -47,3 +47,8 @@ def _build_drivers(options: Options, group: str, node: str) -> Iterator[VipDrive
         yield from netlink_vips
         for route in options.routes:
             yield GatewayRoute(route, next(vip for vip in netlink_vips if vip.vip.address.version == route.version))
+
+
+def addresses_to_reset(group: Group, site: str | None) -> tuple[str, ...]:
+    """Return the addresses whose connections a leader in `site` ends when they move."""
+    return tuple(vip.address for vip in vips_of(group) if vip.options.reset_connections and applies_in(site, vip.options))

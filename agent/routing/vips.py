@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import structlog
 
@@ -21,6 +21,9 @@ from agent.decision.routing.vips import PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.decision.view import VipView
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import observer_elapsed_s
+
+if TYPE_CHECKING:
+    from agent.routing.vip_connections import VipConnections
 
 log = structlog.get_logger()
 
@@ -89,6 +92,14 @@ class Vips:
         self._views = {driver.name: VipView(driver.name) for driver in drivers}
         self._lock = asyncio.Lock()
         self._announcing: dict[str, asyncio.Task[None]] = {}
+        self._connections: VipConnections | None = None
+
+    def watch_connections(self, connections: VipConnections) -> None:
+        """Tell `connections` from now on which addresses are assigned, and let it reset their connections before a removal."""
+        self._connections = connections
+        for driver in self._drivers:
+            if driver.address is not None and self._views[driver.name].present:
+                connections.set_presence(driver.address, present=True)
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -188,13 +199,19 @@ class Vips:
             for driver in self._drivers:
                 self._stop_announcing(driver.name)
                 try:
-                    await driver.remove()
+                    await self._remove(driver)
                     self._set_presence(driver, present=False)
                 except ActionError as error:
                     self._set_view(replace(self._views[driver.name], sentence=str(error)))
                     errors.append(error)
         if errors:
             raise errors[0]
+
+    async def _remove(self, driver: VipDriver) -> None:
+        if self._connections is None or driver.address is None:
+            await driver.remove()
+        else:
+            await self._connections.remove(driver.address, driver.remove)
 
     async def close(self) -> None:
         """Stop the announcements. Assigned VIPs remain until their lifetime expires."""
@@ -207,6 +224,8 @@ class Vips:
         """Record whether a VIP is assigned. If it is, announce it, even if an earlier run of the agent or an operator assigned it."""
         previous = self._views[driver.name]
         self._set_view(replace(previous, present=present, sentence=sentence or (previous.sentence if previous.conflicting_mac else "")))
+        if self._connections is not None and driver.address is not None and present is not None:
+            self._connections.set_presence(driver.address, present=present)
         if present is not True:
             self._stop_announcing(driver.name)
         elif driver.name not in self._announcing:

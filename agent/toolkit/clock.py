@@ -46,3 +46,8 @@ class SystemClock:
 
     def fraction(self) -> float:
         return secrets.randbelow(1 << 30) / (1 << 30)
+
+
+def thread_cpu_s() -> float:
+    """Return the CPU time that the calling thread has used."""
+    return time.thread_time()

@@ -1,11 +1,11 @@
-"""POST /api/v1/peers/{group}/promise: failsafe requests from other agents. Everything is signed (peers/signing.py).
+"""/api/v1/peers: requests from other agents. Everything is signed (peers/signing.py).
 
-Only the shared key grants access; tokens and loopback do not. The group's `FailsafeResponder` makes the decision.
+Only the shared key grants access; tokens and loopback do not.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Protocol
 
 from aiohttp import web
@@ -23,6 +23,7 @@ from agent.coordination.peers.signing import (
     Verdict,
 )
 from agent.decision.failsafe import PromiseReply, PromiseRequest
+from agent.routing.connection_lists import ConnectionUpdate, UpdateReply
 from agent.toolkit.codec import CodecError, dumps, loads
 
 
@@ -33,44 +34,67 @@ class FailsafeResponder(Protocol):
         """Acknowledge the request, or refuse it with a reason."""
 
 
+ConnectionReceiver = Callable[[str, ConnectionUpdate], UpdateReply | None]
+"""Applies a node's update of a group's VIP connections. It returns None if that node may not send any."""
+_Responder = Callable[[SignedRequest], Awaitable[object | None]]
+
+
 class PeerHandlers:
     """The handlers for other agents. `verifier` is None if no peer key is configured; all requests are then rejected."""
 
-    def __init__(self, verifier: PeerVerifier | None, responders: Mapping[str, FailsafeResponder]) -> None:
+    def __init__(
+        self,
+        verifier: PeerVerifier | None,
+        responders: Mapping[str, FailsafeResponder],
+        receivers: Mapping[str, ConnectionReceiver] | None = None,
+    ) -> None:
         self._verifier = verifier
         self._responders = responders
+        self._receivers = receivers or {}
+        # Updates can be frequent, and must never use up the nonces that failsafe mode needs.
+        self._update_verifier = None if verifier is None else verifier.independent_copy()
 
     async def promise(self, request: web.Request) -> web.Response:
         """Handle a leader's request for a failsafe acknowledgement."""
-        verifier = self._verifier
-        if verifier is None:
-            raise web.HTTPNotFound(text="this agent has no peer key, so failsafe mode is unavailable")
-        sender, receiver, stamp, nonce = (
-            request.headers.get(name, "") for name in (PEER_HEADER, RECEIVER_HEADER, STAMP_HEADER, NONCE_HEADER)
-        )
-        signed_request = SignedRequest(request.method, request.rel_url.raw_path, sender, receiver, stamp, nonce, await request.read())
-        verdict, key = verifier.verify(signed_request, request.headers.get(MAC_HEADER, ""))
-        if verdict is Verdict.STRANGER:
-            raise web.HTTPUnauthorized(text="the request is not signed with a known peer key, or is addressed to another node")
-        if verdict is Verdict.STALE:
-            return _signed_response(verifier, signed_request, key, STALE_STAMP_STATUS, b"{}")
-        failsafe_request = _parse_request(signed_request, request.match_info["group"])
-        responder = None if failsafe_request is None else self._responders.get(failsafe_request.group)
-        if failsafe_request is None or responder is None:
-            return _signed_response(verifier, signed_request, key, 400 if failsafe_request is None else 404, b"{}")
-        return _signed_response(verifier, signed_request, key, 200, dumps(await responder.handle_request(failsafe_request)))
+        group = request.match_info["group"]
+
+        async def respond(signed_request: SignedRequest) -> PromiseReply | None:
+            failsafe_request = loads(PromiseRequest, signed_request.body)
+            if (failsafe_request.group, failsafe_request.holder) != (group, signed_request.sender):
+                raise CodecError("the request is for another group, or names a leader other than its sender")
+            responder = self._responders.get(group)
+            return None if responder is None else await responder.handle_request(failsafe_request)
+
+        return await _handle(request, self._verifier, respond)
+
+    async def connections(self, request: web.Request) -> web.Response:
+        """Handle an update of the connections to a group's VIPs."""
+        receive = self._receivers.get(request.match_info["group"])
+
+        async def respond(signed_request: SignedRequest) -> UpdateReply | None:
+            return None if receive is None else receive(signed_request.sender, loads(ConnectionUpdate, signed_request.body))
+
+        return await _handle(request, self._update_verifier, respond)
 
 
-def _parse_request(signed_request: SignedRequest, group: str) -> PromiseRequest | None:
-    """Parse the body as a leader's request for a failsafe acknowledgement.
-
-    Return None if the body is invalid, is for another group, or names a leader other than the node that signed the request.
-    """
+async def _handle(request: web.Request, verifier: PeerVerifier | None, respond: _Responder) -> web.Response:
+    """Authenticate the request, and sign what `respond` returns. None means 404, and CodecError 400."""
+    if verifier is None:
+        raise web.HTTPNotFound(text="this agent has no peer key, so failsafe mode is unavailable")
+    sender, receiver, stamp, nonce = (request.headers.get(name, "") for name in (PEER_HEADER, RECEIVER_HEADER, STAMP_HEADER, NONCE_HEADER))
+    signed_request = SignedRequest(request.method, request.rel_url.raw_path, sender, receiver, stamp, nonce, await request.read())
+    verdict, key = verifier.verify(signed_request, request.headers.get(MAC_HEADER, ""))
+    if verdict is Verdict.STRANGER:
+        raise web.HTTPUnauthorized(text="the request is not signed with a known peer key, or is addressed to another node")
+    if verdict is Verdict.STALE:
+        return _signed_response(verifier, signed_request, key, STALE_STAMP_STATUS, b"{}")
     try:
-        failsafe_request = loads(PromiseRequest, signed_request.body)
+        reply = await respond(signed_request)
     except CodecError:
-        return None
-    return failsafe_request if (failsafe_request.group, failsafe_request.holder) == (group, signed_request.sender) else None
+        return _signed_response(verifier, signed_request, key, 400, b"{}")
+    if reply is None:
+        return _signed_response(verifier, signed_request, key, 404, b"{}")
+    return _signed_response(verifier, signed_request, key, 200, dumps(reply))
 
 
 def _signed_response(verifier: PeerVerifier, signed_request: SignedRequest, key: bytes, status: int, body: bytes) -> web.Response:

@@ -94,6 +94,7 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
         *_remediation_routes(sources),
         ("POST", "/api/v1/sentinel-event", AccessLevel.READ, handlers.sentinel_event),
         ("POST", "/api/v1/peers/{group}/promise", AccessLevel.PEER, peers.promise),
+        ("POST", "/api/v1/peers/{group}/connections", AccessLevel.PEER, peers.connections),
         ("GET", "/", AccessLevel.READ, page.asset),
         ("GET", "/static/{name}", AccessLevel.READ, page.asset),
     )

@@ -21,7 +21,7 @@ LINK = re.compile(r"\]\(([^()\s]+)\)|<img src=\"([^\"]+)\"")
 PAGE_NAME = re.compile(r"[\w./-]*\w\.md\b")
 ROUTE = re.compile(r'"(GET|POST)", "(/[^"]*)"')
 API = "docs/api.md"
-INTERNAL_ROUTES = {"/static/{name}", "/api/v1/peers/{group}/promise"}
+INTERNAL_ROUTES = {"/static/{name}", "/api/v1/peers/{group}/promise", "/api/v1/peers/{group}/connections"}
 """Routes that are not part of the public API."""
 
 

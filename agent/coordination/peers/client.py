@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 import aiohttp
 
@@ -24,6 +24,8 @@ from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import ConfigurationError, PeerError
 from agent.toolkit.http_session import open_session
 from agent.toolkit.tls import Tls, TlsError
+
+T = TypeVar("T")
 
 MAX_REPLY_BYTES = 16 << 10
 MAX_ATTEMPTS = 5
@@ -106,11 +108,15 @@ class PeerClient:
             await asyncio.gather(*attempts, return_exceptions=True)
 
     async def _request_promise_once(self, node: str, request: PromiseRequest, timeout_s: float) -> PromiseReply:
-        reply = await self._send(node, f"/api/v1/peers/{request.group}/promise", dumps(request), timeout_s)
+        return await self.exchange(node, f"/api/v1/peers/{request.group}/promise", request, PromiseReply, timeout_s)
+
+    async def exchange(self, node: str, path: str, request: object, reply_type: type[T], timeout_s: float) -> T:
+        """Send a request to `node`, and return its reply. Raises `PeerError` if there is no authentic reply."""
+        reply = await self._send(node, path, dumps(request), timeout_s)
         if reply.status != 200:
             raise PeerError(f"the agent responded with HTTP {reply.status}")
         try:
-            return loads(PromiseReply, reply.body)
+            return loads(reply_type, reply.body)
         except CodecError as error:
             raise PeerError(f"invalid reply from the agent ({error})") from None
 

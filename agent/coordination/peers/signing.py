@@ -111,6 +111,10 @@ class PeerVerifier:
         self._incarnation = clock.nonce()
         self._nonces: dict[tuple[str, str], int] = {}
 
+    def independent_copy(self) -> PeerVerifier:
+        """Return a verifier with the same keys, but its own stamps and nonces."""
+        return PeerVerifier(self.node, self._keys, self._clock)
+
     def stamp(self) -> str:
         """Return a new stamp: this agent's incarnation and its current boot clock."""
         return f"{self._incarnation}-{self._clock.now().boot_ns}"

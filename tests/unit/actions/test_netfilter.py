@@ -8,7 +8,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from actions import netfilter
+from actions import netfilter, netlink_messages
 from actions.netfilter import Hook, Netfilter, NetfilterError
 from tests.servers.network_namespace import own_network, ruleset
 
@@ -120,5 +120,5 @@ def test_closed_connection_reopens_on_next_use(client: Netfilter) -> None:
 
 
 def test_parsing_stops_at_a_malformed_reply() -> None:
-    assert list(netfilter._attributes(b"\x00\x00\x01\x00" + b"more")) == []
-    assert list(netfilter._split_messages(bytes(32))) == []
+    assert list(netlink_messages.split_attributes(b"\x00\x00\x01\x00" + b"more")) == []
+    assert list(netlink_messages.split_messages(bytes(32))) == []

@@ -21,6 +21,8 @@ from agent.coordination.peers.signing import (
 )
 from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.reporting.metrics import Metrics
+from agent.routing.connection_lists import ConnectionUpdate
+from agent.routing.vip_connections import VipConnections
 from agent.toolkit.codec import dumps, loads
 from agent.web.access import Access
 from agent.web.peers import PeerHandlers
@@ -69,7 +71,13 @@ class Peer:
 @pytest.fixture
 async def peer() -> AsyncIterator[Peer]:
     voter = FakeVoter()
-    app = make_app(FakeAgent().sources, Metrics(), Access(None), PeerHandlers(PeerVerifier("pg2", KEYS, ShiftedClock()), {"pg": voter}))
+    vips = VipConnections("pg", ["192.0.2.100/24"], ["pg1"], None, ShiftedClock())
+    app = make_app(
+        FakeAgent().sources,
+        Metrics(),
+        Access(None),
+        PeerHandlers(PeerVerifier("pg2", KEYS, ShiftedClock()), {"pg": voter}, {"pg": vips.receive}),
+    )
     server = await serve(app, "127.0.0.1", 0)
     yield Peer(server, voter)
     await server.close()
@@ -141,3 +149,14 @@ async def test_peer_endpoint_is_404_without_a_peer_key() -> None:
         assert (await Peer(server, FakeVoter()).send(dumps(QUESTION)))[0] == 404
     finally:
         await server.close()
+
+
+@pytest.mark.parametrize(
+    ("sender", "keys", "status"),
+    [("pg1", KEYS, 200), ("witness", KEYS, 404), ("pg1", PeerKeys((b"x" * 32,)), 401)],
+    ids=["member", "witness", "no key"],
+)
+async def test_connections_are_accepted_only_from_a_member_with_the_key(peer: Peer, sender: str, keys: PeerKeys, status: int) -> None:
+    for _ in range(2):
+        reply = await peer.send(dumps(ConnectionUpdate(0, (bytes(12),))), keys, "/api/v1/peers/pg/connections", sender=sender)
+    assert reply[0] == status

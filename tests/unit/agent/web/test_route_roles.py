@@ -68,7 +68,7 @@ ROUTES = {
         "POST /api/v1/remediations/resume",
     ),
     "alerts": ("POST /api/v1/alerts",),
-    "peer": ("POST /api/v1/peers/{group}/promise",),
+    "peer": ("POST /api/v1/peers/{group}/promise", "POST /api/v1/peers/{group}/connections"),
 }
 CLIENTS = {
     "remote": PROXIED,

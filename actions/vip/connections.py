@@ -1,0 +1,153 @@
+"""List and reset the TCP connections to an address of this host, through netlink. All functions block, and raise OSError.
+
+pyroute2 is not used, because it cannot close a socket and takes about a second to decode 10,000 of them.
+
+A connection is represented by the bytes of its local address, local port, remote address and remote port, in network byte order. That is
+compact enough to keep tens of thousands and to send them to other hosts.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import itertools
+import os
+import socket
+import struct
+import threading
+from collections.abc import Generator, Iterator
+from pathlib import Path
+
+from actions.netlink_messages import DONE, DUMP, ERROR, error_number, pack_attribute, pack_message, split_attributes, split_messages
+from actions.vip.link import Address
+
+MAX_CONNECTIONS = 50_000
+TIMEOUT_S = 2.0
+
+_NETLINK_SOCK_DIAG = 4
+_NETLINK_NETFILTER = 12
+_MAX_DATAGRAM_BYTES = 1 << 16
+_MAX_DATAGRAMS = 10_000
+
+_TCPDIAG_GETSOCK = 18
+"""The older form of the request. It lists both families in one pass, and an IPv4 client may be connected to an IPv6 socket."""
+_SOCK_DESTROY = 21
+_INET_DIAG_REQ_BYTECODE = 1
+_INET_DIAG_BC_S_COND = 7
+_OPEN_STATES = sum(1 << state for state in (1, 4, 8, 9))
+"""ESTABLISHED, FIN_WAIT1, CLOSE_WAIT and LAST_ACK. In these, the client may still be waiting for this host."""
+_SOCKET_ID = slice(4, 52)
+_RESET_BATCH = 50
+
+_CONNTRACK_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
+_CONNTRACK_GET = 1 << 8 | 1
+_CTA_TUPLE_ORIG = 1
+_CTA_STATUS = 3
+_CTA_PROTOINFO = 4
+_CTA_STATUS_MASK = 26
+_IPS_DST_NAT = struct.pack("!I", 1 << 5)
+_CONNTRACK_ESTABLISHED = b"\x03"
+
+
+def local_connections(address: Address) -> set[bytes]:
+    """Return the connections that end in a socket of this network namespace."""
+    size = len(address.packed)
+    connections = set()
+    for entry in _sockets(address):
+        start = 4 if entry[0] == socket.AF_INET else 16
+        remote = entry[24 + start - size : 24 + start]
+        if remote != address.packed:
+            connections.add(address.packed + entry[4:6] + remote + entry[6:8])
+    return connections
+
+
+def forwarded_connections(address: Address) -> set[bytes]:
+    """Return the connections that destination NAT forwards elsewhere, such as those to a container's published port."""
+    try:
+        if int(_CONNTRACK_COUNT.read_text(encoding="ascii")) == 0:
+            return set()
+    except FileNotFoundError:  # a request would load the kernel module
+        return set()
+    request = struct.pack("!BBH", _family(address), 0, 0)
+    request += pack_attribute(_CTA_STATUS, _IPS_DST_NAT) + pack_attribute(_CTA_STATUS_MASK, _IPS_DST_NAT)
+    entries = (entry for entry in _dump(_NETLINK_NETFILTER, _CONNTRACK_GET, request) if address.packed in entry)
+    connections = (connection for connection in map(_tracked_connection, entries) if connection.startswith(address.packed))
+    return set(itertools.islice(connections, MAX_CONNECTIONS))
+
+
+def _tracked_connection(entry: bytes) -> bytes:
+    """Return the connection that a conntrack entry describes, or b"" unless it is an established TCP connection."""
+    attributes = dict(split_attributes(entry[4:]))
+    if _nested(attributes, _CTA_PROTOINFO, 1).get(1) != _CONNTRACK_ESTABLISHED:
+        return b""
+    source, destination = _nested(attributes, _CTA_TUPLE_ORIG, 1).values()
+    ports = _nested(attributes, _CTA_TUPLE_ORIG, 2)
+    return destination + ports[3] + source + ports[2]
+
+
+def _nested(attributes: dict[int, bytes], *path: int) -> dict[int, bytes]:
+    for kind in path:
+        attributes = dict(split_attributes(attributes.get(kind, b"")))
+    return attributes
+
+
+def reset_connections(address: Address, stop: threading.Event) -> int:
+    """Close the sockets of the address's connections until `stop` is set, and return how many were closed.
+
+    The local program gets an error. The client gets a RST, but over IPv4 only while the address is still assigned. This needs CAP_NET_ADMIN
+    and a kernel with CONFIG_INET_DIAG_DESTROY.
+    """
+    count = 0
+    with _open(_NETLINK_SOCK_DIAG) as netlink, contextlib.closing(_sockets(address)) as sockets:
+        while not stop.is_set() and (batch := list(itertools.islice(sockets, _RESET_BATCH))):
+            netlink.send(b"".join(map(_destroy_request, batch)))
+            count += len(batch) - _count_closed_meanwhile(netlink)
+    return count
+
+
+def _destroy_request(entry: bytes) -> bytes:
+    return pack_message(_SOCK_DESTROY, 0, 0, struct.pack("=BBxxI", entry[0], socket.IPPROTO_TCP, _OPEN_STATES) + entry[_SOCKET_ID])
+
+
+def _count_closed_meanwhile(netlink: socket.socket) -> int:
+    """Read the errors of a batch, which the kernel has queued before `send` returns. A socket that no longer exists is no error."""
+    netlink.settimeout(0)
+    count = 0
+    with contextlib.suppress(BlockingIOError):
+        for _ in range(_RESET_BATCH):
+            for _, _, body in split_messages(netlink.recv(_MAX_DATAGRAM_BYTES)):
+                if (number := error_number(body)) not in (errno.ENOENT, errno.ESTALE):
+                    raise OSError(number, os.strerror(number))
+                count += 1
+    return count
+
+
+def _sockets(address: Address) -> Generator[bytes, None, None]:
+    """Yield a `struct inet_diag_msg` for each open connection of the local address. The kernel filters them."""
+    condition = struct.pack("=BBxxi", _family(address), address.max_prefixlen, -1) + address.packed
+    size = 4 + len(condition)
+    program = struct.pack("=BBH", _INET_DIAG_BC_S_COND, size, size + 4) + condition
+    request = struct.pack("=52xII", _OPEN_STATES, 0) + pack_attribute(_INET_DIAG_REQ_BYTECODE, program)
+    yield from itertools.islice(_dump(_NETLINK_SOCK_DIAG, _TCPDIAG_GETSOCK, request), MAX_CONNECTIONS)
+
+
+def _dump(protocol: int, kind: int, request: bytes) -> Iterator[bytes]:
+    with _open(protocol) as netlink:
+        netlink.send(pack_message(kind, DUMP, 1, request))
+        for _ in range(_MAX_DATAGRAMS):
+            for reply_kind, _, body in split_messages(netlink.recv(_MAX_DATAGRAM_BYTES)):
+                if reply_kind in (DONE, ERROR):
+                    if number := error_number(body):
+                        raise OSError(number, os.strerror(number))
+                    return
+                yield body
+
+
+def _open(protocol: int) -> socket.socket:
+    netlink = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
+    netlink.settimeout(TIMEOUT_S)
+    return netlink
+
+
+def _family(address: Address) -> socket.AddressFamily:
+    return socket.AF_INET if address.version == 4 else socket.AF_INET6

@@ -36,7 +36,7 @@ sim: install  ## run 50,000 simulations (N=50000 SEED=0) and all mutants; a clea
 	@$(VENV)/python -m tests.simulation.tally $(if $(N),--runs $(N)) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 lab: install  ## inject failures on three hosts with real Consul and report medians; needs root (N=5 SCENARIOS=tests/lab/scenarios/host_dead.yaml)
-	@$(VENV)/python -m tests.lab repeat $(or $(N),1) $(or $(SCENARIOS),$(wildcard tests/lab/scenarios/*.yaml tests/lab/scenarios/busy/*.yaml))
+	@$(VENV)/python -m tests.lab repeat $(or $(N),1) $(or $(SCENARIOS),$(filter-out %/large_database.yaml %/logical_subscriber.yaml,$(wildcard tests/lab/scenarios/*.yaml tests/lab/scenarios/*/*.yaml)))
 	@$(if $(SCENARIOS),true,$(VENV)/python -m tests.lab fences)
 	@$(if $(SCENARIOS),true,QUORATE_TIMED=1 $(VENV)/python -m pytest -q -m timed tests/integration)
 

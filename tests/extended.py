@@ -17,6 +17,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "lab/installation/test_python_installs.py",
         "lab/installation/test_sidecar.py",
     ),
+    "real client libraries in Python, Node.js, Java and Go": ("lab/libraries/test_libraries.py",),
     "the web UI in Chromium": (
         "integration/web/test_status_page.py",
         "integration/web/test_check_list.py",

@@ -19,7 +19,7 @@ from agent.configuration.engine_section import merged_section
 from agent.configuration.error_messages import did_you_mean, planned_value_message
 from agent.configuration.gate_references import validate_gates
 from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason, has_sites
-from agent.configuration.instances import INSTANCES, Instance
+from agent.configuration.instances import INSTANCES, Instance, Postgres
 from agent.configuration.model import Configuration, ConsulConnection, Group, Node
 from agent.configuration.notification_references import validate_notifications
 from agent.configuration.remediation_references import validate_remediations

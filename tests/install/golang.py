@@ -29,13 +29,19 @@ def build(program: str, log: LogFunction, version_variable: str | None = None) -
     `version_variable` is a `NAME=VALUE` for the linker, for a program whose release build sets its version that way.
     """
     module = SERVERS / program
+    flags = "-s -w" if version_variable is None else f"-s -w -X {version_variable}"
+    with scratch_directory() as directory:
+        build_module(module, directory / program, log, _tool_package(module), flags)
+        put_into_cache(directory / program)
+
+
+def build_module(module: Path, output: Path, log: LogFunction, package: str = ".", linker_flags: str = "-s -w") -> None:
+    """Build a package of a module, which has no subdirectories of its own."""
     with scratch_directory() as directory, _go_toolchain(_required_go_version(module), _go_environment(directory), log) as go:
-        for file in ("go.mod", "go.sum"):  # build in a copy, so that the committed files never change
-            shutil.copy2(module / file, directory)
-        tool = _tool_package(directory)
-        with _reporting_progress(log, f"building {program}"):
-            flags = "-s -w" if version_variable is None else f"-s -w -X {version_variable}"
-            command = (str(go), "build", "-trimpath", "-ldflags", flags, "-o", str(directory / program), tool)
+        for file in (module / "go.mod", module / "go.sum", *module.glob("*.go")):  # a copy, so that the committed files never change
+            shutil.copy2(file, directory)
+        command = (str(go), "build", "-trimpath", "-ldflags", linker_flags, "-o", str(output), package)
+        with _reporting_progress(log, f"building {output.name}"):
             run(
                 *command,
                 directory=directory,
@@ -44,7 +50,6 @@ def build(program: str, log: LogFunction, version_variable: str | None = None) -
                 error_prefix="go: ",
                 nice=True,
             )
-        put_into_cache(directory / program)
 
 
 def _go_environment(scratch: Path) -> dict[str, str]:

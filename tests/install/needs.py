@@ -17,7 +17,7 @@ import tomllib
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
-from tests.install import debian, environment, system
+from tests.install import client_libraries, debian, environment, system
 from tests.install.conda import install_program
 from tests.install.golang import build
 from tests.install.parts import SBIN, CannotObtain, LogFunction, Missing, Part, cache_bin, find_program, run
@@ -322,6 +322,22 @@ PARTS: Mapping[str, Part] = {
             "nginx", "send clients to the leader through a real nginx", "nginx libnginx-mod-stream", "usr/sbin/nginx", nginx_stream_module
         ),
         _unpacked_part("PgBouncer", "send clients to the leader through a real PgBouncer", "pgbouncer", "usr/sbin/pgbouncer"),
+        _system_part("Node.js", "run real client libraries", "nodejs npm", lambda: find_program("node") if find_program("npm") else None),
+        _system_part(
+            "Java",
+            "run real client libraries",
+            "default-jdk-headless maven",
+            lambda: find_program("javac") if find_program("mvn") else None,
+        ),
+        Part(
+            name="client libraries",
+            purpose="see what applications experience in a failover",
+            hint="install Node.js 20, npm, a JDK and Maven, and let make test-all fetch the libraries",
+            find=lambda: client_libraries.DIRECTORY if client_libraries.DIRECTORY.is_dir() else None,
+            obtain=client_libraries.obtain,
+            cost="pip, npm, Maven and Go (80 MB into the cache, about two minutes, once)",
+            is_built=True,
+        ),
         _unpacked_part("keepalived", "keep a VIP on the leader with a real keepalived", "keepalived", "usr/sbin/keepalived"),
         Part(
             name="Patroni",

@@ -156,7 +156,7 @@ class Lab:
             lambda: self.observer.consul_takes_writes[-1:] and self.observer.consul_takes_writes[-1][1], WAIT_LIMIT_S, "Consul takes writes"
         )
         if self.scenario.start.consul_leader is not None:
-            self._make_consul_leader(self.scenario.start.consul_leader)
+            self.make_consul_leader(self.scenario.start.consul_leader)
         if self.scenario.start.quorate:
             self._wait_for_the_group()
         self.start_client()
@@ -309,7 +309,7 @@ class Lab:
         except ConfigurationError as error:
             raise InvalidScenario(tuple(f"group: {line.removeprefix(f'{file}:')}" for line in str(error).splitlines())) from None
 
-    def _make_consul_leader(self, name: str) -> None:
+    def make_consul_leader(self, name: str) -> None:
         def is_consul_leader() -> bool:
             if self.observer.consul_leader == name:
                 return True

@@ -22,6 +22,7 @@ from tests.lab.network import DIRECTORY_PREFIX, unsupported_reason
 from tests.lab.scenario import load
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import WAIT_LIMIT_S, eventually
+from tests.servers.postgres import all_bin_dirs, oldest_and_newest
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIOS = Path(__file__).parent / "scenarios"
@@ -104,6 +105,16 @@ def test_further_scenario_with_stalled_disks(name: str) -> None:
     if not cgroups.can_throttle_disks():
         left_out("disks that stall", "mount the blkio controller of cgroup version 1")
     run(f"busy/{name}", options=("--scale", "2"))
+
+
+@pytest.mark.timeout(RUN_TIMEOUT_S + 20)
+@pytest.mark.parametrize("name", ["vip_idle_clients", "pgbouncer_switchovers", "pgbouncer_pauses", "logical_subscriber"])
+def test_further_scenario_with_clients(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    if name.startswith("pgbouncer"):
+        require_part("PgBouncer")
+    if name == "logical_subscriber":
+        monkeypatch.setenv("PG_BIN", str(all_bin_dirs()[oldest_and_newest()[-1]]))
+    run(f"clients/{name}")
 
 
 @pytest.mark.walk

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,6 +12,7 @@ import pytest
 from tests.install import needs
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.manual import manual_script
+from tests.lab.libraries.applications import SENTINEL_CLIENTS, Applications
 from tests.plugins.left_out import left_out, require_part
 
 pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
@@ -31,7 +34,7 @@ def debian_tree() -> Path:
 @pytest.fixture
 def hosts(request: pytest.FixtureRequest, debian_tree: Path, package: Path) -> Iterator[DebianHosts]:
     """Provide three hosts with the package installed, prepared by the stage of before.sh that the fixture parameter names."""
-    names = ("redis1", "redis2", "redis3") if request.param in ("redis", "sentinel") else ("pg1", "pg2", "edge1")
+    names = ("redis1", "redis2", "redis3") if request.param in ("redis", "sentinel", "sentinel_alone") else ("pg1", "pg2", "edge1")
     with debian_hosts(dict(zip(names, (11, 12, 13), strict=True)), debian_tree) as booted:
         for name in names:
             booted.shell(f"scp {package} {name}:/tmp/q.deb && ssh {name} dpkg -i /tmp/q.deb && scp {SETUP_SCRIPT} {name}:/tmp/before.sh")
@@ -71,6 +74,26 @@ def test_vip_follows_the_redis_master(hosts: DebianHosts, heading: str, page: st
     assert hosts.shell(f"ssh redis3 {REDIS} mget before orders").split() == ["kept", "42"]
 
 
+@pytest.mark.parametrize("hosts", ["sentinel_alone"], indirect=True)
+def test_running_applications_move_from_sentinel_unchanged_and_follow_every_failover(hosts: DebianHosts) -> None:
+    client = hosts.network.add("client", 200)
+    arguments = ["sentinel", "192.0.2.11,192.0.2.12,192.0.2.13", "cache"]
+    applications = Applications(client, hosts.network.directory / "apps", arguments, {"REDIS_PASSWORD": "secret"})
+    applications.wait_until_working(SENTINEL_CLIENTS)
+    hosts.shell(manual_script("From Sentinel", "migration.md"))
+    applications.wait_until_working(SENTINEL_CLIENTS)
+    hosts.shell("ssh redis1 quorate switchover cache --to redis2 --yes")
+    applications.wait_until_working(SENTINEL_CLIENTS)
+    acknowledged = {f"bull:unchanged:job-{number}" for number in applications.acknowledged("BullMQ with Sentinel")}
+    assert acknowledged <= set(hosts.shell(f"ssh redis3 {REDIS} --scan").split())
+    hosts.retry_on("redis3", "quorate status --check")
+    hosts.shell("ssh redis2 pkill -KILL redis-server")
+    hosts.retry_on("redis3", "quorate status --check > /tmp/said && grep 'primary: redis[13]' /tmp/said")
+    applications.wait_until_working(SENTINEL_CLIENTS)
+    hosts.power_off(json.loads(hosts.shell("ssh redis3 quorate status cache --output json"))["leader"])
+    applications.wait_until_working(SENTINEL_CLIENTS, since_s=time.time() + 1)
+
+
 @pytest.mark.parametrize("hosts", ["postgres"], indirect=True)
 def test_scripts_for_consul_acls_proxies_and_removal_work(hosts: DebianHosts, tmp_path: Path) -> None:
     init = "ssh pg1 quorate init --yes --apply --member pg2=192.0.2.12 --witness edge1=192.0.2.13 --answers /tmp/answers.yaml"
@@ -79,7 +102,7 @@ def test_scripts_for_consul_acls_proxies_and_removal_work(hosts: DebianHosts, tm
     hosts.shell("ssh pg1 tar -C /etc -c quorate | ssh edge1 tar -C /etc -x")
     hosts.shell(manual_script("Consul with access control and TLS", "security.md"), tmp_path)
     assert "Permission denied" in hosts.shell("! ssh pg1 consul kv put quorate/stranger 1")
-    hosts.shell(manual_script("Connect applications", "routing.md"))
+    hosts.shell(manual_script("Example proxies", "routing.md"))
     for name in hosts.hosts:
         hosts.shell(f"ssh {name} systemctl enable --now quorate-watchdog quorate-agent")
     for leader in ("pg1", "pg2"):

@@ -108,7 +108,7 @@ redis() {
     (umask 077; echo secret > ~/redis.password)
 }
 
-sentinel() {
+sentinel_alone() {
     redis
     cat > /etc/redis/sentinel.conf <<END
 sentinel monitor cache 192.0.2.11 6379 2
@@ -116,6 +116,13 @@ sentinel auth-pass cache secret
 sentinel down-after-milliseconds cache 3000
 sentinel failover-timeout cache 10000
 END
+    systemctl enable --now redis-sentinel
+    [ "$name" = redis3 ] || return 0
+    until_it sh -c "redis-cli -h 192.0.2.11 -p 26379 info sentinel | grep slaves=2,sentinels=3"
+}
+
+sentinel() {
+    sentinel_alone
     cat > /etc/keepalived/keepalived.conf <<END
 global_defs {
   script_user root
@@ -134,9 +141,8 @@ vrrp_instance cache {
   }
 }
 END
-    systemctl enable --now redis-sentinel keepalived
+    systemctl enable --now keepalived
     [ "$name" = redis3 ] || return 0
-    until_it sh -c "redis-cli -h 192.0.2.11 -p 26379 info sentinel | grep slaves=2,sentinels=3"
     until_it redis-cli -h 192.0.2.100 ping
 }
 

@@ -1,0 +1,103 @@
+"""Real client libraries, with the manual's snippets and at their defaults, in a switchover, a crash and the death of a host.
+
+`pytest -s` prints what each one saw. With QUORATE_TIMED=1, every client of the VIP must react within 2 s of the promotion.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime
+
+import pytest
+
+from tests.lab.installation.debian.manual import manual_script
+from tests.lab.lab import Lab
+from tests.lab.libraries.applications import PAGE, SENTINEL_CLIENTS, Applications
+from tests.lab.scenario import parse
+from tests.polling import eventually, limit_s
+
+pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(900), pytest.mark.usefixtures("namespaces")]
+
+MEMBERS = "192.0.2.11,192.0.2.12,192.0.2.13"
+VIP = "192.0.2.100"
+REACTION_S = 2.0
+JOBS = """local ids = {}
+for _, key in ipairs(redis.call("keys", ARGV[1] .. "*")) do ids[#ids + 1] = key:match("job%-(%d+)$") or "0" end
+return ids"""
+
+
+@contextmanager
+def running_lab(engine: str, group: dict[str, object]) -> Iterator[Lab]:
+    settings = {"max_connections": 200} if engine == "postgres" else {"appendonly": "yes"}
+    tree = {"engine": engine, "start": {"leader": "h1", "consul_leader": "h2"}, "group": group, "settings": settings}
+    with Lab(parse(json.dumps(tree), "the libraries' lab"), lambda _: None, in_memory=True) as lab:
+        lab.start()
+        yield lab
+
+
+def shell(lab: Lab, script: str) -> None:
+    lab.run_script(lab.hosts[lab.leader()], script)
+    assert not lab.script_failures
+
+
+def inject(lab: Lab, fault: str, applications: Applications, clients: int) -> dict[str, float]:
+    """Cause a change of leader, wait until all clients work again, and return their reaction times."""
+    eventually(lab.is_healthy)
+    applications.wait_until_working(clients)
+    leader = lab.hosts[lab.leader()]
+    lab.make_consul_leader(next(name for name in lab.hosts if name != leader.name))
+    fault_s = time.time()
+    {"switchover": lambda: shell(lab, "quorate switchover main --yes"), "crash": leader.kill_service, "dead host": leader.crash}[fault]()
+    eventually(lambda: lab.is_taken_over(leader.name))
+    applications.wait_until_working(clients)
+    lines = (lab.hosts[lab.leader()].directory / "agent.log").read_text().splitlines()
+    promotion = next(json.loads(line) for line in reversed(lines) if '"service.promoted"' in line)
+    return applications.report(fault, fault_s, datetime.fromisoformat(promotion["timestamp"]).timestamp())
+
+
+def redis_numbers(lab: Lab, *command: str) -> set[int]:
+    leader = lab.hosts[lab.leader()]
+    return {int(number) for number in leader.host.run(["redis-cli", "-h", leader.address, *command]).stdout.split()}
+
+
+def test_postgres_libraries_recover_and_lose_no_row() -> None:
+    with running_lab("postgres", {"durability": "sync", "vip": f"{VIP}/24"}) as lab:
+        shell(lab, "sql 'CREATE TABLE app (name text, number int); GRANT ALL ON app TO plain'")
+        host_list = manual_script("Without a VIP or proxy", PAGE, "text").strip()
+        login = {"PGUSER": "plain", "PGPASSWORD": "unused", "PGDATABASE": "postgres"}
+        applications = Applications(lab.client.host, lab.directory / "apps", ["postgres", host_list], login)
+        for fault in ("switchover", "crash", "dead host"):
+            reactions_s = inject(lab, fault, applications, 18)
+        acknowledged = {name: applications.acknowledged(name) for name in reactions_s if ":" not in name}
+        for name, numbers in acknowledged.items():
+            stored = lab.hosts[lab.leader()].psql(f"SELECT number FROM app WHERE name = '{name}'").split()  # noqa: S608 - fixed names
+            assert numbers <= set(map(int, stored)), name
+        assert {name: at_s for name, at_s in reactions_s.items() if at_s > limit_s(REACTION_S) and "host list" not in name} == {}
+
+
+def test_redis_libraries_recover_and_the_snippet_loses_no_job() -> None:
+    with running_lab("redis", {"vip": f"{VIP}/24"}) as lab:
+        applications = Applications(lab.client.host, lab.directory / "apps", ["redis"], {})
+        for fault in ("switchover", "crash", "dead host"):
+            reactions_s = inject(lab, fault, applications, 6)
+        assert applications.acknowledged("BullMQ") <= redis_numbers(lab, "EVAL", JOBS, "0", "bull:mail:job-")
+        assert {name: at_s for name, at_s in reactions_s.items() if at_s > limit_s(REACTION_S)} == {}
+
+
+@pytest.mark.parametrize("has_vip", [True, False], ids=["with a VIP", "without a VIP"])
+def test_sentinel_clients_follow_the_primary_and_lose_nothing_in_a_switchover(has_vip: bool) -> None:
+    """Without a VIP, some of them hang after the death of a host, as they do with Sentinel."""
+    group = {"redis": {"discovery": {"master": "mymaster"}}} | ({"vip": f"{VIP}/24"} if has_vip else {})
+    with running_lab("redis", group) as lab:
+        hosts = f"{VIP},{MEMBERS}" if has_vip else MEMBERS
+        applications = Applications(lab.client.host, lab.directory / "apps", ["sentinel", hosts, "mymaster"], {})
+        names = [name for name in inject(lab, "switchover", applications, SENTINEL_CLIENTS) if ":" not in name]
+        for name in names:
+            acknowledged = applications.acknowledged(name)
+            command = ("EVAL", JOBS, "0", "bull:unchanged:job-") if name.startswith("BullMQ") else ("SMEMBERS", name)
+            assert acknowledged <= redis_numbers(lab, *command), name
+        for fault in ("crash", "dead host") if has_vip else ("crash",):
+            inject(lab, fault, applications, SENTINEL_CLIENTS)

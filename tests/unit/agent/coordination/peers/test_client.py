@@ -211,6 +211,16 @@ async def test_request_to_a_hanging_voter_times_out_and_the_next_succeeds() -> N
         assert await peer_client.request_promise("pg2", REQUEST, 5.0) == PROMISED
 
 
+async def test_request_without_a_reply_is_repeated_before_it_times_out() -> None:
+    class VoterThatMissesOneRequest(FakeVoter):
+        async def handle_request(self, request: PromiseRequest) -> PromiseReply:
+            self.gate = None if self.requests else asyncio.Event()
+            return await super().handle_request(request)
+
+    async with agent(VoterThatMissesOneRequest()) as address, client(address) as peer_client:
+        assert await peer_client.request_promise("pg2", REQUEST, 5.0) == PROMISED
+
+
 async def test_unreachable_or_unconfigured_voter_gives_a_clear_error() -> None:
     async with agent(FakeVoter()) as address:
         pass

@@ -21,6 +21,11 @@ def test_two_replicas_with_the_same_member_name_are_reported() -> None:
     assert STREAMS.unexpected_replicas((replace(first, application_name="dr", address=None),)) == ("dr from this host",)
 
 
+def test_base_backup_of_a_member_is_not_an_unexpected_replica() -> None:
+    own, foreign = (replace(REPLICA, application_name=name) for name in ("quorate of pg2", "quorate of other"))
+    assert STREAMS.unexpected_replicas((own, foreign)) == ("quorate of other from 192.0.2.13",)
+
+
 def test_unknown_member_or_invalid_stream_name_never_reaches_synchronous_standby_names() -> None:
     """Postgres treats `*` as any standby, even in quotes."""
     streams = Streams(("pg1", "pg2"), {"pg2": "*", "*": ""})

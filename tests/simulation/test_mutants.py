@@ -7,6 +7,7 @@ run is usually enough. If it no longer works after a change of rules or faults, 
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 
 import pytest
 
@@ -45,9 +46,10 @@ def test_every_mutant_is_caught(mutant: Mutant) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("votes_early", [False, True], ids=["current votes", "early votes"])
 @pytest.mark.parametrize("schedule", directed.SCHEDULES, ids=lambda schedule: schedule.name)
-def test_unmodified_agent_passes_each_directed_schedule(schedule: DirectedSchedule) -> None:
-    with run.quiet():
+def test_unmodified_agent_passes_each_directed_schedule(schedule: DirectedSchedule, votes_early: bool) -> None:
+    with run.quiet(), mutants.EARLY_VOTES.apply() if votes_early and schedule.name != mutants.EARLY_VOTES.schedule else nullcontext():
         world = directed.build_world(schedule, 0, keeps_trace=True)
         result = run.run_world(world)
         if result.violation is not None:

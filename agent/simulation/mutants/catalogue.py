@@ -3,11 +3,15 @@
 A mutant names the invariant that must be violated without its rule, and the runs that expose it: random seeds, or a directed schedule if
 the rule rarely matters. The unmodified agent passes the same runs (tests/simulation). A surviving mutant means that the simulator lacks a
 fault or an invariant.
+
+The mutants run with voters that vote early, as those of version 0.2.0 do during an upgrade. No safety rule may rely on late votes, which
+would hide the absence of several.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 from agent.simulation import run
@@ -56,6 +60,7 @@ _MODULES = (
 )
 MUTANTS = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Mutant))
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
+EARLY_VOTES = stalls.voters_vote_before_the_deadline
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,9 +90,10 @@ def run_mutated(mutant: Mutant, seed: int) -> RunResult:
 
 def run_seed_for(mutant: Mutant, seed: int) -> RunResult:
     """Run one seed of the mutant's schedule or engine, without applying the mutant. Call it inside `run.quiet`."""
-    if mutant.schedule is not None:
-        return directed.run_schedule(directed.BY_NAME[mutant.schedule], seed)
-    return run.run(run.draw(seed, engine=mutant.engine))
+    with nullcontext() if mutant is EARLY_VOTES else EARLY_VOTES.apply():
+        if mutant.schedule is not None:
+            return directed.run_schedule(directed.BY_NAME[mutant.schedule], seed)
+        return run.run(run.draw(seed, engine=mutant.engine))
 
 
 def search_for_violation(mutant: Mutant, seeds: Iterable[int]) -> MutantSearchResult:

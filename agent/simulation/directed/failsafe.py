@@ -8,7 +8,6 @@ from agent.decision.group import Durability
 from agent.simulation.consul import Interception
 from agent.simulation.directed.scenario import Scenario, Script, writes_lease, writes_vote
 from agent.simulation.directed.schedule import (
-    FORCED_TAKEOVER_PLAN,
     SPEC_WITH_TWO_VOTERS,
     SPEC_WITH_WITNESS,
     default_plan,
@@ -218,11 +217,15 @@ def candidate_restarts_during_takeover(scenario: Scenario) -> Script:
     )
 
 
-@directed("vote-of-an-older-epoch", family="C3", plan=FORCED_TAKEOVER_PLAN)
+@directed(
+    "vote-of-an-older-epoch",
+    family="C3",
+    plan=default_plan(36.0, durability=Durability.ASYNC, patience_s=3.0, members=SPEC_WITH_WITNESS.members, witnesses=("h3",)),
+)
 def vote_from_previous_epoch_remains(scenario: Scenario) -> Script:
     """A vote against the previous leader is still stored.
 
-    The third host cast it in the previous epoch. Only one node votes against the new leader.
+    The witness cast it in the previous epoch. Only one node votes against the new leader.
     """
     yield from scenario.wait_until_stable()
     former_leader, _, third = scenario.hosts_by_role()

@@ -83,14 +83,18 @@ def primary_recovers_as_it_is_voted_out(scenario: Scenario) -> Script:
 
 @directed("network-stalls", family="stall", plan=default_plan(32.0))
 def network_of_the_leader_stalls(scenario: Scenario) -> Script:
-    """The leader is cut off for more than half of its ttl, and returns before its deadline."""
+    """The leader is cut off for more than half of its ttl, and returns before its deadline. Consul then holds an election."""
     yield from scenario.wait_until_stable()
     holder, _, _ = scenario.hosts_by_role()
     yield from scenario.wait_for_renewal()
     scenario.isolate(holder)
     yield 3.0
-    scenario.reconnect(holder.name, [name for name in scenario.world.hosts if name != holder.name])
-    yield from _expect_no_restart(scenario, holder, 8.0, "a healthy primary was stopped after a short partition")
+    for host in scenario.world.voters:
+        scenario.partition_from_consul(host)
+    scenario.reconnect(holder.name, [host.name for host in scenario.world.voters if host is not holder])
+    yield from _expect_no_restart(scenario, holder, 5.0, "a healthy primary was stopped after a short partition")
+    for host in scenario.world.voters:
+        scenario.reconnect(host.name, scenario.world.consul.servers)
 
 
 @directed("watchdog-is-restarted", family="stall", plan=_with_kernel_fence)

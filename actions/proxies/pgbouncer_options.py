@@ -6,11 +6,25 @@ import re
 from collections.abc import Mapping
 from typing import Annotated, Self
 
-from pydantic import Field, model_validator
+from pydantic import AfterValidator, Field, model_validator
 
 from actions.proxies.options import EndpointOptions, Identifier, Port, Socket
 from agent.toolkit.option_types import AbsolutePath, Duration
 from agent.toolkit.tls_options import PostgresTls
+
+MAX_PATIENCE_S = 5.0
+
+
+def _validate_prepared(path: str) -> str:
+    if not re.fullmatch(r"/[A-Za-z0-9_./-]*\{node\}[A-Za-z0-9_./-]*", path):
+        raise ValueError("expected an absolute path that contains {node}, such as /etc/pgbouncer/leader-{node}.ini")
+    return path
+
+
+def _validate_patience(patience_s: float) -> float:
+    if patience_s > MAX_PATIENCE_S:
+        raise ValueError(f"expected at most {MAX_PATIENCE_S:g}s, because all other clients wait meanwhile")
+    return patience_s
 
 
 class PgBouncerOptions(EndpointOptions):
@@ -26,7 +40,7 @@ class PgBouncerOptions(EndpointOptions):
     """TLS settings for the consoles. By default libpq uses TLS if it is offered, without verification."""
     databases: Annotated[tuple[Identifier, ...], Field(min_length=1)]
     """The PgBouncer databases that are routed to the leader."""
-    prepared: Annotated[str, Field(pattern=r"^/[A-Za-z0-9_./-]*\{node\}[A-Za-z0-9_./-]*$")] | None = None
+    prepared: Annotated[str, AfterValidator(_validate_prepared)] | None = None
     """The path, on PgBouncer's host, of its configuration file for each leader, such as /etc/pgbouncer/leader-{node}.ini."""
     include: AbsolutePath | None = None
     """For a PgBouncer on the leader's host: a file with the [databases] section, which its configuration includes with `%include`."""
@@ -34,7 +48,7 @@ class PgBouncerOptions(EndpointOptions):
     """With `include`: additional settings for each database, such as `dbname=app pool_size=20`."""
     port: Port | None = None
     """The leader's port. Defaults to the port of the group's service."""
-    patience: Annotated[Duration, Field(le=5)] = 3.0
+    patience: Annotated[Duration, AfterValidator(_validate_patience)] = 3.0
     """How long a running transaction may delay a switchover, or continue on the old leader after a failover. At most 5s."""
 
     @model_validator(mode="after")

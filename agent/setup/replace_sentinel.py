@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import PurePath
 
+from agent.configuration.address import is_local_only
 from agent.setup import detect_redis
 from agent.setup.detect_postgres import ServerUnavailable
 from agent.setup.draft import Draft, as_list, subsections
@@ -28,6 +29,11 @@ def replace_sentinel(draft: Draft, node: str) -> None:
         access = draft.redis_access.pop(name, {})
         discovery: Keys = {"master": sentinel.get("master", "mymaster"), **draft.sentinel_ports.get(name, {})}
         discovery |= {key: sentinel[key] for key in LOGIN_KEYS if key in sentinel}
+        if "listen" in discovery and not is_local_only(str(discovery["listen"])):  # the other nodes do not have this address
+            sentence = f"Sentinel listened only on {discovery.pop('listen')}, but quorate listens on all addresses, so that a VIP works"
+            draft.remarks.append(
+                (name, Remark("bind", f"{sentence}; to restrict it, set discovery.listen for each member", is_warning=True))
+            )
         section = _paths(draft, name, node, access)
         if access.keys() - {"user"}:
             section |= {login: {"user": "default", **access} for login in ("admin", "monitor", "replication")}

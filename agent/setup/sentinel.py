@@ -105,6 +105,7 @@ def read(text: str, host: ThisHost) -> ImportResult:
         sentinels: list[Value] = [with_port(*entry) for entry in dict.fromkeys((*local_sentinel, *master.sentinels))]
         reading.put(("groups", group, "sentinel"), {"sentinels": sentinels, "master": name, **section})
         reading.sentinel_ports[group] = {"port": tls_port, "tls": _server_tls(settings)} if tls_port else {"port": listen_port}
+        reading.sentinel_ports[group] |= _listen_address(settings)
         user, password = (file.logins.get((f"sentinel auth-{key}", name)) for key in ("user", "pass"))
         with contextlib.suppress(ConfigurationError):  # a placeholder here only means that no checks are generated
             reading.redis_access[group] = ({"user": user} if user else {}) | reading.password(f"{group}-redis", password or None)
@@ -130,6 +131,14 @@ def _parse(text: str) -> _File:
     if not file.masters or not all(master.is_monitored for master in file.masters.values()):
         raise ConfigurationError(("a `sentinel monitor` line is missing; sentinel.conf must have one for each master",))
     return file
+
+
+def _listen_address(settings: Settings) -> Keys:
+    """Return the key `listen` if the Sentinel does not listen on all addresses. A network address is preferred to loopback."""
+    bound = [entry.lstrip("-") for entry in settings.texts("bind")]
+    if not bound or {"*", "::*", "::", "0.0.0.0"}.intersection(bound):  # noqa: S104 - only compared
+        return {}
+    return {"listen": next((entry for entry in bound if not is_local_only(entry)), bound[0])}
 
 
 def _local_address(settings: Settings, host: ThisHost) -> str | None:

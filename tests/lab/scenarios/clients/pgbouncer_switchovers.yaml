@@ -25,7 +25,7 @@ steps:
   - *switchover
   - *switchover
   - {wait: 1s, after: whole, host: h3, shell: quorate restart main $(status leader) --yes}
-  - {wait: 1s, after: whole, host: h3, shell: drill passed switchover --now}
+  - {wait: 1s, after: whole, host: h3, shell: drill succeeded switchover --now}
   - {wait: 1s, after: whole, host: leader, shell: 'pkill -USR1 -f "m [a]gent agent"'}
   - {wait: 1s, after: takeover, host: h3, shell: stop_pgbench}
 until: 2s

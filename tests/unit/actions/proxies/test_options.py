@@ -70,7 +70,7 @@ def test_durations_have_a_unit(text: str, seconds: float) -> None:
         (TraefikFileOptions, {"path": "/etc/traefik/db.json"}, r"ends in \.yaml"),
         (PgBouncerOptions, {"include": None}, "exactly one of prepared and include"),
         (PgBouncerOptions, {"prepared": "/etc/pgbouncer/{node}.ini"}, "exactly one of prepared and include"),
-        (PgBouncerOptions, {"include": None, "prepared": "/etc/pgbouncer/leader.ini"}, "should match pattern"),
+        (PgBouncerOptions, {"include": None, "prepared": "/etc/pgbouncer/leader.ini"}, "path that contains"),
         (PgBouncerOptions, {"settings": {"other": "x"}}, "`databases`: other"),
         (PgBouncerOptions, {"settings": {"app": "x\n[pgbouncer]"}}, "should match pattern"),
         (PgBouncerOptions, {"settings": {"app": "dbname=app password=hunter2"}}, "without a password"),

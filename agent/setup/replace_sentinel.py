@@ -32,7 +32,7 @@ def replace_sentinel(draft: Draft, node: str) -> None:
         if "listen" in discovery and not is_local_only(str(discovery["listen"])):  # the other nodes do not have this address
             sentence = f"Sentinel listened only on {discovery.pop('listen')}, but quorate listens on all addresses, so that a VIP works"
             draft.remarks.append(
-                (name, Remark("bind", f"{sentence}; to restrict it, set discovery.listen for each member", is_warning=True))
+                (name, Remark("discovery.listen", f"{sentence}; to restrict it, set this key for each member", is_warning=True))
             )
         section = _paths(draft, name, node, access)
         if access.keys() - {"user"}:

@@ -482,7 +482,7 @@ def stale_site_returns(scenario: Scenario) -> Script:
     )
 
 
-@directed("both-sites-recovered", family="sites", plan=_two_site_plan(102.0))
+@directed("both-sites-recovered", family="sites", plan=_two_site_plan(118.0))
 def both_recovered_at_once(scenario: Scenario) -> Script:
     """Both sites are recovered in the same second.
 
@@ -502,6 +502,12 @@ def both_recovered_at_once(scenario: Scenario) -> Script:
     _reconnect(scenario)
     yield 5.0
     scenario.expect(sum(host.database.is_serving for host in world.members) == 1, "single-writer", "neither site gives way")
+    loser = world.hosts["h4"] if leader.database.is_serving else leader
+    world.operator.run_order(loser, OrderRequest(OrderKind.REINIT, loser.name), confirm_after_s=0.3)
+    yield 8.0
+    generation = loser.database.generation
+    yield 8.0
+    scenario.expect(loser.database.generation == generation, PROGRESS_AFTER_HEAL, "a rebuilt member is rebuilt again")
 
 
 @directed("consent-forgotten", family="sites", plan=_two_site_plan(40.0, engine=EngineName.SERVICE))

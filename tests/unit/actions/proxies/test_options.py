@@ -75,7 +75,7 @@ def test_durations_have_a_unit(text: str, seconds: float) -> None:
         (PgBouncerOptions, {"settings": {"app": "x\n[pgbouncer]"}}, "should match pattern"),
         (PgBouncerOptions, {"settings": {"app": "dbname=app password=hunter2"}}, "without a password"),
         (PgBouncerOptions, {"databases": ['a"b']}, "should match pattern"),
-        (PgBouncerOptions, {"patience": "6s"}, "less than or equal to 5"),
+        (PgBouncerOptions, {"patience": "6s"}, "at most 5s"),
     ],
 )
 def test_invalid_value_is_rejected_with_an_explanation(kind: type[EndpointOptions], invalid: dict[str, object], message: str) -> None:

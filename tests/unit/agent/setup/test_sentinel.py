@@ -116,4 +116,12 @@ def test_replacing_sentinel_keeps_its_name_port_login_and_hosts(tmp_path: Path) 
     discovery = section["discovery"]
     assert (discovery["master"], discovery["port"], discovery["tls"]) == ("Cache", 26381, {"cert": "/c", "key": "/k", "client_ca": "/ca"})
     assert (result.password(discovery), result.password(section["replication"])) == ("other", "{x,~")
-    assert result.warnings == {"data_dir and config_file", "sentinel client-reconfig-script"}
+    assert result.warnings == {"discovery.listen", "data_dir and config_file", "sentinel client-reconfig-script"}
+
+
+@pytest.mark.parametrize(
+    ("bind", "listen", "is_warned"), [("127.0.0.1 -::1", "127.0.0.1", False), ("127.0.0.1 192.0.2.21", None, True), ("* -::*", None, False)]
+)
+def test_replacing_sentinel_never_opens_its_port_silently(tmp_path: Path, bind: str, listen: str | None, is_warned: bool) -> None:
+    result = imported(tmp_path, FILE.replace("192.0.2.21 127.0.0.1", bind), replaces_sentinel=True)
+    assert (result.group["redis"]["discovery"].get("listen"), "discovery.listen" in result.warnings) == (listen, is_warned)

@@ -77,8 +77,8 @@ def test_vip_follows_the_redis_master(hosts: DebianHosts, heading: str, page: st
 @pytest.mark.parametrize("hosts", ["sentinel_alone"], indirect=True)
 def test_running_applications_move_from_sentinel_unchanged_and_follow_every_failover(hosts: DebianHosts) -> None:
     for name in hosts.hosts:  # as the manual recommends for BullMQ
-        hosts.shell(f"ssh {name} {REDIS} config set appendonly yes")
-        hosts.shell(f"ssh {name} {REDIS} config rewrite")
+        hosts.shell(f"ssh {name} redis-cli -a secret config set appendonly yes")
+        hosts.shell(f"ssh {name} redis-cli -a secret config rewrite")
     client = hosts.network.add("client", 200)
     arguments = ["sentinel", "192.0.2.11,192.0.2.12,192.0.2.13", "cache"]
     applications = Applications(client, hosts.network.directory / "apps", arguments, {"REDIS_PASSWORD": "secret"})

@@ -145,6 +145,19 @@ def former_primary_is_started_manually(scenario: Scenario) -> Script:
     scenario.world.invariants.check_writers()
 
 
+@directed(
+    "frozen-with-the-address", family="fault 52", plan=lambda seed: replace(default_plan()(seed), has_vip=True, has_kernel_layer=True)
+)
+def agent_and_watchdog_freeze_with_the_vip(scenario: Scenario) -> Script:
+    """The leader's agent and watchdog are frozen, so that only its lifetime removes the VIP."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    yield from scenario.wait_until(lambda: holder.vip.is_assigned)
+    assert holder.agent is not None
+    holder.agent.is_frozen = True
+    holder.watchdog.is_frozen = True
+
+
 @directed("address-by-hand", family="fault 51", plan=lambda seed: replace(default_plan()(seed), has_vip=True))
 def vip_is_assigned_manually(scenario: Scenario) -> Script:
     """The VIP is assigned manually to a host outside the group, and then the leader changes."""

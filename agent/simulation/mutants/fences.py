@@ -48,7 +48,7 @@ def port_left_open() -> Patch:
     return patch_member(KernelLease, "arm", arm)
 
 
-@mutant("address-without-a-lease", family="fault 52", violates="single-vip")
+@mutant("address-without-a-lease", family="fault 52", violates="single-vip", schedule="frozen-with-the-address")
 def vip_never_expires() -> Patch:
     """The VIP is assigned without a lifetime."""
     return patch_everywhere(route_runner.vip_lifetime_s, lambda _tools: None)

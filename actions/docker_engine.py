@@ -74,6 +74,16 @@ class Container:
         return self.pid != 0
 
 
+@dataclass(frozen=True, slots=True)
+class Replicas:
+    """The number of containers of a Compose service, or of tasks of a Swarm service."""
+
+    expected: int
+    running: int
+    ready: int
+    """Those that are running, and whose own health check passes if they have one."""
+
+
 class DockerEngine:
     """The client for one Docker Engine. `timeout_s` is the default timeout of a request. Any TLS setting enables TLS."""
 
@@ -97,6 +107,34 @@ class DockerEngine:
             raise ActionError(
                 f"cannot read the state of container {name}: Docker sent an invalid response (HTTP {response.status})"
             ) from None
+
+    async def compose_replicas(self, project: str, service: str) -> Replicas:
+        """Count the containers of a Compose service, except those of `docker compose run`. Raises ActionError."""
+        labels = (f"project={project}", f"service={service}", "oneoff=False")
+        filters = {"label": [f"com.docker.compose.{label}" for label in labels]}
+        existing = await self._list("/containers/json?all=true", filters)
+        ready = await self._list("/containers/json?all=true", {**filters, "status": ["running"], "health": ["healthy", "none"]})
+        running = sum(container.get("State") == ContainerState.RUNNING for container in existing)
+        return Replicas(len(existing), running, min(len(ready), running))
+
+    async def swarm_replicas(self, service: str) -> Replicas | None:
+        """Count the tasks of a Swarm service, or return None if it does not exist. Only a manager can. Raises ActionError."""
+        for found in await self._list("/services?status=true", {"name": [service]}):  # the filter matches prefixes
+            try:
+                if found["Spec"]["Name"] == service:
+                    running = int(found["ServiceStatus"]["RunningTasks"])  # a task is running only once its health check has passed
+                    return Replicas(int(found["ServiceStatus"]["DesiredTasks"]), running, running)
+            except (ValueError, KeyError, TypeError):
+                raise ActionError("Docker did not report the tasks of the service; version 20.10 or later is required") from None
+        return None
+
+    async def _list(self, path: str, filters: dict[str, list[str]]) -> list[dict[str, Any]]:
+        response = await self._request("GET", f"{path}&filters={quote(json.dumps(filters), safe='')}")
+        _require_success(response, "list", "the replicas")
+        try:
+            return [dict(item) for item in json.loads(response.text)]
+        except (ValueError, TypeError):
+            raise ActionError("cannot list the replicas: Docker's response is invalid or too long") from None
 
     async def has_systemd_cgroups(self) -> bool:
         """Return whether the engine uses the systemd cgroup driver. Raises ActionError."""

@@ -1,4 +1,4 @@
-"""Check a container through the Docker Engine of this host.
+"""Check a container, or the replicas of a Compose or Swarm service, through the Docker Engine of this host.
 
 liveness: the container is running. readiness: its own health check passes too, if it has one. deep: it has not restarted since the last run
 and uses the expected image. A paused container or an unreachable engine is unknown, because neither shows that the service is down.
@@ -7,17 +7,18 @@ and uses the expected image. A paused container or an unreachable engine is unkn
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+import re
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Annotated, ClassVar
 
 import aiohttp
-from pydantic import AfterValidator, Field
+from pydantic import AfterValidator, Field, model_validator
 
 from actions.base import ActionError
-from actions.docker_engine import Container, ContainerState, DockerEngine
+from actions.docker_engine import Container, ContainerState, DockerEngine, Replicas
 from agent.toolkit.text import clean
-from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
+from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
 from checks.findings import Cause, Finding, alert_only, degraded, healthy, joined, unhealthy, unknown
 from checks.http_client import explain_client_error
 from checks.network import Progress, Reason, TargetCheck
@@ -25,6 +26,13 @@ from checks.tls_trust import TlsCheckOptions
 
 TIMEOUT_SHARE = 0.95
 """The request ends before the run does, so that the check can say what the timeout means."""
+_NAME = r"[A-Za-z0-9][A-Za-z0-9_.-]*"
+
+
+def _validate_compose_service(value: str) -> str:
+    if not re.fullmatch(f"{_NAME}/[A-Za-z0-9_.-]+", value):
+        raise ValueError("expected PROJECT/SERVICE, such as shop/web; `docker compose ls` lists the projects")
+    return value
 
 
 def _validate_host(value: str) -> str:
@@ -36,12 +44,28 @@ def _validate_host(value: str) -> str:
 class DockerOptions(TlsCheckOptions):
     """Options of `type: docker`."""
 
-    container: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
-    """The name of the container."""
+    container: Annotated[str, Field(pattern=f"^{_NAME}$")] | None = None
+    """The name of a container."""
+    compose_service: Annotated[str, AfterValidator(_validate_compose_service)] | None = None
+    """PROJECT/SERVICE of a Compose service."""
+    swarm_service: Annotated[str, Field(pattern=f"^{_NAME}$")] | None = None
+    """The name of a Swarm service. The Docker Engine must be a manager."""
+    replicas: int | None = Field(default=None, ge=1, le=10_000)
+    """How many replicas of the service must run. Default: as many as Compose has created, or as Swarm wants."""
     host: Annotated[str, AfterValidator(_validate_host)] = "unix:///var/run/docker.sock"
     """The address of the Docker Engine."""
     image: str | None = None
     """deep: the expected image, as `docker ps` shows it."""
+
+    @model_validator(mode="after")
+    def _validate_combination(self) -> DockerOptions:
+        if sum(name is not None for name in (self.container, self.compose_service, self.swarm_service)) != 1:
+            raise ValueError("expected exactly one of container, compose_service and swarm_service")
+        if self.container is None and self.image is not None:
+            raise ValueError("image requires container")
+        if self.container is not None and self.replicas is not None:
+            raise ValueError("replicas requires compose_service or swarm_service")
+        return self
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,24 +78,43 @@ class DockerFacts(Facts):
     image: str
 
 
-MEASUREMENTS: tuple[Measurement[DockerFacts], ...] = (
-    Measurement("running", Unit.NONE, "1 while the container is running.", lambda f: f.state == ContainerState.RUNNING.value),
-    Measurement("restarts", Unit.NONE, "Restarts by the Docker Engine.", lambda f: f.restarts, is_counter=True, is_key=True),
+@dataclass(frozen=True, slots=True)
+class ServiceFacts(Facts):
+    """The replicas of a service. At readiness and deep, only those whose health check passes count as running."""
+
+    running: int
+    expected: int
+
+
+def _of(kind: type[FactsT], read: Callable[[FactsT], float]) -> Callable[[Facts], float | None]:
+    return lambda facts: read(facts) if isinstance(facts, kind) else None
+
+
+MEASUREMENTS: tuple[Measurement[Facts], ...] = (
+    Measurement("running", Unit.NONE, "1 while the container is running.", _of(DockerFacts, lambda f: f.state == ContainerState.RUNNING)),
+    Measurement(
+        "restarts", Unit.NONE, "Restarts by the Docker Engine.", _of(DockerFacts, lambda f: f.restarts), is_counter=True, is_key=True
+    ),
+    Measurement("replicas", Unit.NONE, "Running replicas of the service.", _of(ServiceFacts, lambda f: f.running), is_key=True),
+    Measurement("expected_replicas", Unit.NONE, "Replicas that should run.", _of(ServiceFacts, lambda f: f.expected)),
 )
 
 
 class DockerCheck(TargetCheck[DockerOptions]):
-    """Probes one container."""
+    """Probes one container or service."""
 
     kind: ClassVar[str] = "docker"
     options_model: ClassVar[type[CheckOptions]] = DockerOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     measurements = MEASUREMENTS
-    asks: ClassVar[str] = "a Docker container on this host"
+    asks: ClassVar[str] = "a Docker container, or the replicas of a Compose or Swarm service"
     example: ClassVar[str] = """\
 shop-container:
   type: docker                       # liveness: running; readiness: its health check passes; deep: no restarts, expected image
-  container: shop
+  container: shop                    # or one of the next two keys
+  #compose_service: shop/web         # PROJECT/SERVICE
+  #swarm_service: shop_web           # the Docker Engine must be a manager
+  #replicas: 3                       # how many must run; default: as many as Compose has created, or as Swarm wants
   host: unix:///var/run/docker.sock  # or tcp://HOST:PORT
   #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
   #image: shop:2                     # deep: the expected image, as `docker ps` shows it
@@ -86,6 +129,8 @@ shop-container:
         engine = DockerEngine(self.options.host, progress.timeout_s, self.options.client_tls)
         try:
             async with asyncio.timeout(TIMEOUT_SHARE * progress.timeout_s):
+                if self.options.container is None:
+                    return await self._probe_service(engine)
                 container = await engine.inspect(self.options.container)
         except TimeoutError:
             return alert_only(Cause.TIMEOUT, f"Docker did not respond within {progress.timeout_s:g} s").result()
@@ -96,6 +141,23 @@ shop-container:
             self._restarts = container.restarts
         finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
         return finding.result(DockerFacts(container.state.value, container.health, container.restarts, container.image))
+
+    async def _probe_service(self, engine: DockerEngine) -> Result:
+        options = self.options
+        name = options.compose_service or options.swarm_service or ""
+        replicas: Replicas | None
+        if options.compose_service is None:
+            replicas = await engine.swarm_replicas(name)
+        else:
+            replicas = await engine.compose_replicas(*name.split("/"))
+        if replicas is None or (options.compose_service is not None and not replicas.expected):
+            return unhealthy(Cause.NOT_FOUND, f"service {name} does not exist").result()
+        is_liveness = self.level is Level.LIVENESS
+        facts = ServiceFacts(replicas.running if is_liveness else replicas.ready, options.replicas or replicas.expected)
+        sentence = f"{facts.running} of {facts.expected} replicas of {name} are {'running' if is_liveness else 'ready'}"
+        if facts.running >= facts.expected:
+            return healthy(sentence).result(facts)
+        return (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, sentence).result(facts)
 
 
 def _engine_failure(error: ActionError) -> Finding:

@@ -45,11 +45,15 @@ class Cause(StrEnum):
     WRONG_IMAGE = auto()
     # Responses.
     NAME_SERVER_FAILING = auto()
+    PACKET_LOSS = auto()
+    QUERY_FAILED = auto()
     SLOW_QUERY = auto()
     SLOW_RESPONSE = auto()
     UNEXPECTED_ADDRESS = auto()
     UNEXPECTED_CONTENT = auto()
     UNEXPECTED_STATUS = auto()
+    VALUE_TOO_HIGH = auto()
+    VALUE_TOO_LOW = auto()
     # Certificates.
     CERTIFICATE_EXPIRED = auto()
     CERTIFICATE_EXPIRES_SOON = auto()
@@ -81,6 +85,7 @@ class Cause(StrEnum):
     WRONG_ROLE = auto()
     # Clusters.
     CLUSTER_API_DOWN = auto()
+    CLUSTER_DOWN = auto()
     CREDENTIALS_EXPIRE_SOON = auto()
     FAILOVER_IMPOSSIBLE = auto()
     NO_LEADER = auto()
@@ -92,6 +97,7 @@ class Cause(StrEnum):
     QUORUM_AT_RISK = auto()
     SERVER_UNHEALTHY = auto()
     TOO_FEW_NODES = auto()
+    TOO_FEW_REPLICAS = auto()
     WRONG_NUMBER_OF_SERVERS = auto()
 
 
@@ -141,6 +147,12 @@ def conclude(findings: Iterable[Finding], sentence: str, facts: Facts | None = N
     status = ordered[0].status if ordered else Status.HEALTHY
     is_alert_only = status is Status.UNHEALTHY and all(finding.is_alert_only for finding in ordered if finding.status is status)
     return Result(status, sentence, facts=facts, causes=causes, is_alert_only=is_alert_only)
+
+
+def extend(result: Result, finding: Finding, facts: Facts | None) -> Result:
+    """Return `result` with a further finding, and with other facts."""
+    earlier = (Finding(result.status, result.sentence, Cause(cause), result.is_alert_only) for cause in result.causes)
+    return conclude((*earlier, finding), f"{result.sentence}; {finding.sentence}", facts)
 
 
 def joined(findings: Iterable[Finding]) -> str:

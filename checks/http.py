@@ -7,22 +7,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from time import time
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import AfterValidator, Field, SecretStr
+from pydantic import AfterValidator, Field, SecretStr, model_validator
 
+from actions.base import ActionError
+from actions.http_exchange import read_headers
 from agent.toolkit.option_types import Duration
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
+from checks.http_body import BODY_LIMIT_BYTES, BodyOptions, body_findings
 from checks.http_client import HEADER_NAME, HttpClient, HttpUrl, StatusCodes
 from checks.http_request import HttpRequest
-from checks.network import Progress, TargetCheck
+from checks.network import ProbeFailed, Progress, Reason, TargetCheck, join_some
 from checks.tls_trust import DAY_S, TlsCheckOptions, time_left
-
-BODY_LIMIT_BYTES = 1 << 20
-"""How much of a response is searched for `expect_text`. The rest is not read."""
 
 
 def _validate_headers(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
@@ -32,7 +33,7 @@ def _validate_headers(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]
     return value
 
 
-class HttpOptions(TlsCheckOptions, DefaultLevelOptions):
+class HttpOptions(TlsCheckOptions, BodyOptions, DefaultLevelOptions):
     """Options of `type: http`."""
 
     url: HttpUrl
@@ -40,14 +41,24 @@ class HttpOptions(TlsCheckOptions, DefaultLevelOptions):
     method: Literal["GET", "HEAD", "OPTIONS", "POST"] = "GET"
     expect_status: StatusCodes = ("2xx",)
     """The HTTP status codes or classes that count as healthy."""
-    expect_text: str | None = None
-    """Text that must occur in the first MiB of the body."""
+    body: str | None = Field(default=None, max_length=64 << 10)
+    """The body of a POST request. Its Content-Type is application/json if it is JSON, and otherwise text/plain."""
     headers: Annotated[dict[str, SecretStr], AfterValidator(_validate_headers)] = Field(default_factory=dict)
     """Request headers. Their values are treated as secrets."""
+    headers_file: Path | None = None
+    """A file of `Name: value` lines with further request headers. It is read on every run, so a token can be rotated."""
     slow_after: Duration | None = None
     """Report degraded if the response takes longer than this. Default: half of `timeout` at deep or without `level`, otherwise no limit."""
     degraded_before_expiry: Duration = 14 * DAY_S
     """deep: report degraded this long before the server's certificate expires, unless `verify` is false."""
+
+    @model_validator(mode="after")
+    def _validate_method(self) -> HttpOptions:
+        if self.body is not None and self.method != "POST":
+            raise ValueError("body requires method: POST")
+        if self.method == "HEAD" and (self.expect_json or self.expect_regex or self.reject_text):
+            raise ValueError("the response to HEAD has no body to examine; use method: GET")
+        return self
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,17 +88,22 @@ class HttpCheck(TargetCheck[HttpOptions]):
     options_model: ClassVar[type[CheckOptions]] = HttpOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     measurements = MEASUREMENTS
-    asks: ClassVar[str] = "an HTTP endpoint: status code, body text, response time and certificate expiry"
+    asks: ClassVar[str] = "an HTTP endpoint: status code, JSON or text in the body, response time and certificate expiry"
     example: ClassVar[str] = """\
 web:
   type: http
   url: http://127.0.0.1:8080/health  # the URL to request, without credentials
   method: GET                        # GET, HEAD, OPTIONS or POST
   expect_status: [2xx]               # status codes or classes that count as healthy
-  #expect_text: ok                   # must occur in the first MiB of the body
+  #expect_json: {status: UP}         # JMESPath expressions, each with the value that it must have
+  #expect_text: Welcome              # must occur in the body, also as part of a word; prefer expect_json
+  #expect_regex: 'version \\d+'       # must match somewhere in the body; RE2 syntax
+  #reject_text: Exception            # must not occur in the body
+  #body: '{"query": "{ping}"}'       # request body; needs method POST
   #slow_after: 1s                    # degraded if the response takes longer; default at deep or without level: half of timeout
   degraded_before_expiry: 336h       # deep: degraded this long before the certificate of an https URL expires
   #headers: {Authorization: "Bearer secret"}   # request headers; their values are treated as secrets
+  #headers_file: /etc/quorate/web.headers      # further headers as `Name: value` lines, read on every run
   #ca: /etc/quorate/tls/ca.pem       # CA certificates to trust instead of the system's
   verify: true                       # verify the server's certificate
   #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
@@ -99,19 +115,21 @@ web:
         super().__init__(level, options, options.url)
         self._is_deep = level is Level.DEEP or options.has_default_level
         headers = {name: content.get_secret_value() for name, content in options.headers.items()}
-        self._request = HttpRequest(HttpClient(options.url, options.url, options.client_tls), options.method, options.url, headers)
+        self._request = HttpRequest(
+            HttpClient(options.url, options.url, options.client_tls), options.method, options.url, headers, options.body
+        )
 
     async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
-        # Without `expect_text` the body does not matter, so it is not waited for.
-        limit_bytes = 0 if options.expect_text is None else BODY_LIMIT_BYTES
-        response = await self._request.send(progress, limit_bytes)
+        if options.headers_file is not None:
+            self._request.set_further_headers(await _read_headers(options.headers_file, progress))
+        response = await self._request.send(progress, BODY_LIMIT_BYTES if options.needs_body else 0)
         facts = HttpFacts(response.code, len(response.body), response.took_s, response.certificate_expires_wall_s)
         summary = f"{options.url} returned HTTP {response.code}"
         if not response.is_one_of(options.expect_status):
             return unhealthy(Cause.UNEXPECTED_STATUS, f"{summary}, expected {' or '.join(options.expect_status)}").result(facts)
-        if options.expect_text is not None and options.expect_text.encode() not in response.body:
-            return unhealthy(Cause.UNEXPECTED_CONTENT, f"{summary}, but the body does not contain expect_text").result(facts)
+        if unmet := tuple(body_findings(options, response.body, response.headers)):
+            return conclude(unmet, f"{summary}, but {join_some((finding.sentence for finding in unmet), '; ', 3)}", facts)
         findings = (healthy(summary), *self._findings(facts, progress.timeout_s))
         return conclude(findings, joined(findings), facts)
 
@@ -127,3 +145,11 @@ web:
             if remaining_s < limit_s:
                 message = f"its certificate expires in {time_left(remaining_s)} (degraded_before_expiry: {time_left(limit_s)})"
                 yield degraded(Cause.CERTIFICATE_EXPIRES_SOON, message)
+
+
+async def _read_headers(path: Path, progress: Progress) -> Mapping[str, str]:
+    progress.enter("reading headers_file", local_reason=Reason.LOCAL)
+    try:
+        return await read_headers(path, progress.timeout_s)
+    except ActionError as error:
+        raise ProbeFailed(Reason.LOCAL, f"headers_file: {error}") from None

@@ -1,4 +1,4 @@
-"""One fixed HTTP request without a body, sent on a new connection each time.
+"""One fixed HTTP request, sent on a new connection each time.
 
 It sends and reports what a session of `HttpClient` would, and uses aiohttp's response parser. Building a session for a single request takes
 about as much CPU time as the request itself. The caller enforces the deadline and may cancel at any time.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import socket
 import ssl
 from collections.abc import Mapping
@@ -31,7 +32,7 @@ HAPPY_EYEBALLS_DELAY_S = 0.25
 class HttpRequest:
     """A request to `url`. `client` supplies the TLS context and the name for messages."""
 
-    def __init__(self, client: HttpClient, method: str, url: str, headers: Mapping[str, str]) -> None:
+    def __init__(self, client: HttpClient, method: str, url: str, headers: Mapping[str, str], body: str | None = None) -> None:
         parsed = URL(url)
         self._client = client
         self._name = client.name
@@ -40,7 +41,14 @@ class HttpRequest:
         self._port = parsed.port or 0
         self._is_tls = parsed.scheme == "https"
         self._is_address = is_address(self._host)
-        self._request_bytes = _encode(method, parsed, headers)
+        self._url = parsed
+        self._headers = headers
+        self._body = body
+        self.set_further_headers({})
+
+    def set_further_headers(self, headers: Mapping[str, str]) -> None:
+        """Send these headers from now on, in addition to the original ones and instead of those of the same name."""
+        self._request_bytes = _encode(self._method, self._url, {**self._headers, **headers}, self._body)
 
     async def send(self, progress: Progress, limit_bytes: int) -> HttpResponse:
         """Send the request, and return the response with the first `limit_bytes` of its body. Raises ProbeFailed.
@@ -102,12 +110,23 @@ class HttpRequest:
         return await resolve_as_step(progress, RESOLVER, self._host)
 
 
-def _encode(method: str, url: URL, headers: Mapping[str, str]) -> bytes:
+def _encode(method: str, url: URL, headers: Mapping[str, str], body: str | None) -> bytes:
+    content = (body or "").encode()
     defaults = {"Host": url.host_port_subcomponent, "Accept": "*/*", "User-Agent": SERVER_SOFTWARE}
     if method == "POST":
-        defaults |= {"Content-Length": "0", "Content-Type": "application/octet-stream"}
+        defaults |= {"Content-Length": str(len(content)), "Content-Type": _content_type(body)}
     fields = {name.lower(): f"{name}: {value}" for name, value in (*defaults.items(), *headers.items(), ("Accept-Encoding", "identity"))}
-    return "\r\n".join((f"{method} {url.raw_path_qs} HTTP/1.1", *fields.values(), "", "")).encode()
+    return "\r\n".join((f"{method} {url.raw_path_qs} HTTP/1.1", *fields.values(), "", "")).encode() + content
+
+
+def _content_type(body: str | None) -> str:
+    if body is None:
+        return "application/octet-stream"
+    try:
+        json.loads(body)
+    except (ValueError, RecursionError):
+        return "text/plain; charset=utf-8"
+    return "application/json"
 
 
 def _address_info(address: str, port: int) -> aiohappyeyeballs.AddrInfoType:

@@ -134,7 +134,10 @@ checks:                                # health checks by name; each has a type,
     slow_after: 500ms                    # degraded if the response takes longer
   shop-container:
     type: docker                       # liveness: running; readiness: its health check passes; deep: no restarts, expected image
-    container: shop
+    container: shop                    # or one of the next two keys
+    #compose_service: shop/web         # PROJECT/SERVICE
+    #swarm_service: shop_web           # the Docker Engine must be a manager
+    #replicas: 3                       # how many must run; default: as many as Compose has created, or as Swarm wants
     host: unix:///var/run/docker.sock  # or tcp://HOST:PORT
     #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
     #image: shop:2                     # deep: the expected image, as `docker ps` shows it
@@ -148,15 +151,26 @@ checks:                                # health checks by name; each has a type,
     url: http://127.0.0.1:8080/health  # the URL to request, without credentials
     method: GET                        # GET, HEAD, OPTIONS or POST
     expect_status: [2xx]               # status codes or classes that count as healthy
-    #expect_text: ok                   # must occur in the first MiB of the body
+    #expect_json: {status: UP}         # JMESPath expressions, each with the value that it must have
+    #expect_text: Welcome              # must occur in the body, also as part of a word; prefer expect_json
+    #expect_regex: 'version \d+'       # must match somewhere in the body; RE2 syntax
+    #reject_text: Exception            # must not occur in the body
+    #body: '{"query": "{ping}"}'       # request body; needs method POST
     #slow_after: 1s                    # degraded if the response takes longer; default at deep or without level: half of timeout
     degraded_before_expiry: 336h       # deep: degraded this long before the certificate of an https URL expires
     #headers: {Authorization: "Bearer secret"}   # request headers; their values are treated as secrets
+    #headers_file: /etc/quorate/web.headers      # further headers as `Name: value` lines, read on every run
     #ca: /etc/quorate/tls/ca.pem       # CA certificates to trust instead of the system's
     verify: true                       # verify the server's certificate
     #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
     #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
     #tls_server_name: web.example.test # name to verify in the server's certificate; default: the host in url
+  router:
+    type: ping
+    host: 192.0.2.1
+    count: 3                           # echo requests in one run
+    max_loss_percent: 50               # degraded if more of them get no reply; unhealthy if none does
+    #slow_after: 100ms                 # degraded if the average round trip takes longer
   pg-lag:
     type: postgres
     level: deep
@@ -168,6 +182,11 @@ checks:                                # health checks by name; each has a type,
     min_standbys: 0                    # deep: degraded if a primary has fewer streaming standbys
     max_lag: 16MiB                     # deep: degraded if a standby's replication lag is larger
     slow_after: 5s                     # deep: degraded if a query runs for longer
+    #query: SELECT count(*) FROM jobs  # one number, interval (in seconds) or boolean; runs read-only, within timeout
+    #degraded_above: 100               # thresholds for its result
+    #unhealthy_above: 1000
+    #degraded_below: 10
+    #unhealthy_below: 1
     requires: [gateway]
   cache:
     type: redis
@@ -187,6 +206,11 @@ checks:                                # health checks by name; each has a type,
     silent_after: 15s                  # deep: degraded if a replication link is silent for longer
     slow_after: 500ms                  # deep: degraded if PING takes longer
     #write_key: quorate:check          # deep: a dedicated key for a test write on a primary; without it, nothing is written
+    #queue: bull:mail:wait             # a list, set, sorted set, hash or stream whose length is read
+    #degraded_above: 100               # thresholds for that length
+    #unhealthy_above: 1000
+    #degraded_below: 10
+    #unhealthy_below: 1
   cache-sentinel:
     type: sentinel
     level: deep

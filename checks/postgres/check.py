@@ -20,14 +20,16 @@ from pydantic import AfterValidator, Field, SecretStr, model_validator
 from agent.toolkit.option_types import Duration, Size
 from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
-from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
+from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.postgres.client import Connection, Target, bounded_sql, parse_target, query_value
 from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, ReceiverFacts, read_facts
 from checks.postgres.maintenance import maintenance_findings, read_maintenance_facts
 from checks.postgres.pool import PooledConnection
+from checks.postgres.query import QUERY_VALUE, run_query
 from checks.postgres.statistics import MEASUREMENTS, DeepFacts, read_activity, read_database_sizes, read_statistics
 from checks.secret_file import at_most_one, secret_of
+from checks.thresholds import Thresholds, ValueFacts, with_value
 
 _READINESS_SQL = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transaction_read_only') = 'on',
     (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= {USABLE_CONNECTIONS_SQL}]"""  # noqa: S608 (made of constants)
@@ -51,7 +53,7 @@ def _validate_dsn(value: str) -> str:
     return value
 
 
-class PostgresOptions(CheckOptions):
+class PostgresOptions(Thresholds):
     """Options of `type: postgres`."""
 
     dsn: Annotated[str, AfterValidator(_validate_dsn)]
@@ -68,10 +70,13 @@ class PostgresOptions(CheckOptions):
     """deep: report degraded if a standby's replication lag exceeds this size."""
     slow_after: Duration = 5.0
     """deep: report degraded if a query has been running for longer than this."""
+    query: str | None = Field(default=None, min_length=1, max_length=16 << 10, pattern=r"^[^\x00]*$")
+    """A read-only query that returns one number, interval or boolean. It runs at every level, and the thresholds apply to its result."""
 
     @model_validator(mode="after")
-    def _validate_password(self) -> PostgresOptions:
+    def _validate_combination(self) -> PostgresOptions:
         at_most_one("password", self.password, self.password_file)
+        self.validate_limits("query")
         return self
 
 
@@ -82,8 +87,8 @@ class PostgresCheck(TargetCheck[PostgresOptions]):
     options_model: ClassVar[type[CheckOptions]] = PostgresOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "database"
-    measurements = MEASUREMENTS
-    asks: ClassVar[str] = "a PostgreSQL server or pooler: availability, role, replication lag and resource limits"
+    measurements = with_value(MEASUREMENTS, QUERY_VALUE)
+    asks: ClassVar[str] = "a PostgreSQL server or pooler: availability, role, replication lag, resource limits and your own query"
     example: ClassVar[str] = """\
 pg-lag:
   type: postgres
@@ -96,6 +101,11 @@ pg-lag:
   min_standbys: 0                    # deep: degraded if a primary has fewer streaming standbys
   max_lag: 16MiB                     # deep: degraded if a standby's replication lag is larger
   slow_after: 5s                     # deep: degraded if a query runs for longer
+  #query: SELECT count(*) FROM jobs  # one number, interval (in seconds) or boolean; runs read-only, within timeout
+  #degraded_above: 100               # thresholds for its result
+  #unhealthy_above: 1000
+  #degraded_below: 10
+  #unhealthy_below: 1
   requires: [gateway]
 """
 
@@ -110,9 +120,16 @@ pg-lag:
         await self._pooled.close()
 
     async def _probe_target(self, progress: Progress) -> Result:
-        probe = {Level.LIVENESS: _probe_liveness, Level.READINESS: self._probe_readiness, Level.DEEP: self._probe_deep}[self.level]
         target = replace(self._target, password=secret_of("password_file", self.options.password, self.options.password_file))
-        return await self._pooled.run(target, progress, lambda connection: probe(connection, target, progress.timeout_s, progress))
+        return await self._pooled.run(target, progress, lambda connection: self._probe_connection(connection, target, progress))
+
+    async def _probe_connection(self, connection: Connection, target: Target, progress: Progress) -> Result:
+        probe = {Level.LIVENESS: _probe_liveness, Level.READINESS: self._probe_readiness, Level.DEEP: self._probe_deep}[self.level]
+        result = await probe(connection, target, progress.timeout_s, progress)
+        if self.options.query is None or result.status is Status.UNHEALTHY:
+            return result
+        finding, value = await run_query(connection, self.options.query, self.options, target.name, progress)
+        return extend(result, finding, ValueFacts(value, result.facts))
 
     async def _probe_readiness(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
         progress.enter("querying the role")

@@ -15,12 +15,15 @@ from pydantic import AfterValidator, Field, model_validator
 from agent.toolkit.option_types import Duration, Size
 from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
-from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy, worst_first
+from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, unhealthy, worst_first
 from checks.network import ProbeFailed, Progress, Reason, parse_host, validated_by
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.redis.client import DEFAULT_PORT, Refused, Session, Target, network_target, parse_url
+from checks.redis.cluster import cluster_findings
 from checks.redis.facts import LinkFacts, MemoryFacts, RedisFacts, Role
+from checks.redis.queue import QUEUE_LENGTH, read_queue
 from checks.redis.statistics import MEASUREMENTS, MeasuredFacts, parse_measured
+from checks.thresholds import Thresholds, ValueFacts, with_value
 
 ALMOST_FULL_SHARE = 0.9
 """The share of maxclients in use that counts as degraded, and of maxmemory unless any key may be evicted."""
@@ -29,7 +32,7 @@ _NONFATAL_PING_ERRORS = frozenset({"MISCONF", "MASTERDOWN", "NOREPLICAS"})
 """The errors with which a server that is alive, but impaired, may reply to PING."""
 
 
-class RedisOptions(AccessOptions):
+class RedisOptions(AccessOptions, Thresholds):
     """Options of `type: redis`."""
 
     url: Annotated[str, validated_by(parse_url)] | None = None
@@ -50,6 +53,8 @@ class RedisOptions(AccessOptions):
     """deep: report degraded if PING takes longer than this."""
     write_key: str | None = Field(default=None, min_length=1)
     """deep: a dedicated key for a test write on a primary, with a short TTL. Without it, nothing is written."""
+    queue: str | None = Field(default=None, min_length=1, max_length=1024)
+    """The key of a list, set, sorted set, hash or stream. Its length is read at every level, and the thresholds apply to it."""
 
     @model_validator(mode="after")
     def _validate_combination(self) -> RedisOptions:
@@ -57,6 +62,7 @@ class RedisOptions(AccessOptions):
             raise ValueError("expected either url or host")
         if self.url is not None and {"port", "db", "tls"} & self.model_fields_set and not self.url.startswith("unix:"):
             raise ValueError("port, db and tls cannot be combined with url; put them in the URL, or use host instead")
+        self.validate_limits("queue")
         return self
 
 
@@ -67,8 +73,8 @@ class RedisCheck(AccessCheck[RedisOptions]):
     options_model: ClassVar[type[CheckOptions]] = RedisOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "redis"
-    measurements = MEASUREMENTS
-    asks: ClassVar[str] = "a Redis or Valkey server: availability, role, replication, memory and persistence"
+    measurements = with_value(MEASUREMENTS, QUEUE_LENGTH)
+    asks: ClassVar[str] = "a Redis or Valkey server: availability, role, replication, memory, persistence, cluster state and queue length"
     example: ClassVar[str] = """\
 cache:
   type: redis
@@ -88,28 +94,35 @@ cache:
   silent_after: 15s                  # deep: degraded if a replication link is silent for longer
   slow_after: 500ms                  # deep: degraded if PING takes longer
   #write_key: quorate:check          # deep: a dedicated key for a test write on a primary; without it, nothing is written
+  #queue: bull:mail:wait             # a list, set, sorted set, hash or stream whose length is read
+  #degraded_above: 100               # thresholds for that length
+  #unhealthy_above: 1000
+  #degraded_below: 10
+  #unhealthy_below: 1
 """
 
     def __init__(self, level: Level, options: RedisOptions) -> None:
         super().__init__(level, options, _target_of(options))
 
     async def _probe_target(self, progress: Progress) -> Result:
-        if self.level is Level.LIVENESS:
-            return await self._probe_liveness(progress)
         async with self._session(progress) as session:
-            facts = await _read_facts(session, progress)
-            readiness = self._readiness_finding(facts)
-            if self.level is Level.READINESS or readiness.status is Status.UNHEALTHY:
-                return readiness.result(facts)
-            findings = await self._deep_findings(session, facts, progress)
-        return conclude((readiness, *findings), f"{readiness.sentence}; {joined(findings) or _summary(facts)}", facts)
+            result = await (_probe_liveness if self.level is Level.LIVENESS else self._probe_readiness)(session, progress)
+            if self.options.queue is None or result.status is Status.UNHEALTHY:
+                return result
+            finding, length = await read_queue(session, self.options.queue, self.options, progress)
+        return extend(result, finding, ValueFacts(length, result.facts))
 
-    async def _probe_liveness(self, progress: Progress) -> Result:
-        async with self._session(progress) as session:
-            _, refusal = await _ping(session, progress)
-        if refusal is None:
-            return Result(Status.HEALTHY, f"{session.name} is responding")
-        return refusal._replace(status=Status.DEGRADED).result()
+    async def _probe_readiness(self, session: Session, progress: Progress) -> Result:
+        """Probe at readiness or deep."""
+        facts = await _read_facts(session, progress)
+        readiness = self._readiness_finding(facts)
+        if readiness.status is Status.UNHEALTHY:
+            return readiness.result(facts)
+        findings = await cluster_findings(session, progress) if facts.statistics.cluster_enabled else []
+        if self.level is Level.READINESS:
+            return conclude((readiness, *findings), joined((readiness, *findings)), facts)
+        findings += await self._deep_findings(session, facts, progress)
+        return conclude((readiness, *findings), f"{readiness.sentence}; {joined(findings) or _summary(facts)}", facts)
 
     def _readiness_finding(self, facts: RedisFacts) -> Finding:
         """Return the finding on whether the server is ready to serve in the expected role."""
@@ -183,6 +196,13 @@ def _target_of(options: RedisOptions) -> Target:
     if options.url is not None:
         return parse_url(options.url)
     return network_target(options.host or "", options.port, tls=options.tls, db=options.db)
+
+
+async def _probe_liveness(session: Session, progress: Progress) -> Result:
+    _, refusal = await _ping(session, progress)
+    if refusal is None:
+        return Result(Status.HEALTHY, f"{session.name} is responding")
+    return refusal._replace(status=Status.DEGRADED).result()
 
 
 async def _ping(session: Session, progress: Progress) -> tuple[float, Finding | None]:

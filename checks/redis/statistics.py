@@ -35,6 +35,7 @@ class Statistics:
     total_net_input_bytes: int | None
     total_net_output_bytes: int | None
     min_slaves_good_slaves: int | None
+    cluster_enabled: int | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,6 +8,7 @@ checks:
   shop:                                # status code, response time and certificate expiry
     type: http
     url: https://shop.example.test/healthz
+    expect_json: {status: UP}
   search:
     type: http
     url: https://shop.example.test/search?q=tea

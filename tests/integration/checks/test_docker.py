@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from checks.base import Level, Result, RunLog, Status
-from checks.docker import DockerCheck, DockerFacts, DockerOptions
+from checks.docker import DockerCheck, DockerFacts, DockerOptions, ServiceFacts
 from tests.polling import eventually_async
 from tests.servers.docker import IMAGE, DockerServer
 
@@ -75,3 +75,26 @@ async def test_unreachable_docker_engine_is_alert_only() -> None:
     result = await probe(check)
     assert (result.status, result.causes, result.is_alert_only) == (Status.UNHEALTHY, ("connection_refused",), True)
     assert "Docker" in result.sentence
+
+
+async def test_replicas_of_a_compose_service_are_counted(engine: DockerServer) -> None:
+    def start(name: str, project: str, *options: str, is_one_off: bool = False) -> None:
+        labels = (f"project={project}", "service=web", f"oneoff={is_one_off}")
+        engine.create(name, "exec sleep 600", *(f"--label=com.docker.compose.{label}" for label in labels), *options)
+        engine.cli("start", name)
+
+    async def state(level: Level = Level.LIVENESS, **options: int) -> tuple[object, ...]:
+        result = await probe(DockerCheck(level, DockerOptions(compose_service="shop/web", host=engine.host, **options)))
+        return result.status, result.causes, result.facts
+
+    too_few = ("too_few_replicas",)
+    start("other-web-1", "other")
+    start("shop-web-run", "shop", is_one_off=True)
+    assert await state() == (Status.UNHEALTHY, ("not_found",), None)
+    start("shop-web-1", "shop")
+    start("shop-web-2", "shop", "--health-cmd=exit 1")
+    assert await state() == (Status.HEALTHY, (), ServiceFacts(2, 2))
+    assert await state(replicas=3) == (Status.DEGRADED, too_few, ServiceFacts(2, 3))
+    assert await state(Level.READINESS) == (Status.DEGRADED, too_few, ServiceFacts(1, 2))
+    engine.cli("stop", "--signal=KILL", "shop-web-1", "shop-web-2")
+    assert await state() == (Status.UNHEALTHY, too_few, ServiceFacts(0, 2))

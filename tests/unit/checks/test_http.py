@@ -43,3 +43,17 @@ def test_header_values_are_hidden_in_repr_and_json() -> None:
     options = HttpOptions.model_validate({"url": "http://x/", "headers": {"Authorization": "Bearer secret"}})
     assert "secret" not in repr(options)
     assert "secret" not in options.model_dump_json()
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"expect_json": {"a-b.status": "UP"}}, "expected a JMESPath expression"),
+        ({"expect_regex": "(?!a)"}, "RE2 syntax"),
+        ({"body": "x"}, "requires method: POST"),
+        ({"method": "HEAD", "reject_text": "x"}, "no body"),
+    ],
+)
+def test_invalid_condition_or_body_is_refused(options: dict[str, object], message: str) -> None:
+    with pytest.raises(ValidationError, match=message):
+        HttpOptions.model_validate({"url": "http://x/", **options})

@@ -1,0 +1,152 @@
+"""Check that a host answers ICMP echo requests, over IPv4 or IPv6."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import struct
+import time
+from dataclasses import dataclass
+from typing import Annotated, ClassVar
+
+from pydantic import AfterValidator, Field
+
+from agent.toolkit.option_types import Duration
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.findings import Cause, conclude, degraded, healthy, joined, unhealthy
+from checks.network import RESOLVER, ProbeFailed, Progress, Reason, TargetCheck, parse_host
+
+INTERVAL_S = 0.05
+TIMEOUT_SHARE = 0.9
+"""The wait for replies ends before the run does, so that the check can report those that it has received."""
+_HEADER = struct.Struct("!BBHHH")
+_ECHO_TYPES = {socket.AF_INET: (8, 0), socket.AF_INET6: (128, 129)}
+"""The ICMP types of the request and the reply."""
+
+
+class PingOptions(CheckOptions):
+    """Options of `type: ping`."""
+
+    host: Annotated[str, AfterValidator(parse_host)]
+    """A host name or IP address. If a name has several addresses, the first one with a route is used."""
+    count: int = Field(default=3, ge=1, le=20)
+    """The number of echo requests in one run."""
+    max_loss_percent: float = Field(default=50.0, ge=0, le=100)
+    """Report degraded if more of them get no reply."""
+    slow_after: Duration | None = None
+    """Report degraded if the average round trip takes longer than this."""
+
+
+@dataclass(frozen=True, slots=True)
+class PingFacts(Facts):
+    """The replies of one run."""
+
+    address: str
+    loss_ratio: float
+    round_trip_s: float | None
+
+
+MEASUREMENTS: tuple[Measurement[PingFacts], ...] = (
+    Measurement("round_trip", Unit.SECONDS, "The average round-trip time.", lambda f: f.round_trip_s, is_key=True),
+    Measurement("loss", Unit.RATIO, "The share of requests without a reply.", lambda f: f.loss_ratio, is_key=True),
+)
+
+
+class PingCheck(TargetCheck[PingOptions]):
+    """Pings one host."""
+
+    kind: ClassVar[str] = "ping"
+    options_model: ClassVar[type[CheckOptions]] = PingOptions
+    levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS})
+    measurements = MEASUREMENTS
+    asks: ClassVar[str] = "a host: whether it answers ICMP echo requests, with packet loss and round-trip time"
+    example: ClassVar[str] = """\
+router:
+  type: ping
+  host: 192.0.2.1
+  count: 3                           # echo requests in one run
+  max_loss_percent: 50               # degraded if more of them get no reply; unhealthy if none does
+  #slow_after: 100ms                 # degraded if the average round trip takes longer
+"""
+
+    def __init__(self, level: Level, options: PingOptions) -> None:
+        super().__init__(level, options, options.host)
+
+    async def _probe_target(self, progress: Progress) -> Result:
+        options = self.options
+        progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
+        address, connected = _connect_to_first(await RESOLVER.resolve(options.host))
+        progress.enter(f"pinging {address}")
+        with connected:
+            round_trips_s = await _ping(connected, options.count, TIMEOUT_SHARE * (progress.timeout_s - progress.elapsed_s))
+        if not round_trips_s:
+            sentence = f"{options.host} did not respond to ping within {progress.timeout_s:g} s"
+            return unhealthy(Cause.TIMEOUT, sentence).result(PingFacts(address, 1.0, None))
+        average_s = sum(round_trips_s) / len(round_trips_s)
+        lost = options.count - len(round_trips_s)
+        findings = [healthy(f"{options.host} answered {len(round_trips_s)} of {options.count} pings in {average_s * 1000:.1f} ms")]
+        if 100 * lost > options.max_loss_percent * options.count:
+            findings.append(degraded(Cause.PACKET_LOSS, f"too many were lost (max_loss_percent: {options.max_loss_percent:g})"))
+        if options.slow_after is not None and average_s > options.slow_after:
+            findings.append(degraded(Cause.SLOW_RESPONSE, f"that is too slow (slow_after: {options.slow_after * 1000:g} ms)"))
+        return conclude(findings, joined(findings), PingFacts(address, lost / options.count, average_s))
+
+
+def _connect_to_first(addresses: list[str]) -> tuple[str, socket.socket]:
+    """Return the first address that has a route, and an ICMP socket for it. Raises the last address's OSError."""
+    for address in addresses[:-1]:
+        with contextlib.suppress(OSError):
+            return address, _connect(address)
+    return addresses[-1], _connect(addresses[-1])
+
+
+def _connect(address: str) -> socket.socket:
+    family, protocol = (socket.AF_INET6, socket.IPPROTO_ICMPV6) if ":" in address else (socket.AF_INET, socket.IPPROTO_ICMP)
+    for kind in (socket.SOCK_DGRAM, socket.SOCK_RAW):
+        with contextlib.suppress(PermissionError), contextlib.ExitStack() as stack:
+            icmp = stack.enter_context(socket.socket(family, kind, protocol))
+            icmp.setblocking(False)  # noqa: FBT003
+            icmp.connect((address, 0))
+            stack.pop_all()
+            return icmp
+    raise ProbeFailed(
+        Reason.LOCAL,
+        f"this user may not ping {address}. Add group {os.getegid()} to the sysctl net.ipv4.ping_group_range, or grant CAP_NET_RAW",
+        Cause.PERMISSION_DENIED,
+    )
+
+
+async def _ping(icmp: socket.socket, count: int, timeout_s: float) -> list[float]:
+    """Send `count` echo requests, and return the round-trip time of each that is answered within `timeout_s`."""
+    loop = asyncio.get_running_loop()
+    request_type, reply_type = _ECHO_TYPES[icmp.family]
+    payload = os.urandom(16)  # a raw socket also receives the replies to other programs
+    interval_s = min(INTERVAL_S, timeout_s / (2 * count))
+    started_s = time.monotonic()
+    sent_s: list[float] = []
+    round_trips_s: dict[int, float] = {}
+    while len(round_trips_s) < count and time.monotonic() < started_s + timeout_s:
+        if len(sent_s) < count and time.monotonic() >= started_s + len(sent_s) * interval_s:
+            sent_s.append(time.monotonic())
+            icmp.send(_echo_request(request_type, len(sent_s) - 1, payload))
+        due_s = started_s + (len(sent_s) * interval_s if len(sent_s) < count else timeout_s)
+        try:
+            async with asyncio.timeout(due_s - time.monotonic()):
+                packet = await loop.sock_recv(icmp, 512)
+        except TimeoutError:
+            continue
+        message = packet[-_HEADER.size - len(payload) :]  # a raw IPv4 socket includes the IP header
+        if message[_HEADER.size :] == payload:
+            message_type, _, _, _, sequence = _HEADER.unpack_from(message)
+            if message_type == reply_type and sequence < len(sent_s):
+                round_trips_s.setdefault(sequence, time.monotonic() - sent_s[sequence])
+    return list(round_trips_s.values())
+
+
+def _echo_request(message_type: int, sequence: int, payload: bytes) -> bytes:
+    """Return the packet with the checksum of RFC 1071, which the kernel computes itself except for raw IPv4 sockets."""
+    unchecked = _HEADER.pack(message_type, 0, 0, 0, sequence) + payload
+    checksum = -int.from_bytes(unchecked, "big") % 0xFFFF
+    return _HEADER.pack(message_type, 0, checksum, 0, sequence) + payload

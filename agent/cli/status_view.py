@@ -120,13 +120,7 @@ def _watchdog(watchdog: WatchdogStatus) -> Text:
     """Render which protections the watchdog process has, and which it was denied."""
     if not watchdog.alive:
         return Text(WATCHDOG_DOWN_TEXT, "bold red")
-    protections = {
-        "memory locking": watchdog.memory_locked,
-        "real-time priority": watchdog.real_time,
-        "OOM protection": watchdog.oom_protected,
-        "device": watchdog.device,
-    }
-    return Text(f"watchdog (PID {watchdog.pid}): " + "; ".join(_protection(name, state) for name, state in protections.items() if state))
+    return Text(f"watchdog (PID {watchdog.pid}): " + "; ".join(_protection(name, state) for name, state in watchdog.protections.items()))
 
 
 def _protection(name: str, state: str) -> str:

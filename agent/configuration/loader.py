@@ -19,6 +19,7 @@ from agent.configuration.document import Path as Place
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.references import cross_validate
+from agent.configuration.single_node import with_single_node_defaults
 from agent.configuration.validation import Section, validate
 from agent.toolkit.errors import ConfigurationError
 
@@ -50,10 +51,11 @@ def _parse_and_validate(
         document = read_document(text, environment)
     except UnreadableDocument as error:
         raise ConfigurationError((f"{name}:{error.line}: {error.sentence}",)) from None
-    values = with_consul_defaults(document.values, environment)
+    written = with_single_node_defaults(document.values)
+    values = with_consul_defaults(written, environment)
     configuration = _validate_values(values, name, document, skip_plugins=skip_plugins)
     for site in consul_sites(configuration):
-        site_values = with_consul_defaults(document.values, environment, site)
+        site_values = with_consul_defaults(written, environment, site)
         if site_values != values:
             configuration.set_site_variant(site, _validate_values(site_values, name, document, skip_plugins=skip_plugins))
     return configuration, document

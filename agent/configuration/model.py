@@ -445,11 +445,11 @@ class Configuration(Section):
     state_dir: AbsolutePath = Path("/var/lib/quorate")
     """Directory for persistent state. Each node uses a subdirectory with its own name."""
     coordination: Coordination
-    """The coordinator, which stores the leases and the shared state."""
+    """The coordinator, which stores the leases and the shared state. Default for one node without groups: a file in `state_dir`."""
     api: Api = Api()
     """The agents' HTTP API."""
     nodes: Annotated[dict[Name, Node], Field(min_length=1)]
-    """All nodes that run an agent."""
+    """All nodes that run an agent. Default without groups: one node named local."""
     defaults: Defaults = Defaults()
     """Default settings for all checks."""
     checks: dict[Name, CheckEntry] = Field(default={})

@@ -90,6 +90,7 @@ def schema() -> Schema:
             if (check_class := _load_if_available(kind)) is not None
         ],
     }
+    root["anyOf"] = [{"required": root.pop("required")}, {"required": ["checks"], "not": {"required": ["groups"]}}]
     return {"$schema": DIALECT, **root, "title": "quorate.yaml"}
 
 

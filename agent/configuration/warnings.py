@@ -21,7 +21,7 @@ def configuration_warnings(configuration: Configuration) -> tuple[str, ...]:
     return (
         *watchdog_device_warnings(configuration),
         *failsafe_warnings(configuration),
-        *_no_watchdog_fence(configuration),
+        *fence_warnings(configuration),
         *_no_synchronous_standby(configuration),
         *_no_api_tokens(configuration),
         *_loopback_addresses(configuration),
@@ -41,7 +41,8 @@ def value_warnings(document: Document) -> Iterator[str]:
             )
 
 
-def _no_watchdog_fence(configuration: Configuration) -> Iterator[str]:
+def fence_warnings(configuration: Configuration) -> Iterator[str]:
+    """Yield a warning for each group whose fences lack the watchdog."""
     for name, group in configuration.groups.items():
         if group.fence != "auto" and FenceLayer.WATCHDOG not in group.fence and not group.has_external_failover:
             yield (

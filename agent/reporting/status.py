@@ -537,6 +537,17 @@ class WatchdogStatus:
     device: str = ""
     """The watchdog device that resets the machine: `yes` with its timeout, or why it is not in use. Empty if none is configured."""
 
+    @property
+    def protections(self) -> dict[str, str]:
+        """Return the state of each protection that applies, by its name in messages."""
+        states = {
+            "memory locking": self.memory_locked,
+            "real-time priority": self.real_time,
+            "OOM protection": self.oom_protected,
+            "device": self.device,
+        }
+        return {name: state for name, state in states.items() if state}
+
 
 @dataclass(frozen=True, slots=True)
 class RemediationStatus:

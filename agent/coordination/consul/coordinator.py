@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from dataclasses import replace
 
 from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.client import ConsulClient
@@ -102,6 +103,22 @@ class ConsulCoordinator:
         if self._cleans_up_dead_servers is None:
             with contextlib.suppress(CoordinationError):
                 self._cleans_up_dead_servers = await self._client.send(cleanup_dead_servers(), SETTINGS_TIMEOUT_S)
+
+    async def setting_warnings(self) -> tuple[str, ...]:
+        """Read Consul's settings, and return a warning for each that leaves it without a leader for longer than necessary."""
+        await self._read_server_settings()
+        return tuple(self._setting_warnings())
+
+    async def is_readable_without_token(self) -> bool:
+        """Return whether Consul lets a client without a token read quorate's keys."""
+        anonymous = ConsulClient(self._config.urls, Access(replace(self._config, token=None, token_file=None)), self._clock)
+        try:
+            await anonymous.send(get_key(self._config.prefix, IDENTITY_KEY), DEFAULT_TIMEOUT_S)
+        except CoordinationRefused:
+            return False
+        finally:
+            await anonymous.close()
+        return True
 
     async def servers(self) -> tuple[str, ...]:
         """Return the hosts of the Consul servers."""

@@ -22,7 +22,10 @@ MANUAL = Path(__file__).parents[3] / "docs/configuration.md"
 async def test_agent_starts_and_reloads_with_the_minimal_documented_configuration(tmp_path: Path) -> None:
     address = f"127.0.0.1:{free_port()}"
     new_address = f"127.0.0.1:{free_port()}"
-    text = "state_dir: /var/lib/quorate\n" + re.findall(r"(?s)```yaml\n(.*?)```", MANUAL.read_text())[0]
+    text = (
+        'state_dir: /var/lib/quorate\nnodes: {local: {api: "127.0.0.1:8480"}}\n'
+        + re.findall(r"(?s)```yaml\n(.*?)```", MANUAL.read_text())[0]
+    )
     text = (
         text.replace("/var/lib", str(tmp_path)).replace("127.0.0.1:8480", address).replace("https://shop.example.test", f"http://{address}")
     )
@@ -42,7 +45,7 @@ async def test_agent_starts_and_reloads_with_the_minimal_documented_configuratio
         assert await checks_at(address) == ["shop"]
         assert await reload(text.replace("shop:", "store:")) == 0
         assert await reload(text + "unknown_key: 1\n") == 78
-        assert await reload(text.replace("coordination.sqlite", "other.sqlite")) == 78, "valid, but the agent refuses it"
+        assert await reload(text + f"coordination: {{local: {{path: {tmp_path}/other.sqlite}}}}\n") == 78, "valid, but the agent refuses it"
         assert await checks_at(address) == ["store"]
         assert await reload(text.replace(address, new_address)) == 0, "the agent restarts itself"
         assert await checks_at(new_address) == ["shop"]

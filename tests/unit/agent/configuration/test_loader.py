@@ -267,3 +267,11 @@ def test_changed_value_loads_or_gives_well_formed_errors(text: str) -> None:
 @given(st.text(max_size=200))
 def test_arbitrary_text_loads_or_gives_well_formed_errors(text: str) -> None:
     assert_loads_or_reports_errors(text)
+
+
+def test_file_with_only_checks_describes_one_node() -> None:
+    configuration = parse("state_dir: /srv/q\nchecks: {db: {type: tcp, address: 'db:5432'}}\n", "f", {})
+    assert {name: node.api for name, node in configuration.nodes.items()} == {"local": "127.0.0.1:8480"}
+    assert str(configuration.coordination.local.path) == "/srv/q/_coordination/coordination.sqlite"
+    with pytest.raises(ConfigurationError, match="coordination"):
+        parse("nodes: {a: {}, b: {api: '127.0.0.1:8481'}}\nchecks: {db: {type: tcp, address: 'db:5432'}}\n", "f", {})

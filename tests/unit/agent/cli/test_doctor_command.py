@@ -1,0 +1,103 @@
+"""Tests `quorate doctor` on configuration files, against an agent's API, and against a real Consul."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from agent.reporting.job_status import JobKindStatus, JobsStatus
+from agent.reporting.status import WatchdogStatus
+from tests.lab.servers.consul.consul import Acl, loopback_cluster
+from tests.plugins.left_out import require_part
+from tests.unit.agent.cli.conftest import Run
+from tests.unit.agent.web.fake_agent import FakeAgent
+
+READY = """\
+coordination: {consul: {url: "http://127.0.0.1:1"}}
+api: {peer_key_file: /etc/quorate/peer.key, tokens_file: /etc/quorate/tokens.yaml}
+nodes:
+  pg1: {address: 192.0.2.11, api: "192.0.2.11:8480"}
+  pg2: {address: 192.0.2.12, api: "192.0.2.12:8480"}
+  edge: {address: 192.0.2.13, api: "192.0.2.13:8480"}
+notifications: {team: {webhook: {url: "https://chat.example.test/hook"}}}
+groups:
+  main:
+    engine: postgres
+    members: {pg1: {}, pg2: {}}
+    witnesses: [edge]
+    durability: sync
+    backups: {pgbackrest: {stanza: main}}
+    postgres: {data_dir: /var/lib/postgresql/main, socket_dir: /run/postgresql}
+"""
+
+
+def topics(quorate: Run, file: Path, *options: str) -> tuple[int, list[str]]:
+    result = quorate("doctor", "--config", file, "--output", "json", *options)
+    assert result.out, result.err
+    report = json.loads(result.out)
+    assert report["ready"] == (result.code == 0)
+    assert all(finding["sentence"] and finding["remedy"] for finding in report["findings"])
+    return result.code, [finding["topic"] for finding in report["findings"]]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("", "", (0, [])),
+        ("durability: sync", "durability: async", (1, ["async_durability"])),
+        ("peer_key_file: /etc/quorate/peer.key, ", "", (1, ["no_peer_key"])),
+        ("witnesses: [edge]", "fence: [seal]", (2, ["missing_fence", "too_few_voters"])),
+        ("    backups: {pgbackrest: {stanza: main}}\n", "", (2, ["no_backup"])),
+        ("{team: {webhook", "{team: {every: 1m, webhook", (1, ["no_notification"])),
+        (", tokens_file: /etc/quorate/tokens.yaml", "", (1, ["configuration"])),
+    ],
+)
+def test_each_risk_in_the_file_is_found_and_can_be_accepted(quorate: Run, tmp_path: Path, old: str, new: str, expected: tuple) -> None:
+    file = tmp_path / "quorate.yaml"
+    file.write_text(READY.replace(old, new))
+    assert topics(quorate, file, "--offline") == expected
+    assert topics(quorate, file, "--offline", *(f"--ignore={topic}" for topic in expected[1])) == (0, [])
+
+
+def test_misspelt_topic_is_a_usage_error(quorate: Run, dead_config: Path) -> None:
+    assert quorate("doctor", "--config", dead_config, "--ignore", "no_backups").code == 64
+
+
+def test_risks_that_the_agents_report_are_found(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
+    in_file = topics(quorate, config, "--offline")[1]
+
+    def reported() -> set[str]:
+        return set(topics(quorate, config)[1]) - set(in_file)
+
+    (group,) = fake_agent.document.groups
+    fake_agent.document = replace(
+        fake_agent.document,
+        groups=(replace(group, failover_possible=True, verdict=None, warnings=()),),
+        check_verdicts=(),
+        watchdog=WatchdogStatus(alive=True, real_time="yes"),
+        jobs=JobsStatus(kinds=(JobKindStatus("pg-main", "kill-drill", last_success_wall_s=1.0),)),
+    )
+    assert reported() == {"agent_unreachable"}
+    fake_agent.document = replace(
+        fake_agent.document,
+        groups=(replace(group, failover_possible=False, verdict=None, warnings=("a slot would be lost",)),),
+        watchdog=WatchdogStatus(alive=True, real_time="permission denied"),
+        jobs=JobsStatus(),
+    )
+    assert reported() == {"agent_unreachable", "no_failover_candidate", "status_warning", "watchdog_privileges", "no_drill"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_acls", [False, True])
+def test_consul_is_examined_without_a_write(quorate: Run, tmp_path: Path, has_acls: bool) -> None:
+    acl = Acl() if has_acls else None
+    with loopback_cluster(require_part("Consul"), 1, acl, raft_multiplier=2) as consul:
+        file = tmp_path / "quorate.yaml"
+        token = "" if acl is None else f", token: {acl.management_token}"
+        file.write_text(f'coordination: {{consul: {{url: "{consul.urls[0]}"{token}}}}}\nnodes: {{a: {{api: "127.0.0.1:1"}}}}\n')
+        found = {topic for topic in topics(quorate, file)[1] if topic.startswith("consul")}
+        assert json.loads(consul.servers[0].request("/v1/kv/?keys")) == ["_ready"]
+    assert found == {"consul_servers", "consul_timing", *(() if has_acls else ("consul_acls",))}

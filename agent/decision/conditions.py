@@ -240,7 +240,14 @@ def is_writable_without_lease(ctx: Context) -> bool:
 
 def is_restart_covered_by_watchdog(ctx: Context) -> bool:
     """Return whether a restarted agent has not read the lease yet, but the watchdog still holds the previous agent's deadline or pause."""
-    return ctx.is_coordinator_unreachable and ctx.held_lease is None and _is_covered_by_watchdog(ctx)
+    has_not_read_lease = ctx.is_coordinator_unreachable or _reads_former_site(ctx)
+    return has_not_read_lease and ctx.held_lease is None and _is_covered_by_watchdog(ctx)
+
+
+def _reads_former_site(ctx: Context) -> bool:
+    """Return whether the watchdog has an epoch of the other site's coordinator, as after the loss of the state directory."""
+    armed_epoch = ctx.view.fences.armed_epoch
+    return ctx.view.standby_site is not None and armed_epoch is not None and armed_epoch > ctx.view.highest_epoch
 
 
 def _is_covered_by_watchdog(ctx: Context) -> bool:

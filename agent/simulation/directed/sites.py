@@ -482,6 +482,25 @@ def stale_site_returns(scenario: Scenario) -> Script:
     )
 
 
+@directed("paused-leader-forgets-its-site", family="sites", plan=_two_site_plan(40.0))
+def paused_leader_loses_its_state_after_a_move(scenario: Scenario) -> Script:
+    """The leader of a paused group loses its state directory, and reads the lease of the site that the group has left."""
+    yield from _wait_for_primary_in_east(scenario)
+    scenario.world.operator.switch_site(scenario.world.hosts["h1"])
+    yield from _expect_primary_in(scenario, WEST)
+    yield from scenario.wait_until_stable()
+    leader = _require_primary(scenario)
+    scenario.inject_fault("pause", leader, 20.0)
+    yield 3.0
+    generation = leader.database.generation
+    scenario.partition(leader.name, ["c4"])
+    leader.lose_state_directory()
+    yield 6.0
+    scenario.reconnect(leader.name, ["c4"])
+    yield 4.0
+    scenario.expect(leader.database.generation == generation, "pause-disarms", "the primary of a paused group was stopped")
+
+
 @directed("both-sites-recovered", family="sites", plan=_two_site_plan(118.0))
 def both_recovered_at_once(scenario: Scenario) -> Script:
     """Both sites are recovered in the same second.

@@ -251,3 +251,9 @@ def move_consent_forgotten() -> Patch:
 def rebuilt_member_keeps_own_timeline() -> Patch:
     """A rebuilt member mistakes the leader's timeline for its own timeline with the same number."""
     return disable_save("forget_promotions")
+
+
+@mutant("former-site-is-believed", family="sites", violates="pause-disarms", schedule="paused-leader-forgets-its-site")
+def lease_of_the_former_site_is_believed() -> Patch:
+    """A leader that has lost its state directory fences its primary on reading the lease of the site that the group has left."""
+    return patch_everywhere(conditions._reads_former_site, lambda _: False)

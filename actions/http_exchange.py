@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -16,8 +15,8 @@ import aiohttp
 
 from actions.base import ActionError, ActionTimeout
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.headers_file import read_headers_file
 from agent.toolkit.http_session import open_session, read_body
-from agent.toolkit.secrets import read_small_file
 from agent.toolkit.text import as_suffix, reason_of
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import Tls, TlsError
@@ -25,8 +24,6 @@ from agent.toolkit.tls import Tls, TlsError
 RESPONSE_LIMIT_BYTES = 4 << 20
 """At most this much of a response is read."""
 SUCCESS_STATUSES = range(200, 300)
-HEADERS_LIMIT_BYTES = 16384
-HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,13 +116,7 @@ async def read_headers(path: Path | None, timeout_s: float) -> Mapping[str, str]
 
 def load_headers(path: Path | None) -> Mapping[str, str]:
     """Return the headers in a file. Raises ActionError, whose message never includes the file's content."""
-    if path is None:
-        return {}
     try:
-        lines = read_small_file(path, HEADERS_LIMIT_BYTES, "expected lines of `Name: value`").splitlines()
+        return {} if path is None else read_headers_file(path)
     except ConfigurationError as error:
         raise ActionError(str(error)) from None
-    pairs = [line.partition(":") for line in lines if line.strip()]
-    if any(not colon or HEADER_NAME.fullmatch(name.strip()) is None or not value.strip().isprintable() for name, colon, value in pairs):
-        raise ActionError(f"{path}: expected lines of `Name: value`")
-    return {name.strip(): value.strip() for name, _, value in pairs}

@@ -13,14 +13,15 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 
-from actions.base import ActionError
-from actions.http_exchange import read_headers
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.headers_file import HEADER_NAME, read_headers_file
 from agent.toolkit.option_types import Duration
+from agent.toolkit.threads import in_thread
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_body import BODY_LIMIT_BYTES, BodyOptions, body_findings
-from checks.http_client import HEADER_NAME, HttpClient, HttpUrl, StatusCodes
+from checks.http_client import HttpClient, HttpUrl, StatusCodes
 from checks.http_request import HttpRequest
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck, join_some
 from checks.tls_trust import DAY_S, TlsCheckOptions, time_left
@@ -150,6 +151,6 @@ web:
 async def _read_headers(path: Path, progress: Progress) -> Mapping[str, str]:
     progress.enter("reading headers_file", local_reason=Reason.LOCAL)
     try:
-        return await read_headers(path, progress.timeout_s)
-    except ActionError as error:
+        return await in_thread(lambda: read_headers_file(path), "file")
+    except ConfigurationError as error:
         raise ProbeFailed(Reason.LOCAL, f"headers_file: {error}") from None

@@ -66,7 +66,6 @@ BaseUrl = Annotated[str, AfterValidator(_validate_base_url)]
 """The base URL of a server's API."""
 StatusCodes = Annotated[tuple[str, ...], BeforeValidator(_normalise_statuses), AfterValidator(_validate_statuses)]
 """Status codes or classes, such as 200 or 2xx. A single one may be written without a list."""
-HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
 @dataclass(frozen=True, slots=True)

@@ -122,7 +122,7 @@ async def _ping(icmp: socket.socket, count: int, timeout_s: float) -> list[float
     """Send `count` echo requests, and return the round-trip time of each that is answered within `timeout_s`."""
     loop = asyncio.get_running_loop()
     request_type, reply_type = _ECHO_TYPES[icmp.family]
-    payload = os.urandom(16)  # a raw socket also receives the replies to other programs
+    payload = struct.pack("!IId", os.getpid(), icmp.fileno(), time.monotonic())  # a raw socket also receives the replies to other programs
     interval_s = min(INTERVAL_S, timeout_s / (2 * count))
     started_s = time.monotonic()
     sent_s: list[float] = []

@@ -11,11 +11,11 @@ from typing import Annotated
 import typer
 
 from agent.cli.api_client import ApiClient
+from agent.cli.doctor_findings import Finding, Topic, configuration_findings, status_findings
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json, require_known
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
-from agent.reporting.readiness import Finding, Topic, configuration_findings, status_findings
 from agent.reporting.status import EXIT_CODES, Level, StatusDocument, from_json
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError

@@ -191,13 +191,14 @@ def _consul_files(draft: Draft, servers: Path | None, policy: Path | None) -> di
 def _agent_uid(draft: Draft, server: Server | None) -> int | None:
     """Return the user ID that the agent will run as, or None if it is unknown.
 
-    If the agent will start the local database server, this is the server's owner. Otherwise it is `postgres`, the user in the systemd
-    units.
+    If the agent will start the local database server, this is the server's owner. Otherwise it is the user in the systemd units:
+    `redis` if the agent starts only Redis servers, and else `postgres`.
     """
     if server is not None and all(group["engine"] != "sentinel" for group in draft.groups().values()):
         return server.owner_uid
+    is_redis_only = {group["engine"] for group in draft.groups().values()} == {"redis"}
     try:
-        return pwd.getpwnam("postgres").pw_uid
+        return pwd.getpwnam("redis" if is_redis_only else "postgres").pw_uid
     except KeyError:
         return None
 

@@ -1,4 +1,4 @@
-"""Tests that the connection string in docs/routing.md finds the primary, whichever other member is down."""
+"""Tests that the connection string in docs/applications.md finds the primary, whichever other member is down."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import psycopg
 from tests.servers.misbehaving import blackhole
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 
-MANUAL = Path(__file__).parents[3] / "docs" / "routing.md"
+MANUAL = Path(__file__).parents[3] / "docs" / "applications.md"
 
 
 def test_multi_host_connection_string_finds_the_primary(make_postgres: Callable[[], PostgresServer]) -> None:
@@ -22,7 +22,7 @@ def test_multi_host_connection_string_finds_the_primary(make_postgres: Callable[
     primary.start()
     standby.base_backup_from(primary)
     standby.start()
-    (parameters,) = re.findall(r"^host=pg1,pg2,pg3 (.+)$", MANUAL.read_text(encoding="utf-8"), re.MULTILINE)
+    (parameters,) = re.findall(r"^host=[0-9.,]+ (.+)$", MANUAL.read_text(encoding="utf-8"), re.MULTILINE)
     login = f"user=plain password={PASSWORDS['plain']} dbname=postgres"
     with blackhole() as dead_port:
         for ports in permutations((dead_port, standby.port, primary.port)):

@@ -9,14 +9,14 @@ from agent.decision.election.votes import local_vote, should_vote_down, should_w
 from tests.scenarios.building import context
 from tests.scenarios.values import merge
 
-NOT_RENEWED: Mapping[str, Any] = {"lease": {"moved": "3s ago"}, "observation": {"writable": False, "since": "3s ago"}}
+NOT_RENEWED: Mapping[str, Any] = {"lease": {"moved": "4.6s ago"}, "observation": {"writable": False, "since": "4.6s ago"}}
 
 
 @pytest.mark.parametrize(
     ("change", "expected"),
     [
         ({}, True),
-        ({"lease": {"moved": "2.4s ago"}}, False),
+        ({"lease": {"moved": "4.4s ago"}}, False),
         ({"lease": {"moved": "0s ago"}, "observation": {"since": "10s ago"}}, True),
         ({"lease": {"key": "absent"}}, False),
         ({"lease": {"key": "unreadable"}}, False),

@@ -327,21 +327,22 @@ def consul_is_lost(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "no failover follows the recovery")
 
 
-@directed("restored-vote", family="orders", plan=async_plan(34.0))
+@directed("restored-vote", family="orders", plan=async_plan(42.0))
 def restored_vote_reaches_uninformed_node(scenario: Scenario) -> Script:
     """A restored Consul shows an old vote to a node that has missed the restore.
 
-    The node was isolated throughout. It finds the vote and a delayed heartbeat, and tries to take the lease.
+    The vote caused no failover, and the node has been isolated since. It finds the vote and a delayed heartbeat, and tries to take the
+    lease.
     """
     yield from scenario.wait_until_stable()
     holder, voter, third = scenario.hosts_by_role()
-    scenario.isolate(holder)
+    scenario.partition(holder.name, [voter.name])
     yield from scenario.wait_until(lambda: scenario.has_voted_down(voter.name))
     backup = scenario.world.consul.store.take_backup()
     scenario.isolate(third)
     late_heartbeat = scenario.record_duplicate(lambda request: writes_heartbeat(request, voter))
-    yield 0.3
-    scenario.reconnect(holder.name, [voter.name, *scenario.world.consul.servers])
+    yield 1.2
+    scenario.reconnect(holder.name, [voter.name])
     yield 5.0
     scenario.intercept(lambda request: request.host is not third, Interception(is_dropped=True), times=1000)
     scenario.restore_consul(backup)

@@ -65,7 +65,7 @@ def configuration_findings(configuration: Configuration) -> Iterator[Finding]:
     if not has_channel and not configuration.alerts.alertmanagers:
         yield Finding(
             Topic.NO_NOTIFICATION,
-            "no notification channel and no Alertmanager is configured, so nobody is told of an outage",
+            "neither a notification channel nor an Alertmanager is configured, so an outage sends no notification",
             "Add a channel under `notifications` (docs/notifications.md). Ignore this if Prometheus alerts with quorate's rules",
         )
 

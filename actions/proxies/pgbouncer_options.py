@@ -13,10 +13,11 @@ from agent.toolkit.option_types import AbsolutePath, Duration
 from agent.toolkit.tls_options import PostgresTls
 
 MAX_PATIENCE_S = 5.0
+PREPARED_PATTERN = r"^/[A-Za-z0-9_./-]*\{node\}[A-Za-z0-9_./-]*$"
 
 
 def _validate_prepared(path: str) -> str:
-    if not re.fullmatch(r"/[A-Za-z0-9_./-]*\{node\}[A-Za-z0-9_./-]*", path):
+    if not re.fullmatch(PREPARED_PATTERN, path):
         raise ValueError("expected an absolute path that contains {node}, such as /etc/pgbouncer/leader-{node}.ini")
     return path
 
@@ -40,7 +41,7 @@ class PgBouncerOptions(EndpointOptions):
     """TLS settings for the consoles. By default libpq uses TLS if it is offered, without verification."""
     databases: Annotated[tuple[Identifier, ...], Field(min_length=1)]
     """The PgBouncer databases that are routed to the leader."""
-    prepared: Annotated[str, AfterValidator(_validate_prepared)] | None = None
+    prepared: Annotated[str, AfterValidator(_validate_prepared), Field(json_schema_extra={"pattern": PREPARED_PATTERN})] | None = None
     """The path, on PgBouncer's host, of its configuration file for each leader, such as /etc/pgbouncer/leader-{node}.ini."""
     include: AbsolutePath | None = None
     """For a PgBouncer on the leader's host: a file with the [databases] section, which its configuration includes with `%include`."""

@@ -9,6 +9,7 @@ from enum import StrEnum, auto
 from agent.configuration import warnings
 from agent.configuration.model import Configuration, Group
 from agent.decision.group import Durability, FenceLayer
+from agent.reporting.check_verdicts import backup_verdict
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Verdict
 
 MIN_VOTERS = 3
@@ -105,6 +106,7 @@ def status_findings(configuration: Configuration, documents: Mapping[str, Status
     first_reports: dict[str, tuple[GroupStatus, StatusDocument]] = {}
     for document in documents.values():
         yield from _node_findings(document)
+        yield from _health_findings(filter(None, map(backup_verdict, document.backups)))  # only the nodes of a group report its backups
         for group in document.groups:
             if group.name not in first_reports or group.leader == document.node:
                 first_reports[group.name] = (group, document)

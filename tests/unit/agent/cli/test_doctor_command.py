@@ -8,6 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from agent.cli.doctor_findings import status_findings
+from agent.configuration.loader import parse
+from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobKindStatus, JobsStatus
 from agent.reporting.status import WatchdogStatus
 from tests.lab.servers.consul.consul import Acl, loopback_cluster
@@ -88,6 +91,13 @@ def test_risks_that_the_agents_report_are_found(quorate: Run, config: Path, fake
         jobs=JobsStatus(),
     )
     assert reported() == {"agent_unreachable", "no_failover_candidate", "status_warning", "watchdog_privileges", "no_drill"}
+
+
+def test_failing_backup_is_found_although_the_first_node_is_not_in_the_group(fake_agent: FakeAgent) -> None:
+    outside = replace(fake_agent.document, node="edge", groups=(), check_verdicts=(), watchdog=None)
+    member = replace(outside, node="pg1", backups=(BackupStatus("main", "pgbackrest", "pg1", 1.0, "unhealthy", "there is no backup"),))
+    findings = status_findings(parse(READY, "f", {}), {"edge": outside, "pg1": member})
+    assert [(finding.topic, finding.is_critical) for finding in findings] == [("health", True)]
 
 
 @pytest.mark.slow

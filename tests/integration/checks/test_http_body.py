@@ -73,7 +73,7 @@ async def test_message_has_the_actual_value_but_never_a_whole_object() -> None:
         ('{"city": "Köln"}'.encode("utf-8-sig"), {"Content-Type": "application/json; charset=ISO-8859-1"}),
         ('{"city": "Köln"}'.encode("utf-16"), {}),
         ('{"city": "Köln"}'.encode(), {"Content-Type": "application/json; charset=zlib"}),
-        (gzip.compress('{"city": "Köln"}'.encode()), {"Content-Encoding": "gzip"}),
+        (gzip.compress('{"city": "Köln"}'.encode(), mtime=0), {"Content-Encoding": "gzip"}),
         (zlib.compress('{"city": "Köln"}'.encode()), {"Content-Encoding": "deflate"}),
         (zlib.compress('{"city": "Köln"}'.encode(), wbits=-15), {"Content-Encoding": "Deflate"}),
     ],

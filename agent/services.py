@@ -28,8 +28,10 @@ from agent.jobs.service import Jobs
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.check_report import count_run, note_change, notify_service
 from agent.monitoring.gates import GateKeeper
+from agent.monitoring.heartbeats import Heartbeats
 from agent.monitoring.history_file import HistoryFile
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
+from agent.monitoring.silences import Silences
 from agent.notifications.notifications import Notifications
 from agent.parts import Parts
 from agent.reload_result import ReloadResult, write_result
@@ -69,7 +71,9 @@ class Services:
         self._scheduler = Scheduler(parts.clock, on_run=partial(count_run, parts.metrics, self._history_file.history))
         self._gates = GateKeeper(parts.node, parts.clock, parts.coordinator, self._scheduler, parts.audit)
         shared_args = (parts.node, parts.clock, parts.coordinator, self._gates, parts.audit)
-        self._remediations = Remediations(*shared_args, parts.groups, parts.sentinel_groups)
+        self._silences = Silences(parts.clock, parts.coordinator, parts.audit)
+        self._heartbeats = Heartbeats(parts.clock)
+        self._remediations = Remediations(*shared_args, parts.groups, parts.sentinel_groups, self._silences)
         self._notifications = Notifications(*shared_args, parts.metrics, parts.state_dir.path)
         self._traffic = Traffic(TrafficContext(*shared_args, parts.state_dir.path))
         self._access = Access(parts.tokens, private=parts.configuration.api.private)
@@ -106,6 +110,7 @@ class Services:
             remediations=self._remediations,
             notifications=self._notifications,
             history=self._history_file.history,
+            silences=self._silences.active,
         )
         groups = Groups(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
         shared_args = (
@@ -130,7 +135,8 @@ class Services:
         verifier = None if parts.peer_keys is None else PeerVerifier(parts.node, parts.peer_keys, parts.clock)
         receivers = {name: connections.receive for name, connections in self._vip_connections.items()}
         peers = PeerHandlers(verifier, parts.failsafe_voters, receivers)
-        application = make_app(Sources(status, groups, self._remediations), parts.metrics, self._access, peers)
+        sources = Sources(status, groups, self._remediations, self._silences, self._heartbeats)
+        application = make_app(sources, parts.metrics, self._access, peers)
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
         await write_result(parts.state_dir.path, ReloadResult(started_wall_s))
@@ -176,6 +182,8 @@ class Services:
     async def _apply_configuration(self, catalogue: tuple[ScheduledCheck, ...]) -> None:
         parts = self._parts
         await self._history_file.track(scheduled.name for scheduled in catalogue)
+        self._silences.reconfigure(parts.configuration)
+        await self._heartbeats.reconfigure(catalogue)
         await self._scheduler.reload(catalogue)
         parts.metrics.set_subjects(
             [CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.sentinel_groups}
@@ -221,7 +229,7 @@ class Services:
         if self._serving is not None:
             await self._serving.close()
         await asyncio.gather(self._remediations.stop(), self._notifications.stop(), *([] if jobs is None else [jobs.stop()]))
-        await asyncio.gather(self._traffic.stop(), self._gates.stop())
+        await asyncio.gather(self._traffic.stop(), self._gates.stop(), self._silences.stop())
         await asyncio.gather(self._scheduler.close(), self._history_file.close())
         await asyncio.gather(*(server.close() for server in self._discovery))
         await asyncio.gather(*(connections.close() for connections in self._vip_connections.values()))

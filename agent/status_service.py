@@ -39,6 +39,7 @@ from agent.reporting.status import (
     GroupStatus,
     HaStatus,
     MemberStatus,
+    SilenceStatus,
     StatusDocument,
     WatchdogStatus,
 )
@@ -77,6 +78,7 @@ class StatusService:
         remediations: Remediations | None = None,
         notifications: Notifications | None = None,
         history: CheckHistory | None = None,
+        silences: Callable[[], tuple[SilenceStatus, ...]] = tuple,
     ) -> None:
         self._node = node
         self._clock = clock
@@ -94,6 +96,7 @@ class StatusService:
         self._notifications = notifications
         if notifications is not None:
             notifications.status = self.status
+        self._silences = silences
         self._history = history or CheckHistory()
         if gates is not None:
             gates.overviews.build_local_overview = self._local_overview
@@ -130,6 +133,7 @@ class StatusService:
             jobs=JobsStatus() if self.job_service is None else self.job_service.status,
             backups=() if self.job_service is None else self.job_service.backups,
             traffic=() if self.traffic is None else self.traffic.status,
+            silences=self._silences(),
         )
         document = with_hosts(document, {} if self._gates is None else self._gates.addresses)
         return replace(document, check_verdicts=check_verdicts(document))
@@ -223,6 +227,7 @@ class StatusService:
             severity=state.scheduled.severity.value,
             causes=state.causes,
             measurements=state.measured.samples,
+            labels=dict(state.scheduled.labels),
         )
 
     def readiness(self) -> tuple[bool, str]:

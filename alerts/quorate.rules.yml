@@ -358,13 +358,16 @@ groups:
   - name: quorate-checks
     rules:
       # The severity of a check's alert in each state: the configured one if it is unhealthy, and otherwise at most warning.
-      # An agent that does not export quorate_check_info gets warning.
+      # An agent that does not export quorate_check_info gets warning. A silenced check has no severity, and therefore no alert.
       - record: quorate:check_severity:info
         expr: |
-          quorate_check_info * ignoring (severity, state) group_left (state) group without () (quorate_check_status{state="unhealthy"})
-          or label_replace(quorate_check_info{severity="info"}, "state", "degraded", "", "")
-          or label_replace(quorate_check_info{severity="info"}, "state", "unknown", "", "")
-          or ignoring (severity) label_replace(group without () (quorate_check_status{state!="healthy"}), "severity", "warning", "", "")
+          (
+            quorate_check_info * ignoring (severity, state) group_left (state) group without () (quorate_check_status{state="unhealthy"})
+            or label_replace(quorate_check_info{severity="info"}, "state", "degraded", "", "")
+            or label_replace(quorate_check_info{severity="info"}, "state", "unknown", "", "")
+            or ignoring (severity) label_replace(group without () (quorate_check_status{state!="healthy"}), "severity", "warning", "", "")
+          )
+          unless on (job, instance, check) quorate_check_silenced
       - alert: QuorateCheckUnhealthy
         expr: quorate:check_severity:info{state="unhealthy"} and ignoring (severity) quorate_check_status == 1
         for: 1m
@@ -401,6 +404,7 @@ groups:
           )
           and on (job, instance, check) avg_over_time(quorate_check_status{state="healthy"}[2m]) < 0.5
           unless on (job, instance, check) last_over_time(quorate_check_cause{cause="required_check_unhealthy"}[2m])
+          unless on (job, instance, check) last_over_time(quorate_check_silenced[2m])
           unless on (job, instance, check) last_over_time(ALERTS{alertname=~"QuorateCheck(Unhealthy|Degraded|Unknown)", alertstate="firing"}[2m])
         for: 3m
         annotations:
@@ -422,6 +426,7 @@ groups:
         expr: |
           rate(quorate_check_failures_total[15m]) / rate(quorate_check_runs_total[15m]) > 0.2
           unless on (instance, check) quorate_check_status{state=~"unhealthy|unknown"} == 1
+          unless on (job, instance, check) quorate_check_silenced
         for: 15m
         labels: {severity: info}
         annotations:
@@ -441,21 +446,27 @@ groups:
   - name: quorate-servers
     rules:
       - alert: QuorateServerRestarted
-        expr: time() - quorate_postgres_start_timestamp_seconds < 300 or quorate_redis_uptime_seconds < 300
+        expr: |
+          (time() - quorate_postgres_start_timestamp_seconds < 300 or quorate_redis_uptime_seconds < 300)
+          unless on (job, instance, check) last_over_time(quorate_check_silenced[5m])
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.check }} on {{ $labels.instance }}: the server has restarted"
           description: "The server started within the last five minutes. If that was not planned, read its log."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateserverrestarted
       - alert: QuoratePostgresDeadlocks
-        expr: increase(quorate_postgres_deadlocks_total[10m]) > 5
+        expr: |
+          increase(quorate_postgres_deadlocks_total[10m]) > 5
+          unless on (job, instance, check) last_over_time(quorate_check_silenced[10m])
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.check }} on {{ $labels.instance }}: repeated deadlocks in the database {{ $labels.database }}"
           description: "Postgres has aborted more than five transactions in ten minutes to resolve deadlocks."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratepostgresdeadlocks
       - alert: QuorateRedisRejectsConnections
-        expr: increase(quorate_redis_rejected_connections_total[10m]) > 0
+        expr: |
+          increase(quorate_redis_rejected_connections_total[10m]) > 0
+          unless on (job, instance, check) last_over_time(quorate_check_silenced[10m])
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.check }} on {{ $labels.instance }}: Redis has rejected connections"
@@ -536,6 +547,7 @@ groups:
           unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 4d22h)
           unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 5d22h)
           unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 6d22h)
+          unless on (job, instance, check) quorate_check_silenced
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.check }} on {{ $labels.instance }} is slower than usual: at least {{ $value | humanizeDuration }} for half an hour"
@@ -559,6 +571,7 @@ groups:
           max by (check) (
             quorate_check_status{kind="cloudspace", level="readiness", state="unknown"}
             unless on (job, instance, check) quorate_check_cause{cause="required_check_unhealthy"}
+            unless on (job, instance, check) quorate_check_silenced
           ) == 1
         for: 10m
         labels: {severity: warning}
@@ -567,7 +580,9 @@ groups:
           description: "At least one node cannot query the cluster. The credentials have expired or lack read permission, or the provider's API is not responding."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspaceunknown
       - alert: QuorateCloudspaceBelowMin
-        expr: min by (check) (quorate_cloudspace_nodes_below_min{level="readiness"}) > 0
+        expr: |
+          min by (check) (quorate_cloudspace_nodes_below_min{level="readiness"}) > 0
+          unless on (check) quorate_check_silenced
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -575,7 +590,9 @@ groups:
           description: "A node pool has had fewer ready nodes than min_nodes for 15 minutes."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspacebelowmin
       - alert: QuorateCloudspaceAccessEnds
-        expr: min by (check) (quorate_cloudspace_access_ends_timestamp_seconds) - time() < 6 * 3600
+        expr: |
+          min by (check) (quorate_cloudspace_access_ends_timestamp_seconds) - time() < 6 * 3600
+          unless on (check) quorate_check_silenced
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.check }}: the cluster credentials expire in {{ $value | humanizeDuration }}"

@@ -36,6 +36,8 @@ class Cause(StrEnum):
     CONFIGURATION_ERROR = auto()
     CONFIGURATION_NOT_LOADED = auto()
     HEALTH_CHECK_FAILED = auto()
+    HEARTBEAT_MISSED = auto()
+    JOB_FAILED = auto()
     NOT_FOUND = auto()
     NOT_RUNNING = auto()
     PAUSED = auto()

@@ -17,7 +17,7 @@ from pathlib import Path
 from checks.base import AnyCheck, Check
 
 ENTRY_POINTS = "quorate.checks"
-_EXTRAS = {"dns": ("dnspython", "dns")}
+_EXTRAS = {"dns": ("dnspython", "dns"), "h2": ("h2", "grpc")}
 """For each optional module, its package and the extra that installs it."""
 _KIND_DECLARATION = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
 

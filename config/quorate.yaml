@@ -67,6 +67,7 @@ checks:                                # health checks by name; each has a type,
     #fall: 1
     requires: []                       # checks that this one depends on; while one is unhealthy, this one is unknown
     severity: critical                 # of its alerts and notifications: critical, warning or info
+    labels: {}                         # for its metrics and alerts, such as {team: shop}
   # written:begin checks
   runners:
     type: cloudspace                   # a Kubernetes cluster with its node pools in one region (docs/cloudspaces.md)
@@ -146,6 +147,21 @@ checks:                                # health checks by name; each has a type,
     command: [/usr/lib/nagios/plugins/check_disk, -w, 15%, -c, 5%, -p, /var/lib/postgresql]
     #env: {LC_MESSAGES: C}             # in addition to PATH, HOME, the locale and the time zone
     every: 1m
+  orders:
+    type: grpc                         # needs the Python package h2: pip install 'quorate[grpc]'
+    address: 127.0.0.1:50051
+    #service: shop.Orders              # default: the server as a whole
+    tls: false
+    #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS
+  nightly-export:
+    type: heartbeat                    # the job calls /heartbeats/nightly-export on this node's API
+    on: [pg1]                          # each of these nodes expects its own calls
+    period: 1d                         # expected time between two calls
+    #schedule: "30 2 * * *"            # or the job's own schedule
+    timezone: UTC                      # of the schedule
+    grace: 5m                          # how late a call may be; with schedule, it must cover the job's run time
+    token: 6f1c0b7e9a2d4c58b3e07a91    # prefer token_file
+    #token_file: /etc/quorate/nightly-export.token
   web:
     type: http
     url: http://127.0.0.1:8080/health  # the URL to request, without credentials
@@ -269,6 +285,13 @@ checks:                                # health checks by name; each has a type,
     reload_within: 10s                 # how long that reload may take
     #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; all but tls_server_name apply to requests and certificates
   # written:end
+
+maintenance_windows:                   # recurring periods in which checks cause no notification, alert or remediation
+  patch-night:
+    schedule: "0 3 * * 0"              # when it begins: minute, hour, day of month, month, day of week
+    timezone: UTC
+    duration: 1h
+    checks: [web, "cache*"]            # names or patterns
 
 groups:                                # failover groups, each with one lease and one leader
   pg-main:

@@ -35,6 +35,7 @@ SECTIONS: Mapping[str, tuple[Command, ...]] = {
         Command("switchover", "operator_commands", "Switch over to another member or site."),
         Command("pause", "operator_commands", "Turn automatic failover off (maintenance mode)."),
         Command("resume", "operator_commands", "Turn automatic failover back on after a pause."),
+        Command("silence", "silence_command", "Silence checks during maintenance, or list the silences."),
         Command("restart", "operator_commands", "Restart a member's service."),
         Command("leave", "operator_commands", "Stop managing this host's server, without downtime."),
     ),

@@ -16,11 +16,11 @@ from agent.cli.api_client import ApiClient
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json, echo_stderr, require_known
 from agent.reporting.gate_status import health_text
-from agent.reporting.status import GateStatus, format_elapsed
+from agent.reporting.status import GateStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
-from agent.toolkit.units import parse_duration_s
+from agent.toolkit.units import format_elapsed, parse_duration_s
 
 POLL_S = 1.0
 KEEPALIVE_S = 60.0

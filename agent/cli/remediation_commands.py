@@ -14,14 +14,15 @@ from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.operator_requests import ReasonOption, operator_name
 from agent.cli.options import ClientOptions, ConfigOption, Output, client_command, echo, echo_json, load_configuration
-from agent.configuration.group_spec import nodes_sharing_coordinator
+from agent.configuration.group_spec import nodes_by_coordinator
 from agent.configuration.model import Configuration
 from agent.configuration.remediation_references import action_of, node_aliases, remediation_specs
 from agent.policies.alert_message import MAX_BYTES, TRUNCATED, AlertMessage, BadMessage, parse_message
-from agent.reporting.status import RemediationStatus, StatusDocument, format_elapsed, state_label
+from agent.reporting.status import RemediationStatus, StatusDocument, state_label
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.secrets import hide_secrets
+from agent.toolkit.units import format_elapsed
 
 app = typer.Typer(help="Manage automatic remediation of alerts.", no_args_is_help=True)
 
@@ -118,7 +119,7 @@ def _set_paused(action: str, reason: str, options: ClientOptions) -> None:
     client = options.client(configuration)
     responses = []
     failures = []
-    for nodes in _nodes_by_coordinator(configuration):
+    for nodes in nodes_by_coordinator(configuration):
         try:
             not_paused = (HTTPStatus.CONFLICT,) if action == "resume" else ()
             response = client.among(nodes).post(
@@ -138,14 +139,6 @@ def _set_paused(action: str, reason: str, options: ClientOptions) -> None:
 def _is_paused(client: ApiClient) -> bool:
     remediations = client.read(StatusDocument, "/api/v1/status").remediations
     return remediations is not None and bool(remediations.paused)
-
-
-def _nodes_by_coordinator(configuration: Configuration) -> list[tuple[str, ...]]:
-    """Group the nodes by the coordinator they use. A local coordinator is a file on each host, and a site may have its own Consul."""
-    if configuration.coordination.local is None:
-        return sorted({nodes_sharing_coordinator(configuration, name) for name in configuration.nodes})
-    hosts = {name: node.api.rpartition(":")[0] for name, node in configuration.nodes.items()}
-    return sorted({tuple(name for name in hosts if hosts[name] == host) for host in hosts.values()})
 
 
 @app.command(name="try")

@@ -33,11 +33,11 @@ from agent.reporting.status import (
     StatusDocument,
     SyncWaitStatus,
     WatchdogStatus,
-    format_elapsed,
     state_label,
 )
 from agent.reporting.verdict import error_line
 from agent.toolkit.text import size_text
+from agent.toolkit.units import format_elapsed
 
 COLOURS = {"healthy": "green", "degraded": "yellow", "unhealthy": "red", "unknown": "yellow"}
 GATE_COLOURS = {"open": "green", "closed": "red", "unknown": "yellow"}
@@ -87,7 +87,9 @@ def render(
         _start_section(parts)
         parts += _checks(document.checks, columns, document.node if document.others else "", details=details)
     if selected_group is None:
-        parts += [*_other_node_checks(document.others), *_remediations(document.remediations, document.wall_s)]
+        parts += _other_node_checks(document.others)
+        parts += [Text(f"{silence.check} is {silence.describe(document.wall_s)}", "yellow") for silence in document.silences]
+        parts += _remediations(document.remediations, document.wall_s)
     return Group(*(parts or [Text(f"{document.node} has no groups and no checks")]))
 
 

@@ -6,8 +6,9 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from agent.configuration.schedules import Cron, Scheduled
+from agent.configuration.schedules import Scheduled
 from agent.configuration.section import Section
+from agent.toolkit.cron import Cron
 from agent.toolkit.option_types import AbsolutePath, Duration
 
 BackupType = Literal["full", "diff", "incr"]

@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Mapping
 
+from agent.configuration.check_labels import label_problems
 from agent.configuration.document import Path, Problem, SourceLocation
 from agent.configuration.engine_section import instance_of
 from agent.configuration.error_messages import did_you_mean
@@ -62,8 +63,13 @@ def validate_options(name: str, entry: CheckEntry, locations: Mapping[Path, Sour
         keys["severity"] = entry.severity
     elif entry.severity not in tuple(Severity):
         return None, [Problem((*base, "severity"), f"expected one of {', '.join(Severity)}")]
+    problems = _level_problems(base, entry, kind)
+    if "labels" in kind.options_model.model_fields and "labels" in entry.model_fields_set:
+        keys["labels"] = entry.labels
+    else:
+        problems += label_problems((*base, "labels"), entry.labels)
     validated = validate(kind.options_model, keys, Section(locations, base, tuple(CheckEntry.model_fields)))
-    problems = [*_level_problems(base, entry, kind), *validated.problems]
+    problems += validated.problems
     if validated.model is not None and not problems:
         entry.cache_options(validated.model)
     return validated.model, problems

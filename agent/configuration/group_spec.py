@@ -103,6 +103,14 @@ def required_fences_of(group: Group) -> frozenset[FenceLayer]:
     return AUTO_FENCES if group.fence == "auto" else frozenset(group.fence)
 
 
+def nodes_by_coordinator(configuration: Configuration) -> list[tuple[str, ...]]:
+    """Group the nodes by the coordinator they use. A local coordinator is a file on each host, and a site may have its own Consul."""
+    if configuration.coordination.local is None:
+        return sorted({nodes_sharing_coordinator(configuration, name) for name in configuration.nodes})
+    hosts = {name: node.api.rpartition(":")[0] for name, node in configuration.nodes.items()}
+    return sorted({tuple(name for name in hosts if hosts[name] == host) for host in hosts.values()})
+
+
 def is_in_a_group(configuration: Configuration, node: str) -> bool:
     """Return whether the node is a member or witness of a group, and therefore runs its checks in worker processes.
 

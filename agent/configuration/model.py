@@ -29,6 +29,7 @@ from agent.configuration.backups import Backups
 from agent.configuration.document import Tree
 from agent.configuration.drills import Drills, Objectives
 from agent.configuration.gates import Gate, Ha
+from agent.configuration.maintenance import MaintenanceWindow
 from agent.configuration.notifications import Channel
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.routing_kinds import Dns, with_kinds
@@ -229,11 +230,15 @@ class CheckEntry(OpenSection):
     """Consecutive failed runs before the check is unhealthy. Default: `defaults.fall`."""
     requires: tuple[Name, ...] = ()
     """Checks that this one depends on. While one of them is unhealthy, this check is unknown."""
-    # Validated with the type's options, because a plugin may have an option of this name from before the key existed.
+    # The next two are validated with the type's options, because a plugin may have an option of either name from before the key existed.
     severity: Annotated[Any, WithJsonSchema({"type": "string", "enum": [severity.value for severity in Severity]})] = (
         Severity.CRITICAL.value
     )
     """Severity of its alerts and notifications: critical, warning or info. A degraded or unknown check is at most a warning."""
+    labels: Annotated[Any, WithJsonSchema({"type": "object", "additionalProperties": {"type": ["string", "integer", "boolean"]}})] = Field(
+        default={}
+    )
+    """Labels for the check's metrics and alerts, such as {team: shop}."""
     _options: CheckOptions | None = PrivateAttr(None)
 
     @property
@@ -454,6 +459,8 @@ class Configuration(Section):
     """Default settings for all checks."""
     checks: dict[Name, CheckEntry] = Field(default={})
     """Health checks, by name."""
+    maintenance_windows: Annotated[dict[Name, MaintenanceWindow], Field(max_length=100)] = Field(default={})
+    """Recurring periods in which checks are silenced, by name."""
     groups: dict[Name, Group] = Field(default={})
     """Failover groups, by name."""
     gates: dict[Name, Gate] = Field(default={})

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from fnmatch import fnmatchcase
 
 from agent.configuration.address import is_ip_address
 from agent.configuration.backup_references import backup_problems
@@ -45,6 +46,7 @@ def cross_validate(configuration: Configuration, document: Document, *, skip_plu
         *_api_address_problems(configuration),
         *_check_problems(configuration, document, skip_plugins=skip_plugins),
         *_dependency_problems(configuration, document.names("checks")),
+        *_maintenance_problems(configuration, document.names("checks")),
         *(problem for name, group in configuration.groups.items() for problem in _group_problems(name, group, nodes, configuration.nodes)),
         *_engine_problems(configuration, document),
         *validate_external_failover(configuration),
@@ -139,6 +141,16 @@ def _check_problems(configuration: Configuration, document: Document, *, skip_pl
             yield from _node_list_problems(("checks", name, "on"), entry.on, document.names("nodes"))
             if not entry.on:
                 yield Problem(("checks", name, "on"), "the list is empty; remove the key to run the check on all nodes")
+        elif entry.type == "heartbeat" and not is_plugin(entry.type) and len(configuration.nodes) > 1:
+            sentence = "set `on` to the node that the job calls, because each node that runs this check expects its own heartbeats"
+            yield Problem(("checks", name), sentence, (("checks", name, "on"),))
+
+
+def _maintenance_problems(configuration: Configuration, checks: tuple[str, ...]) -> Iterator[Problem]:
+    for name, window in configuration.maintenance_windows.items():
+        for index, pattern in enumerate(window.checks):
+            if not any(fnmatchcase(check, pattern) for check in checks):
+                yield Problem(("maintenance_windows", name, "checks", index), f"no check matches {pattern}{did_you_mean(pattern, checks)}")
 
 
 def _dependency_problems(configuration: Configuration, checks: tuple[str, ...]) -> Iterator[Problem]:

@@ -22,11 +22,11 @@ from agent.jobs.record import Job, Placement, Step
 from agent.jobs.store import JobStore
 from agent.jobs.workspace import Workspace
 from agent.reporting.job_status import JobOutcome
-from agent.reporting.status import format_elapsed
 from agent.toolkit.codec import CodecError, from_json, to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 from agent.toolkit.text import clean
+from agent.toolkit.units import format_elapsed
 from agent.toolkit.waiting import wait_for_event
 
 log = structlog.get_logger()

@@ -13,7 +13,8 @@ from agent.decision.view import IntentKind
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.record import KeySegment, Step
 from agent.reporting.group_status import is_streaming
-from agent.reporting.status import GroupStatus, format_elapsed
+from agent.reporting.status import GroupStatus
+from agent.toolkit.units import format_elapsed
 
 POLL_S = 0.1
 WAIT_TIMEOUT_S = 600.0

@@ -5,15 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
-
-from cronsim import CronSim
 
 from agent.configuration.model import Group
-from agent.configuration.schedules import time_zone_named
+from agent.toolkit.cron import surrounding_times
 
 DRILL_START_WINDOW_S = 3600.0
-MAX_CLOCK_CHANGE_S = 7200
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,13 +35,7 @@ class Schedule:
 
     def surrounding_times(self, wall_s: float) -> tuple[int, float]:
         """Return the latest scheduled time up to `wall_s` (0 if there is none), and the first one after it."""
-        zone = time_zone_named(self.timezone)
-        now_s = math.floor(wall_s)
-        earlier = CronSim(self.cron, datetime.fromtimestamp(now_s + MAX_CLOCK_CHANGE_S + 1, zone), reverse=True)
-        later = CronSim(self.cron, datetime.fromtimestamp(now_s, zone))
-        # In the hour that repeats when daylight saving time ends, a search that starts there skips times, or gives one on the wrong side.
-        latest = next((int(time.timestamp()) for time in earlier if time.timestamp() <= now_s), 0)
-        return latest, next((time.timestamp() for time in later if time.timestamp() > now_s), math.inf)
+        return surrounding_times(self.cron, self.timezone, wall_s)
 
 
 def schedules_of(name: str, group: Group) -> Iterator[Schedule]:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.configuration.check_kinds import build_check, load_kind_cached, options_of
+from agent.configuration.check_labels import labels_of
 from agent.configuration.engine_section import instance_of
 from agent.configuration.model import CheckEntry, Configuration
 from agent.decision.severity import Severity
@@ -65,7 +66,7 @@ def _worker_check(pool: WorkerPool, name: str, entry: CheckEntry, health: frozen
         return WorkerCheck(*identity, options, partial(kind, entry.level, options), kind.part, is_health=is_health, is_batched=is_batched)
     check = WorkerCheck(
         *identity,
-        (entry.extra_values, entry.severity),
+        (entry.extra_values, entry.severity, entry.labels),
         partial(build_check, entry),
         is_plugin=True,
         is_health=is_health,
@@ -86,4 +87,5 @@ def _scheduled(name: str, entry: CheckEntry, configuration: Configuration, check
         fall=entry.fall or defaults.fall,
         requires=entry.requires,
         severity=Severity(entry.severity) if entry.severity in tuple(Severity) else Severity.CRITICAL,
+        labels=labels_of(entry.labels),
     )

@@ -51,6 +51,7 @@ class ScheduledCheck:
     fall: int
     requires: tuple[str, ...] = ()
     severity: Severity = Severity.CRITICAL
+    labels: Mapping[str, str] = field(default_factory=dict)
 
     def is_equivalent(self, other: ScheduledCheck) -> bool:
         """Return whether `other` has the same type, level, options and schedule."""

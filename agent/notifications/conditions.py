@@ -16,8 +16,9 @@ from agent.notifications.notices import Notice, Stage
 from agent.policies.remediation import Verdict as Outcome
 from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, unreported_verdict
 from agent.reporting.events import Event
-from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict, format_elapsed
+from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict
 from agent.reporting.traffic_verdict import outage_verdict, traffic_verdict
+from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
 STATE_EVENTS = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
@@ -120,7 +121,10 @@ def _check_conditions(document: StatusDocument, check_nodes: Mapping[str, frozen
     healthy = {check.name for check in document.checks if check.status == Status.HEALTHY}
     for name, nodes in check_nodes.items():
         resolved_text = f"{name} is healthy again"
-        if (problem := problems.get(name)) is not None:
+        problem = problems.get(name)
+        if problem is not None and problem.is_silenced:
+            yield AlertCondition(ConditionKind.CHECK, name, None, resolved_text)
+        elif problem is not None:
             verdict = replace(problem.verdict, level=LEVELS[problem.severity])
             yield _condition(ConditionKind.CHECK, name, resolved_text, verdict, is_down=problem.status is Status.UNHEALTHY)
         else:

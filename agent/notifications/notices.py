@@ -13,8 +13,9 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import ClassVar
 
-from agent.reporting.status import Level, format_elapsed
+from agent.reporting.status import Level
 from agent.toolkit.text import clean
+from agent.toolkit.units import format_elapsed
 
 VERSION = 1
 MAX_NOTICES = 20

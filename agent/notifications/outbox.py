@@ -19,12 +19,12 @@ from agent.notifications.dedup import RateLimit
 from agent.notifications.notices import Message, merge_messages
 from agent.notifications.transports import DeliveryResult, Transport
 from agent.reporting.metrics import Metrics
-from agent.reporting.status import format_elapsed
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import JobTimeout, Worker
+from agent.toolkit.units import format_elapsed
 from agent.toolkit.waiting import wait_for_event
 
 log = structlog.get_logger()

@@ -96,6 +96,8 @@ class Evidence:
     """Whether an Alertmanager reports the alert as firing."""
     is_suppressed: bool = False
     """Whether an Alertmanager reports the alert as silenced or inhibited."""
+    silenced: frozenset[str] = frozenset()
+    """The checks that an operator or a maintenance window has silenced."""
     unhealthy: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """For each check, the nodes that find it unhealthy now."""
     passing: Mapping[str, frozenset[str]] = field(default_factory=dict)
@@ -163,6 +165,11 @@ class RemediationInput:
         )
 
     @property
+    def silenced_checks(self) -> tuple[str, ...]:
+        """Return the confirming checks that are silenced."""
+        return tuple(check for check in self.spec.confirm if check in self.evidence.silenced)
+
+    @property
     def unmet_preconditions(self) -> tuple[str, ...]:
         """Return the `only_while` checks that are not healthy."""
         return tuple(check for check in self.spec.only_while if check not in self.evidence.healthy)
@@ -212,6 +219,7 @@ def _since_step_s(case: RemediationInput) -> float:
 
 
 ROWS: tuple[Row, ...] = (
+    Row(Verdict.OVER, lambda c: bool(c.silenced_checks), lambda c: f"the check {c.silenced_checks[0]} is silenced"),
     Row(Verdict.HELPED, lambda c: not _is_first_step(c) and c.evidence.is_active is False, lambda _: "the alert has resolved"),
     Row(Verdict.OVER, lambda c: c.evidence.is_active is False, lambda _: "the alert has resolved"),
     Row(Verdict.OVER, lambda c: c.evidence.is_suppressed, lambda _: "the alert is silenced or inhibited"),

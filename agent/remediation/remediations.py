@@ -17,6 +17,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.group.loop import GroupLoop
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
+from agent.monitoring.silences import Silences
 from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.alert_message import AlertMessage
 from agent.remediation.intake import AlertIntake
@@ -45,11 +46,13 @@ class Remediations:
         audit: EventLog,
         loops: Mapping[str, GroupLoop],
         sentinel_groups: Mapping[str, SentinelLoop],
+        silences: Silences,
     ) -> None:
         self._clock = clock
         self._coordinator = coordinator
         self._audit = audit
-        self._remediator_args = (node, clock, coordinator, gates, audit, Groups(clock, coordinator, audit, loops, sentinel_groups))
+        groups = Groups(clock, coordinator, audit, loops, sentinel_groups)
+        self._remediator_args = (node, clock, coordinator, gates, audit, groups, silences)
         self.intake = AlertIntake(clock, coordinator, audit)
         self._remediator: Remediator | None = None
 

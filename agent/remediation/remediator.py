@@ -39,6 +39,7 @@ from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
+from agent.monitoring.silences import Silences
 from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.remediation import Evidence, Limits, Mode, PastRun, RemediationInput, RemediationSpec, Run, Verdict, evaluate
 from agent.policies.step_assignment import StepAssignment, assign_step
@@ -74,13 +75,16 @@ RunKey = tuple[str, str]
 class Remediator:
     """This node's share of the remediation runs."""
 
-    def __init__(self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, groups: Groups) -> None:
+    def __init__(
+        self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, groups: Groups, silences: Silences
+    ) -> None:
         self._node = node
         self._clock = clock
         self._coordinator = coordinator
         self._gates = gates
         self._audit = audit
         self._groups = groups
+        self._silences = silences
         self._remediations: Mapping[str, Remediation] = {}
         self._specs: Mapping[str, RemediationSpec] = {}
         self._group_sections: Mapping[str, Group] = {}
@@ -302,6 +306,7 @@ class Remediator:
         evidence = Evidence(
             is_active=None if matched is None else run_key in matched[0].wanted or run_key in matched[1].wanted,
             is_suppressed=matched is not None and run_key in matched[1].wanted,
+            silenced=frozenset(silence.check for silence in self._silences.active()),
             unhealthy=unhealthy,
             passing=passing,
             healthy=frozenset(

@@ -3,24 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.reporting.backup_status import BackupStatus
-from agent.reporting.status import (
-    CheckStatus,
-    GateStatus,
-    Level,
-    OtherCheck,
-    OtherNode,
-    StatusDocument,
-    Step,
-    Verdict,
-    format_elapsed,
-    urgency,
-)
+from agent.reporting.status import CheckStatus, GateStatus, Level, OtherCheck, OtherNode, StatusDocument, Step, Verdict, urgency
 from agent.reporting.traffic_verdict import traffic_verdict
 from agent.toolkit.text import pluralise
+from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
 MAX_NODES_NAMED = 5
@@ -35,6 +25,7 @@ class CheckProblem:
     status: Status
     severity: Severity
     verdict: Verdict
+    is_silenced: bool = False
 
 
 def check_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
@@ -74,7 +65,12 @@ def check_problems(document: StatusDocument) -> Mapping[str, CheckProblem]:
                 results_by_check.setdefault(other.name, {})[node.name] = other
     clusters = {check.name: check.status for check in document.checks if check.kind == "cloudspace"}
     all_down = clusters.keys() if len(clusters) > 1 and set(clusters.values()) == {Status.UNHEALTHY} else ()
-    return {name: _problem(document, name, results, is_critical=name in all_down) for name, results in sorted(results_by_check.items())}
+    problems = {name: _problem(document, name, results, is_critical=name in all_down) for name, results in sorted(results_by_check.items())}
+    for silence in document.silences:
+        if (problem := problems.get(silence.check)) is not None:
+            verdict = replace(problem.verdict, level=Level.GOOD, sentence=f"{problem.verdict.sentence}, but silenced")
+            problems[silence.check] = replace(problem, verdict=verdict, is_silenced=True)
+    return problems
 
 
 def _problem(document: StatusDocument, name: str, results: Mapping[str, CheckStatus | OtherCheck], *, is_critical: bool) -> CheckProblem:

@@ -7,8 +7,9 @@ from dataclasses import replace
 
 from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
 from agent.policies.gates import Component, ComponentHealth, GateDecision, GateSpec, GateState, components_of
-from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus, NeedStatus, format_elapsed
+from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus, NeedStatus
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
 MAX_MESSAGES = 3

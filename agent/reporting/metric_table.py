@@ -64,6 +64,11 @@ def _check_states(document: StatusDocument) -> Iterator[Reading]:
             yield (check.name, check.kind, check.level, state.value), check.status == state
 
 
+def _silenced_checks(document: StatusDocument) -> Iterator[Reading]:
+    silenced = {silence.check for silence in document.silences}
+    return _by_check(lambda check: 1 if check.name in silenced else None, document)
+
+
 def _situations(group: GroupStatus) -> Iterator[tuple[str, float]]:
     for situation in SentinelSituation if group.sentinels else Situation:
         yield situation.value, group.situation == situation
@@ -185,6 +190,7 @@ TABLE: tuple[StatusGauge | RecordedMetric, ...] = (
         (*_CHECK_LABELS, "cause"),
         lambda d: (((c.name, c.kind, c.level, cause), 1) for c in d.checks for cause in c.causes),
     ),
+    StatusGauge("quorate_check_silenced", "1 while the check is silenced. Absent otherwise.", _CHECK_LABELS, _silenced_checks),
     StatusGauge(
         "quorate_check_last_run_timestamp_seconds",
         "Unix time at which the last run of the check ended.",

@@ -52,19 +52,35 @@ class CheckKey(NamedTuple):
     level: str
 
 
-def _status_gauges(document: StatusDocument) -> Iterator[Family]:
+class _CheckLabels:
+    """Adds the configured labels of a check to each of its series."""
+
+    def __init__(self, document: StatusDocument) -> None:
+        self._by_check = {check.name: check.labels for check in document.checks if check.labels}
+
+    def added_to(self, labels: Iterable[tuple[str, str]]) -> Iterable[tuple[str, str]]:
+        """Return the labels of a series with those of its check, if it has one. The series' own labels take precedence."""
+        if not self._by_check:
+            return labels
+        own = dict(labels)
+        return (self._by_check.get(own.get("check", ""), {}) | own).items()
+
+
+def _status_gauges(document: StatusDocument, check_labels: _CheckLabels) -> Iterator[Family]:
     for row in TABLE:
         if isinstance(row, StatusGauge):
-            lines = [series(row.name, zip(row.labels, labels, strict=True), value) for labels, value in row.read(document)]
+            readings = row.read(document)
+            lines = [series(row.name, check_labels.added_to(zip(row.labels, labels, strict=True)), value) for labels, value in readings]
             yield Family(row.name, MetricType.GAUGE, row.help_text, lines)
 
 
-def _measurements(document: StatusDocument) -> Iterator[Family]:
+def _measurements(document: StatusDocument, check_labels: _CheckLabels) -> Iterator[Family]:
     """Yield the measurements of the checks. A plugin's measurement is omitted if one of the agent's own metrics has its name."""
     lines: dict[str, list[str]] = {}
     for check in document.checks:
         for sample in check.measurements:
-            lines.setdefault(sample.metric, []).append(series(sample.metric, (("check", check.name), *sample.labels.items()), sample.value))
+            labels = check_labels.added_to((("check", check.name), *sample.labels.items()))
+            lines.setdefault(sample.metric, []).append(series(sample.metric, labels, sample.value))
     for description in document.measurements:
         if description.metric not in _BUILTIN_NAMES:
             yield Family(
@@ -75,9 +91,9 @@ def _measurements(document: StatusDocument) -> Iterator[Family]:
             )
 
 
-def _recorded_lines(row: RecordedMetric, values: Series) -> Iterator[str]:
+def _recorded_lines(row: RecordedMetric, values: Series, check_labels: _CheckLabels) -> Iterator[str]:
     for labels, numbers in values.items():
-        label_pairs = zip(row.labels, labels, strict=True)
+        label_pairs = check_labels.added_to(zip(row.labels, labels, strict=True))
         if row.metric_type is MetricType.HISTOGRAM:
             yield from histogram(row.name, label_pairs, row.bounds, numbers[:-1], numbers[-1])
         else:
@@ -94,11 +110,14 @@ class Metrics:
 
     def exposition(self, document: StatusDocument, accept: str = "") -> tuple[bytes, str]:
         """Return the response to a scrape and its content type, in the format that the Accept header asks for."""
+        check_labels = _CheckLabels(document)
         recorded = (
-            Family(name, row.metric_type, row.help_text, _recorded_lines(row, self._series[name].copy())) for name, row in _RECORDED.items()
+            Family(name, row.metric_type, row.help_text, _recorded_lines(row, self._series[name].copy(), check_labels))
+            for name, row in _RECORDED.items()
         )
         content_type = content_type_for(accept)
-        return write((*_status_gauges(document), *_measurements(document), *recorded), content_type), content_type
+        families = (*_status_gauges(document, check_labels), *_measurements(document, check_labels), *recorded)
+        return write(families, content_type), content_type
 
     def set_subjects(self, checks: Iterable[CheckKey], groups: Iterable[str]) -> None:
         """Keep series only for these checks and groups, starting new ones at zero. Call this after each configuration load."""

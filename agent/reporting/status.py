@@ -23,6 +23,7 @@ from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.reporting.traffic_status import TrafficStatus
 from agent.toolkit.errors import QuorateError
+from agent.toolkit.units import format_elapsed
 from checks.measuring import Description, Sample
 
 
@@ -38,11 +39,7 @@ class Role(StrEnum):
     WITNESS = "witness"
 
 
-def format_elapsed(seconds: float) -> str:
-    """Format a duration for display, like `42 s`, `5 min` or `3 h`."""
-    if seconds < 120:
-        return f"{seconds:.0f} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
+MAX_SILENCE_S = 30 * 86400.0
 
 
 class Level(StrEnum):
@@ -244,6 +241,25 @@ class CheckStatus:
     """Why it is not healthy, as stable identifiers."""
     measurements: tuple[Sample, ...] = ()
     """The measurements of the last run. `StatusDocument.measurements` describes them."""
+    labels: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class SilenceStatus:
+    """A check that causes no notification, alert or remediation on any node until `until_wall_s`."""
+
+    check: str
+    until_wall_s: float
+    window: str = ""
+    """The name of the maintenance window, or empty if an operator has silenced the check."""
+    who: str = ""
+    why: str = ""
+
+    def describe(self, wall_s: float) -> str:
+        """Return the remaining time and the origin, such as `silenced for another 20 min by anna: upgrade`."""
+        origin = f"the maintenance window {self.window}" if self.window else self.who
+        reason = f": {self.why}" if self.why else ""
+        return f"silenced for another {format_elapsed(max(0.0, self.until_wall_s - wall_s))} by {origin}{reason}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -611,6 +627,7 @@ class StatusDocument:
     backups: tuple[BackupStatus, ...] = ()
     """One for each of this node's groups that has backups."""
     traffic: tuple[TrafficStatus, ...] = ()
+    silences: tuple[SilenceStatus, ...] = ()
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

@@ -16,7 +16,8 @@ from agent.decision.situation import Situation
 from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
 from agent.reporting.orders import advised_step, plan_status
-from agent.reporting.status import GroupStatus, Level, MemberStatus, SiteStatus, Step, Verdict, WritesStatus, format_elapsed
+from agent.reporting.status import GroupStatus, Level, MemberStatus, SiteStatus, Step, Verdict, WritesStatus
+from agent.toolkit.units import format_elapsed
 
 EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
 START_AGENTS = Step("{unreachable}", "systemctl start quorate-agent")

@@ -46,6 +46,8 @@ class Tls:
     """False verifies only the chain, unless `server_name` is set."""
     extra_ca: tuple[Path, ...] = ()
     """Further certificates to trust."""
+    alpn: tuple[str, ...] = ()
+    """The application protocols to offer."""
 
     def context(self) -> ReloadingTlsContext:
         """Return the shared context for these settings. Raises TlsError if its files have never been usable."""
@@ -129,6 +131,8 @@ def _client_context(tls: Tls) -> ssl.SSLContext:
             _load_ca(context, ca)
     if tls.cert is not None:
         _load_certificate(context, tls.cert, tls.key)
+    if tls.alpn:
+        context.set_alpn_protocols(tls.alpn)
     return context
 
 

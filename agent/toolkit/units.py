@@ -55,6 +55,13 @@ def format_duration(seconds: float) -> str:
     return f"{(exact * 1000).normalize():f}ms" if exact else "0s"
 
 
+def format_elapsed(seconds: float) -> str:
+    """Format a duration for display, like `42 s`, `5 min` or `3 h`."""
+    if seconds < 120:
+        return f"{seconds:.0f} s"
+    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
+
+
 def format_size(size_bytes: int) -> str:
     """Format a size in the largest unit that needs no fraction. `parse_size_bytes` restores the exact value."""
     for unit, factor in sorted(BYTES_PER_UNIT.items(), key=lambda pair: -pair[1]):

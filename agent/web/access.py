@@ -3,6 +3,7 @@
 - PROBE (/livez, /readyz, /groups, /metrics): open on the listening address; like READ if `api.private` is set.
 - READ: open to local users over loopback; other clients need a token with the role `read`.
 - PEER: another agent, authenticated only by its signature with the shared key (peers.py).
+- HEARTBEAT: a scheduled job, authenticated only by the token of its check (heartbeats.py).
 - ALERT: like WRITE, but a token with the role `alerts` is also accepted.
 - WRITE: a token with the role `operator`, even over loopback. Only without a tokens file is loopback enough, if the kernel confirms that
   the client runs as the agent's user or as root.
@@ -40,6 +41,8 @@ class AccessLevel(StrEnum):
     """An Alertmanager, or a client with at least its privileges."""
     PEER = "peer"
     """Another agent. No token grants this level; the handler itself requires a signature on every request."""
+    HEARTBEAT = "heartbeat"
+    """A scheduled job. The handler itself requires the token of the check."""
 
 
 _ROLES = {AccessLevel.PROBE: Role.READ, AccessLevel.READ: Role.READ, AccessLevel.WRITE: Role.OPERATOR, AccessLevel.ALERT: Role.ALERTS}
@@ -59,6 +62,8 @@ class Access:
             return "anybody"
         if level is AccessLevel.PEER:
             return "a peer"
+        if level is AccessLevel.HEARTBEAT:
+            return "a scheduled job"
         bearer = self._bearer(request, level)
         role = _ROLES[level]
         if bearer is not None:

@@ -24,7 +24,7 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.text import size_text
 from agent.toolkit.tls import TlsError, server_context
-from agent.web import alerts, api, gates, jobs, orders, page, probes, traffic
+from agent.web import alerts, api, gates, heartbeats, jobs, orders, page, probes, silences, traffic
 from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection
 from agent.web.live import LiveUpdates
@@ -92,6 +92,7 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
         ("POST", "/api/v1/traffic/{name}", AccessLevel.WRITE, partial(traffic.set_weights, source)),
         ("POST", "/api/v1/traffic/{name}/release", AccessLevel.WRITE, partial(traffic.release, source)),
         *_remediation_routes(sources),
+        *_check_routes(sources),
         ("POST", "/api/v1/sentinel-event", AccessLevel.READ, handlers.sentinel_event),
         ("POST", "/api/v1/peers/{group}/promise", AccessLevel.PEER, peers.promise),
         ("POST", "/api/v1/peers/{group}/connections", AccessLevel.PEER, peers.connections),
@@ -116,6 +117,16 @@ def _job_routes(sources: Sources) -> tuple[Route, ...]:
         ("GET", "/api/v1/jobs/{identity}/file", AccessLevel.WRITE, partial(jobs.download, sources)),
         ("POST", "/api/v1/jobs/{identity}/abort", AccessLevel.WRITE, partial(jobs.abort, sources)),
         ("POST", "/api/v1/jobs/{identity}/confirm", AccessLevel.WRITE, partial(jobs.confirm, sources)),
+    )
+
+
+def _check_routes(sources: Sources) -> tuple[Route, ...]:
+    return (
+        ("GET", "/api/v1/silences", AccessLevel.READ, partial(silences.read, sources.silences)),
+        ("POST", "/api/v1/silences", AccessLevel.WRITE, partial(silences.start, sources.silences)),
+        ("POST", "/api/v1/silences/end", AccessLevel.WRITE, partial(silences.end, sources.silences)),
+        ("GET", "/heartbeats/{check}", AccessLevel.HEARTBEAT, partial(heartbeats.receive, sources.heartbeats)),
+        ("POST", "/heartbeats/{check}", AccessLevel.HEARTBEAT, partial(heartbeats.receive, sources.heartbeats)),
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -18,7 +18,7 @@ from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
 from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobStatus
-from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
+from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, SilenceStatus, StatusDocument
 from agent.reporting.traffic_status import TrafficStatus
 from agent.reporting.usable_roles import UsableRoles
 
@@ -130,6 +130,26 @@ class RemediationSource(Protocol):
     async def approve(self, identity: str, operator: str) -> None: ...
 
 
+class SilenceSource(Protocol):
+    """The silences of checks; see agent/monitoring/silences.py. The methods raise `RequestRefused` or `CoordinationError`."""
+
+    def active(self) -> tuple[SilenceStatus, ...]: ...
+
+    async def start(self, checks: Collection[str], duration_s: float, who: str, why: str) -> None: ...
+
+    async def end(self, checks: Collection[str], who: str) -> None: ...
+
+
+class HeartbeatSource(Protocol):
+    """This node's heartbeat checks; see agent/monitoring/heartbeats.py. The methods raise `QuorateError`."""
+
+    def has_check(self, check: str) -> bool: ...
+
+    def accepts(self, check: str, token: str) -> bool: ...
+
+    async def record(self, check: str, exit_code: int) -> None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class Sources:
     """The parts of the agent that the routes use."""
@@ -137,3 +157,5 @@ class Sources:
     status: StatusSource
     groups: GroupSource
     remediations: RemediationSource
+    silences: SilenceSource
+    heartbeats: HeartbeatSource

@@ -157,3 +157,21 @@ tests:
           - {labels: '{alertname="QuorateServerRestarted", check="cache"}', value: 1}
           - {labels: '{alertname="QuoratePostgresDeadlocks", check="db"}', value: 1}
           - {labels: '{alertname="QuorateRedisRejectsConnections", check="cache"}', value: 1}
+
+  - name: a silenced check has no alert until its silence ends, and then its alert has the check's labels
+    interval: 15s
+    input_series:
+      - {series: 'quorate_check_status{check="db", instance="pg1", team="shop", state="unhealthy"}', values: "1x80"}
+      - {series: 'quorate_check_status{check="db", instance="pg1", team="shop", state="healthy"}', values: "0x80"}
+      - {series: 'quorate_check_status{check="db", instance="pg1", team="shop", state="degraded"}', values: "0x80"}
+      - {series: 'quorate_check_info{check="db", instance="pg1", team="shop", severity="critical"}', values: "1x80"}
+      - {series: 'quorate_check_silenced{check="db", instance="pg1", team="shop"}', values: "1x40 stale"}
+      - {series: 'quorate_postgres_start_timestamp_seconds{check="db", instance="pg1", team="shop"}', values: "0x38 570x42"}
+    promql_expr_test:
+      - expr: max_over_time(ALERTS[10m])
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname, team, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="QuorateCheckUnhealthy", team="shop", severity="critical"}', value: 1}

@@ -16,10 +16,10 @@ from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, Plan
 from agent.jobs.record import Placement, Step
 from agent.jobs.restores.postgres_staging import history_of
 from agent.reporting.group_status import is_streaming
-from agent.reporting.status import format_elapsed
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.text import size_text
 from agent.toolkit.time_text import format_time
+from agent.toolkit.units import format_elapsed
 
 STALL_TIMEOUT_S = 3600.0
 """The backup to a repository is aborted after this time without progress.

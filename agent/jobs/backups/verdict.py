@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from agent.jobs.schedules import Schedule
 from agent.reporting.backup_status import RepositoryStatus, utc_text
-from agent.reporting.status import format_elapsed
+from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
 WORST_FIRST = (Status.UNHEALTHY, Status.DEGRADED, Status.UNKNOWN)

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 
 from agent.coordination.history import LEADER_CHANGES, HistoryEntry, HistoryReason
 from agent.reporting.client_access import routing_problem, writes_problem
-from agent.reporting.status import GroupStatus, Role, StatusDocument, format_elapsed
+from agent.reporting.status import GroupStatus, Role, StatusDocument
 from agent.toolkit.text import size_text
+from agent.toolkit.units import format_elapsed
 
 MIN_STABLE_LEADER_S = 3600.0
 

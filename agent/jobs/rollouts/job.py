@@ -23,12 +23,11 @@ from agent.policies.canary import Counts, Margins
 from agent.policies.rollout import Outcome, StepRules, StepVerdict, StepView, evaluate_drain, evaluate_step
 from agent.policies.traffic import ALL_PERCENT, LastRollout, TrafficRecord, stored_record
 from agent.reporting.job_status import JobOutcome
-from agent.reporting.status import format_elapsed
 from agent.reporting.traffic_status import CONFIRM_TIMEOUT_S, SETTLE_S
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.option_types import Duration
-from agent.toolkit.units import format_duration
+from agent.toolkit.units import format_duration, format_elapsed
 from agent.traffic.split import TrafficSplit
 
 POLL_S = 0.25

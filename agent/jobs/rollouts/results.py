@@ -8,8 +8,8 @@ from typing import ClassVar
 from agent.policies.canary import Comparison, Counts, Margins
 from agent.policies.rollout import StepRules
 from agent.policies.traffic import ALL_PERCENT
-from agent.reporting.status import format_elapsed
 from agent.toolkit.text import pluralise
+from agent.toolkit.units import format_elapsed
 
 
 @dataclass(frozen=True, slots=True)

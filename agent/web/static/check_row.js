@@ -42,19 +42,25 @@ export function showRow(existing, row, wall_s) {
   return details;
 }
 
+function silenceTag({ until_wall_s, window, who, why }) {
+  const origin = window ? `Maintenance window ${window}` : [`By ${who}`, why].filter(Boolean).join(": ");
+  return titled(element("span", `silenced until ${absolute(until_wall_s)}`, "role"), origin);
+}
+
 // A stale row has no measurements, because they would look current.
-function showResult(container, { check, node, status }, level, wall_s) {
+function showResult(container, { check, node, status, silence }, level, wall_s) {
   const isStale = status === "stale";
   const values = isStale ? [] : valuesOf(check.measurements, node.measurements, wall_s);
   const sinceText = check.since_wall_s === null ? "" : ` ${since(check.since_wall_s, wall_s)}`;
   const state = isStale ? `stale, updated ${when(node.wall_s, wall_s)}` : status + (status === "healthy" ? "" : sinceText);
   const message = isStale ? `last result: ${check.status}` : check.sentence;
   const causes = isStale ? [] : check.causes;
-  show(container, [state, message, causes, values], () => [
+  show(container, [state, message, causes, values, silence], () => [
     within(
       "span", "message",
       titled(element("b", state, level), check.since_wall_s === null || isStale ? "" : `since ${absolute(check.since_wall_s)}`), " ",
       element("span", message), ...causes.flatMap((cause) => [" ", element("span", cause, "cause")]),
+      ...(silence === null ? [] : [" ", silenceTag(silence)]),
     ),
     values.length ? within("span", "values", ...inBrief(values)) : null,
   ]);

@@ -37,13 +37,14 @@ export function showChecks(status, isOffline) {
   byId("clear").hidden = !Object.keys(NO_FILTERS).some(chosen);
 }
 
-// Every word of the search must occur in the name, node, type, message or causes.
+// Every word of the search must occur in the name, node, type, message, causes or labels.
 function matcher() {
   const terms = chosen("q").toLowerCase().split(/\s+/).filter(Boolean);
   const [name, kind] = [chosen("node"), chosen("type")];
   return ({ check, node }) => {
     if ((name && name !== node.node) || (kind && kind !== check.kind)) return false;
-    const text = terms.length ? [check.name, node.node, check.kind, check.sentence, ...check.causes].join(" ").toLowerCase() : "";
+    const labels = Object.entries(check.labels ?? {}).map((pair) => pair.join("="));
+    const text = terms.length ? [check.name, node.node, check.kind, check.sentence, ...check.causes, ...labels].join(" ").toLowerCase() : "";
     return terms.every((term) => text.includes(term));
   };
 }

@@ -86,6 +86,7 @@ function rowsOf(node, status, period_s) {
     const displayStatus = node.is_current || isNewer ? check.status : "stale";
     // The stale rows of a node that still reports come last, because it will publish them soon.
     const rank = displayStatus === "stale" && !node.isSilent ? STATUSES.length : STATUSES.indexOf(displayStatus);
-    return { ...entry, check, node, period_s, status: displayStatus, rank, key: `${node.node}/${check.name}` };
+    const silence = status.silences?.find((candidate) => candidate.check === check.name) ?? null;
+    return { ...entry, check, node, period_s, silence, status: displayStatus, rank, key: `${node.node}/${check.name}` };
   });
 }

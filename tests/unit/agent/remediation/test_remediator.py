@@ -21,6 +21,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import Scheduler
+from agent.monitoring.silences import Silences
 from agent.policies.remediation import Verdict
 from agent.remediation.remediations import Remediations
 from agent.remediation.remediator import Remediator
@@ -53,6 +54,7 @@ class RemediatingNode:
     store: LocalCoordinator
     audit: EventLog
     remediator: Remediator
+    silences: Silences
     text: str = ""
 
     def reload(self, mode: str) -> None:
@@ -78,9 +80,9 @@ async def remediating_node(directory: Path, step: str, mode: str = "act", firing
     scheduler = Scheduler(clock)
     audit = EventLog(clock, structlog.get_logger())
     gates = GateKeeper("n1", clock, store, scheduler, audit)
-    agent = RemediatingNode(
-        directory, clock, store, audit, Remediator("n1", clock, store, gates, audit, Groups(clock, store, audit, {}, {}))
-    )
+    silences = Silences(clock, store, audit)
+    remediator = Remediator("n1", clock, store, gates, audit, Groups(clock, store, audit, {}, {}), silences)
+    agent = RemediatingNode(directory, clock, store, audit, remediator, silences)
     check = ScriptedCheck()
     check.result = Result(Status.UNHEALTHY, "nobody answers")
     await scheduler.reload([scheduled("job", check)])
@@ -91,12 +93,14 @@ async def remediating_node(directory: Path, step: str, mode: str = "act", firing
         agent.text = FILE.format(url=url.removesuffix("/healthz"), steps=steps, mode=mode)
         configuration = parse(agent.text, "f", {})
         await gates.reconfigure(configuration)
+        silences.reconfigure(configuration)
         agent.remediator.reconfigure(configuration)
         try:
             yield agent
         finally:
             await agent.remediator.stop()
             await gates.stop()
+            await silences.stop()
             await scheduler.close()
             await store.close()
 
@@ -218,6 +222,16 @@ async def test_a_pause_stops_a_step_that_was_about_to_start(tmp_path: Path) -> N
         await agent.remediator.stop()
         await agent.write("one", RUN)
         before = await agent.store.read(KEY_PREFIX, 5)
-        await Remediations("n1", agent.clock, agent.store, agent.remediator._gates, agent.audit, {}, {}).pause("anna", "", is_paused=True)
+        remediations = Remediations("n1", agent.clock, agent.store, agent.remediator._gates, agent.audit, {}, {}, agent.silences)
+        await remediations.pause("anna", "", is_paused=True)
         await agent.remediator._start_step(("one", "n1"), parse_runs(before)["one", "n1"], before, "")
         assert await agent.run("one") == RUN
+
+
+async def test_run_ends_without_a_step_if_its_confirming_check_is_silenced(tmp_path: Path) -> None:
+    async with remediating_node(tmp_path, f"touch {tmp_path}/done") as agent:
+        await agent.silences.start(["job"], 3600, "anna", "")
+        await agent.write("one", RUN)
+        await agent.clock.advance_until(lambda: agent.has_ended("one"))
+        assert (await agent.run("one")).end is Verdict.OVER
+        assert not (tmp_path / "done").exists()

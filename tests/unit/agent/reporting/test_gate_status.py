@@ -5,7 +5,8 @@ import pytest
 from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
 from agent.policies.gates import Component, ComponentHealth, GateSpec, Requirement, decide_gate
 from agent.reporting.gate_status import gate_status, ha_status
-from agent.reporting.status import CloudspacePlace, GateStatus, NeedStatus, format_elapsed
+from agent.reporting.status import CloudspacePlace, GateStatus, NeedStatus
+from agent.toolkit.units import format_elapsed
 from checks.base import Status
 from tests.unit.agent.reporting.samples import NOW, WALL_S
 

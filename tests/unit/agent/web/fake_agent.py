@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 
@@ -20,13 +20,14 @@ from agent.decision.operator.order_plan import OrderPlan
 from agent.decision.view import IntentKind
 from agent.engines.rules import decide
 from agent.monitoring.check_report import CheckReport, RunStatus
+from agent.monitoring.heartbeats import Heartbeats
 from agent.monitoring.overview import Overview, node_overview
 from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.metrics import CheckKey, Metrics
-from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
+from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, SilenceStatus, StatusDocument
 from agent.reporting.usable_roles import UsableRoles
 from agent.toolkit.errors import QuorateError
 from agent.web.access import Access
@@ -45,6 +46,22 @@ CRASHED = HistoryEntry(2, "pg2", "pg1", HistoryReason.CRASHED, 50.0, 50.4, 0.4, 
 REQUEST = OrderRequest(OrderKind.FAILOVER, "pg1")
 PLAN = OrderPlan(REQUEST, Order(REQUEST, 3), steps=("Promote it.",), token="t1")
 LOSSY_PLAN = replace(PLAN, order=Order(REQUEST, 3, DataLoss("the member lacks 1 KiB", 1024)))
+
+
+class FakeSilences:
+    """Silences in memory, which accept every check."""
+
+    def __init__(self) -> None:
+        self._by_check: dict[str, SilenceStatus] = {}
+
+    def active(self) -> tuple[SilenceStatus, ...]:
+        return tuple(self._by_check.values())
+
+    async def start(self, checks: Collection[str], duration_s: float, who: str, why: str) -> None:
+        self._by_check |= {check: SilenceStatus(check, duration_s, who=who, why=why) for check in checks}
+
+    async def end(self, checks: Collection[str], _who: str) -> None:
+        self._by_check = {check: silence for check, silence in self._by_check.items() if check not in checks}
 
 
 @dataclass
@@ -71,10 +88,11 @@ class FakeAgent:
     stored_order: Order | None = None
     on_submit: Callable[[], None] | None = None
     withdrawal_outcome: tuple[str, str] | None = None
+    silences: FakeSilences = field(default_factory=FakeSilences)
 
     @property
     def sources(self) -> Sources:
-        return Sources(self, self, self)
+        return Sources(self, self, self, self.silences, Heartbeats(ManualClock()))
 
     def status(self) -> StatusDocument:
         return self.document

@@ -1,4 +1,4 @@
-"""Copies the files that `quorate files` offers into the wheel. Everything else is declared in pyproject.toml."""
+"""Copies the files that `quorate files` and `quorate init` write into the wheel. Everything else is declared in pyproject.toml."""
 
 import runpy
 from pathlib import Path
@@ -12,7 +12,7 @@ class BuildWithShippedFiles(build_py):
 
     def run(self) -> None:
         super().run()
-        for path in runpy.run_path("agent/toolkit/shipped.py")["paths_below"](Path()):
+        for path in runpy.run_path("agent/toolkit/shipped.py")["installed_paths"](Path()):
             target = Path(self.build_lib, "agent", "shipped", path)
             self.mkpath(str(target.parent))
             self.copy_file(str(path), str(target))

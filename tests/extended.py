@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 EXTENDED: Mapping[str, tuple[str, ...]] = {
     "installation: the Debian package, containers, pipx and uv, migration from other tools": (
+        "lab/installation/test_compose_stack.py",
         "lab/installation/test_containers.py",
         "lab/installation/test_debian_hosts.py",
         "lab/installation/test_migration.py",

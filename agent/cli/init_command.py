@@ -33,6 +33,11 @@ CONSUL_HELP = "URL of a Consul server or agent. Repeatable."
 CONSUL_CONFIG_HELP = "Also write a configuration for Consul servers on these hosts."
 CONSUL_POLICY_HELP = "Also write the Consul ACL policy for quorate's token."
 REPLACE_SENTINEL_HELP = "Let quorate fail over the Redis that Sentinel manages, and answer Sentinel's clients."
+OUTPUT_HELP = f"File to write, with the secrets beside it (default: {DEFAULT_FILE}, or quorate/quorate.yaml beside a Compose file)."
+MONITOR_HELP = "Monitor the Compose file's services from a sidecar, even if its variables describe a group on other hosts."
+FAILOVER_HELP = "Turn this Postgres service of the Compose file into a failover group."
+NO_FAILOVER_HELP = "Return the Compose file's failover group to a single server."
+APPLY_HELP = "Create the roles and pg_hba.conf entries in the local PostgreSQL, or carry out --failover or --no-failover."
 ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 
 
@@ -40,9 +45,7 @@ ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 def init(
     sources: Annotated[list[Path] | None, typer.Option("--from", metavar="FILE", help=FROM_HELP)] = None,
     answers: Annotated[Path | None, typer.Option("--answers", metavar="FILE", help=ANSWERS_HELP)] = None,
-    output: Annotated[
-        Path, typer.Option("--output", "-o", metavar="FILE", help="File to write. Secrets go into the same directory.")
-    ] = DEFAULT_FILE,
+    output: Annotated[Path | None, typer.Option("--output", "-o", metavar="FILE", help=OUTPUT_HELP, show_default=False)] = None,
     node: Annotated[str | None, typer.Option("--node", metavar="NAME", help="This node's name (default: the host name).")] = None,
     address: Annotated[
         str | None, typer.Option("--address", metavar="ADDRESS", help="Address at which other hosts reach this one.")
@@ -59,15 +62,19 @@ def init(
     consul_config: Annotated[Path | None, typer.Option("--consul-config", metavar="FILE", help=CONSUL_CONFIG_HELP)] = None,
     consul_policy: Annotated[Path | None, typer.Option("--consul-policy", metavar="FILE", help=CONSUL_POLICY_HELP)] = None,
     vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address to assign to the primary.")] = None,
+    failover: Annotated[str | None, typer.Option("--failover", metavar="SERVICE", help=FAILOVER_HELP)] = None,
     *,
+    no_failover: Annotated[bool, typer.Option("--no-failover", help=NO_FAILOVER_HELP)] = False,
+    monitor: Annotated[bool, typer.Option("--monitor", help=MONITOR_HELP)] = False,
     replace_sentinel: Annotated[bool, typer.Option("--replace-sentinel", help=REPLACE_SENTINEL_HELP)] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not prompt.")] = False,
-    apply: Annotated[bool, typer.Option("--apply", help="Create the roles and pg_hba.conf entries in the local PostgreSQL.")] = False,
+    apply: Annotated[bool, typer.Option("--apply", help=APPLY_HELP)] = False,
 ) -> int:
     """Generate the initial quorate.yaml.
 
     Detects the local server or imports another tool's configuration, and prompts for the rest. Run it on the primary's host. Existing files
-    are backed up before they are replaced, and a second run changes no password.
+    are backed up before they are replaced, and a second run changes no password. For a Compose file, it writes checks for all services
+    and an override file with a sidecar.
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
@@ -75,6 +82,15 @@ def init(
     from agent.setup.atomic_files import write_if_changed  # noqa: PLC0415 - slow, and not always needed
     from agent.setup.import_result import to_name  # noqa: PLC0415 - slow, and not always needed
 
+    has_host_options = any((node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel))
+    if failover is not None and no_failover:
+        raise UsageError("--failover cannot be combined with --no-failover")
+    if _is_for_stack(sources or [], is_requested=monitor or no_failover or failover is not None, has_host_options=has_host_options):
+        from agent.cli.init_compose import init_stack  # noqa: PLC0415 - slow, and not always needed
+
+        init_stack((sources or [])[0], output, answers, failover, no_failover=no_failover, apply=apply)
+        return 0
+    output = output or DEFAULT_FILE
     options = assembly.InitOptions(
         node=node or to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
         address=address,
@@ -91,7 +107,7 @@ def init(
     draft, server = assembly.discover(options)
     if not yes and sys.stdin.isatty():
         options = _prompt_for_options(draft, options)
-    assembly.complete(draft, options, output.absolute().parent)
+    assembly.complete(draft, options, output.absolute().parent, assembly.asynchronous_groups(output))
     _print_remarks(draft)
     consul_files = _consul_files(draft, consul_config, consul_policy)  # any error here must be raised before a file is written
     is_complete = _write(draft, output, _agent_uid(draft, server))
@@ -154,6 +170,19 @@ def create(
     request = Request(target_of(to, configuration.groups[group].engine), repo, timeline, backup, is_copy)
     for line in asyncio.run(create(seen_from(configuration, name), group, name, request, echo_stderr)).splitlines():
         echo(line)
+
+
+def _is_for_stack(sources: list[Path], *, is_requested: bool, has_host_options: bool) -> bool:
+    """Return whether to write a sidecar for a Compose project, instead of a configuration for agents on hosts."""
+    from agent.setup.sources import describes_other_hosts, is_compose_file  # noqa: PLC0415 - not needed for --help
+
+    is_possible = len(sources) == 1 and not has_host_options and is_compose_file(sources[0])
+    if is_requested and not is_possible:
+        raise UsageError("--monitor, --failover and --no-failover need --from with one Compose file, and no option that describes a host")
+    if is_possible and not is_requested and describes_other_hosts(sources[0]):
+        echo_stderr(f"{sources[0]}: importing the group that its variables describe. To monitor its services instead, add --monitor")
+        return False
+    return is_possible
 
 
 def _print_remarks(draft: Draft) -> None:

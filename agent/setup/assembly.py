@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from agent.configuration.document import UnreadableDocument, read_document
+from agent.configuration.document import UnreadableDocument, read_document, read_foreign_document
 from agent.configuration.loader import format_problems, read_text
 from agent.setup import catalogue, defaults, detect_postgres, neighbours, sources
 from agent.setup.detect_redis import RunningRedis, read_redis, running_redis
@@ -21,6 +22,10 @@ Server = detect_postgres.RunningPostgres | RunningRedis
 _GROUP: Keys = {"members": {"*": {}}, "postgres": {login: {} for login in defaults.LOGINS}, "redis": {}, "sentinel": {}, "service": {}}
 ANSWER_SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
 """The sections of the answers that this module extends, and that must therefore be mappings. The rest is validated with the file."""
+SYNC_EXPLANATION = (
+    "sync, so that a failover loses no committed row. Each commit waits for a standby, which adds one network round trip. "
+    "With `async`, commits do not wait, and a failover can lose the most recent ones"
+)
 ADD_MEMBERS_HINT = "add the others with --member NAME=ADDRESS, --from or --answers"
 
 
@@ -62,7 +67,7 @@ def _import_and_detect(options: InitOptions) -> tuple[Draft, Server | None]:
         for source, reading in readings.items():
             draft.merge(reading, source)
     draft.finalise()
-    described: Keys = {"files": draft.keys, "answers": {} if options.answers is None else _read_answers(options.answers)}
+    described: Keys = {"files": draft.keys, "answers": {} if options.answers is None else read_answers(options.answers)}
     engines = [*_find_values(described, "engine")]
     if not engines:
         server = _select_server(options)
@@ -135,10 +140,11 @@ def _add_server(draft: Draft, server: detect_postgres.RunningPostgres) -> None:
             draft.merge(replication, "the running Postgres")
 
 
-def complete(draft: Draft, options: InitOptions, secrets_dir: Path) -> None:
+def complete(draft: Draft, options: InitOptions, secrets_dir: Path, keeps_async: Collection[str] = ()) -> None:
     """Complete the draft configuration with the command-line options and the --answers file, and then with the defaults.
 
-    Options and answers override imported and detected values. Raises ConfigurationError or UsageError.
+    Options and answers override imported and detected values. `keeps_async` names the groups that are not new.
+    Raises ConfigurationError or UsageError.
     """
     imported = [*draft.groups()]
     _add_nodes(draft, options)
@@ -148,8 +154,11 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path) -> None:
     if options.vip is not None:
         for group in draft.groups().values():
             group["follows_leader"] = [*as_list(group, "follows_leader"), {"vip": {"address": options.vip}}]
-    if options.answers is not None:
-        _apply_answers(draft, _read_answers(options.answers))
+    answers = {} if options.answers is None else read_answers(options.answers)
+    answered = {name for name, group in subsections(answers.copy(), "groups").items() if "durability" in group}
+    _apply_answers(draft, answers)
+    if not options.sources:
+        _choose_durability(draft, {*keeps_async, *answered})
     for name, group in draft.groups().items():
         if "engine" not in group or not group.get("members"):
             others = ", ".join(other for other in draft.groups() if other != name) or "none"
@@ -167,6 +176,22 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path) -> None:
     defaults.add_defaults(draft, secrets_dir)
     catalogue.add_checks(draft, options.node)
     draft.keys = _relocate_secrets(draft.keys, {f"{SECRETS_DIR}/{name}": f"{secrets_dir}/{name}" for name in draft.secrets})
+
+
+def asynchronous_groups(path: Path) -> set[str]:
+    """Return the groups of an existing configuration file that do not have `durability: sync`."""
+    with contextlib.suppress(ConfigurationError, UnreadableDocument):
+        groups = read_foreign_document(read_text(path)).get("groups")
+        if isinstance(groups, dict):
+            return {name for name, group in groups.items() if isinstance(group, dict) and group.get("durability") != "sync"}
+    return set()
+
+
+def _choose_durability(draft: Draft, decided: Collection[str]) -> None:
+    for name, group in draft.groups().items():
+        if group.get("engine") == "postgres" and name not in decided and group.get("durability") != "sync":
+            group["durability"] = "sync"
+            draft.remarks.append((name, Remark("durability", SYNC_EXPLANATION)))
 
 
 def _add_nodes(draft: Draft, options: InitOptions) -> None:
@@ -202,7 +227,7 @@ def _apply_answers(draft: Draft, answers: Keys) -> None:
     applies.
     """
     for name, group in draft.groups().items():
-        for key in subsections(subsections(answers, "groups").get(name, {}).copy(), str(group["engine"])):
+        for key in subsections(subsections(answers.copy(), "groups").get(name, {}).copy(), str(group["engine"])):
             for member in subsections(group, "members").values():
                 member.pop(key, None)
     overlay(draft.keys, answers)
@@ -261,7 +286,8 @@ def _relocate_secrets(value: Keys, new_paths: Mapping[str, str]) -> Keys:
     return {key: relocate(item) for key, item in value.items()}
 
 
-def _read_answers(path: Path) -> Keys:
+def read_answers(path: Path) -> Keys:
+    """Return the keys of the --answers file. Raises ConfigurationError."""
     try:
         document = read_document(read_text(path), os.environ)
     except UnreadableDocument as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 
 from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
@@ -47,6 +48,27 @@ def read(path: Path, host: ThisHost) -> dict[str, ImportResult]:
     return readings
 
 
+def is_compose_file(path: Path) -> bool:
+    """Return whether the file is a Compose file. Raises ConfigurationError if it cannot be read."""
+    return _is_compose(read_text(path, errors="replace").removeprefix("\ufeff").replace("\r", "\n"))
+
+
+def describes_other_hosts(path: Path) -> bool:
+    """Return whether a Compose file sets one of the variables from which `read` imports a group."""
+    names = "|".join(("REPMGR_PARTNER_NODES", "REPMGR_NODE_NAME", *container_variables.SERVICES))
+    assignment = rf"""(?<![\w{{])(?:{names})["']?[^\S\n]*+[:=]"""
+    lines = (without_comment(line, "#") for line in read_text(path, errors="replace").splitlines())
+    return any(re.search(assignment, line, re.IGNORECASE) for line in lines)
+
+
+def _has_line(text: str, start: str) -> bool:
+    return re.search(rf"^[^\S\n]*+{start}", text, re.MULTILINE | re.IGNORECASE) is not None
+
+
+def _is_compose(text: str) -> bool:
+    return _has_line(text, r"""["']?services["']?[^\S\n]*+:""") and not _has_line(text, r"scope[^\S\n]*+:")
+
+
 def _encoding_error(text: str) -> str:
     """Return the message for a value that is not valid UTF-8. Comments are skipped, because they may be in any encoding."""
     lines = (number for number, line in enumerate(text.split("\n"), 1) if UNDECODABLE in without_comment(line, "#!"))
@@ -55,10 +77,8 @@ def _encoding_error(text: str) -> str:
 
 
 def _read(text: str, host: ThisHost, file_name: str) -> Iterator[tuple[str, ImportResult]]:
-    def has_line(start: str) -> bool:
-        return re.search(rf"^[^\S\n]*+{start}", text, re.MULTILINE | re.IGNORECASE) is not None
-
-    if has_line(r"""["']?services["']?[^\S\n]*+:""") and not has_line(r"scope[^\S\n]*+:"):
+    has_line = partial(_has_line, text)
+    if _is_compose(text):
         yield from _read_compose(text, host)
         return
     refuse_template(text)

@@ -6,6 +6,8 @@ from pathlib import Path, PurePosixPath
 
 _CONFIG_ENTRIES = ("catalog", "compose", "consul", "examples", "kubernetes", "logrotate", "quorate.yaml", "schema.json", "systemd")
 _SHIPPED_PATHS = ("alerts", "grafana", *(f"config/{name}" for name in _CONFIG_ENTRIES))
+_IMAGE_PATHS = ("Dockerfile", "LICENSE", "README.md", "config/container", "pyproject.toml", "requirements.lock", "setup.py")
+"""What else is needed to build the container image from an installation."""
 
 
 def directory() -> Path:
@@ -14,8 +16,13 @@ def directory() -> Path:
     return package / "shipped" if (package / "shipped").is_dir() else package.parent
 
 
-def paths_below(root: Path) -> list[PurePosixPath]:
-    """Return the sorted relative paths of all shipped files, without the tests of the alerting rules."""
-    files = (path for shipped_path in _SHIPPED_PATHS for path in (root / shipped_path, *(root / shipped_path).rglob("*")) if path.is_file())
+def installed_paths(root: Path) -> list[PurePosixPath]:
+    """Return the relative paths of all files in agent/shipped."""
+    return paths_below(root, (*_SHIPPED_PATHS, *_IMAGE_PATHS))
+
+
+def paths_below(root: Path, entries: tuple[str, ...] = _SHIPPED_PATHS) -> list[PurePosixPath]:
+    """Return the sorted relative paths of the files that `quorate files` offers, without the tests of the alerting rules."""
+    files = (path for entry in entries for path in (root / entry, *(root / entry).rglob("*")) if path.is_file())
     relative = (PurePosixPath(path.relative_to(root)) for path in files)
     return sorted(path for path in relative if not {"tests", "__pycache__"} & set(path.parts))

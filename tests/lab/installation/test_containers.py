@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shlex
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
@@ -12,11 +11,10 @@ import pytest
 from pytest_docker.plugin import get_docker_services
 
 from tests.lab.installation.containers import pods
-from tests.lab.installation.containers.host import DockerHost, docker_host
+from tests.lab.installation.containers.host import DockerHost, docker_host, retry_until_output
 from tests.lab.installation.containers.rollout import make_rollout_images
 from tests.lab.installation.debian.manual import manual_script
 from tests.plugins.left_out import require_part
-from tests.polling import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 
@@ -46,19 +44,6 @@ class Client:
             "SELECT 'both' FROM pg_stat_replication WHERE state = 'streaming' AND application_name ~ '^quorate/' HAVING count(*) = 2"
         )
         retry_until_output(self.docker, f"docker exec {sidecar} quorate status --check")
-
-
-def retry_until_output(docker: DockerHost, script: str) -> str:
-    """Repeat the script until it succeeds and prints something, and return that output."""
-
-    def try_once() -> str:
-        result = docker.try_shell(script)
-        if result.returncode == 0 and result.stdout.strip():
-            return result.stdout.strip()
-        time.sleep(1)
-        return ""
-
-    return eventually(try_once, 240, script)
 
 
 @pytest.fixture(scope="module")
@@ -153,6 +138,7 @@ def test_the_pods_fail_over_and_lose_nothing(docker: DockerHost, cluster: Client
 
 
 def test_the_rollout_example_deploys_a_good_version_and_rolls_a_bad_one_back(docker: DockerHost) -> None:
+    docker.shell("docker build -q --build-arg PYTHON_IMAGE -t quorate:local .")
     make_rollout_images(docker)
     directory = docker.config_dir / "shop"
     docker.shell(f"cp -r config/examples/rollout {directory}; sed -i 's/hold: 1m/hold: 2s, drain: 2s/' {directory}/quorate.yaml")

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import shlex
+import shutil
 import signal
 import subprocess
 import tarfile
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -51,6 +53,27 @@ class DockerHost:
         assert result.returncode == 0, f"{script}\n{result.stdout}{result.stderr}"
         return result.stdout.strip()
 
+    def build_image(self, name: str, file: Path, *lines: str, base: str = "debian-tree") -> None:
+        """Build an image that has this file in its root directory."""
+        context = self.config_dir / f"context-{file.name}"
+        context.mkdir(exist_ok=True)
+        shutil.copy(file, context)
+        (context / "Dockerfile").write_text("\n".join((f"FROM {base}", f"COPY {file.name} /", *lines)), encoding="utf-8")
+        self.shell(f"docker build -q -t {name} {context}")
+
+
+def retry_until_output(docker: DockerHost, script: str) -> str:
+    """Repeat the script until it succeeds and prints something, and return that output."""
+
+    def try_once() -> str:
+        result = docker.try_shell(script)
+        if result.returncode == 0 and result.stdout.strip():
+            return result.stdout.strip()
+        time.sleep(1)
+        return ""
+
+    return eventually(try_once, 240, script)
+
 
 @contextmanager
 def docker_host() -> Iterator[DockerHost]:
@@ -82,8 +105,12 @@ def _make_images(docker: DockerHost, archive: Path) -> None:
         for name in SERVERS:
             tar.add(require_part(name), f"usr/local/bin/{name.lower()}")
         tar.add("/usr/share/prometheus/alertmanager")  # Debian's Alertmanager keeps its templates there
-        haproxy = require_part("HAProxy").resolve()  # ldd finds the libraries of an unpacked program only by its real path
-        for library in LIBRARY.findall(docker.shell(f"ldd {haproxy}")):
+        programs = {"redis-server": require_part("Redis"), "curl": Path(docker.shell("command -v curl"))}
+        for name, program in programs.items():
+            tar.add(program, f"usr/local/bin/{name}")
+        # ldd finds the libraries of an unpacked program only by its real path.
+        real_paths = " ".join(str(program.resolve()) for program in (require_part("HAProxy"), *programs.values()))
+        for library in set(LIBRARY.findall(docker.shell(f"ldd {real_paths}"))):
             if not (tree / library.lstrip("/")).exists():
                 tar.add(library, f"usr/lib/{Path(library).name}")
     docker.shell(f"docker import {archive} debian-tree; rm {archive}")

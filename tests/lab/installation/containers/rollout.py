@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 from tests.lab.installation.containers.host import DockerHost
@@ -12,15 +11,7 @@ VERSIONS = {"traefik/whoami": ("1.0", 200), "shop:1.1": ("1.1", 200), "shop:1.2"
 
 
 def make_rollout_images(docker: DockerHost) -> None:
-    def build(name: str, file: Path, *lines: str) -> None:
-        context = docker.config_dir / f"context-{file.name}"
-        context.mkdir(exist_ok=True)
-        shutil.copy(file, context)
-        (context / "Dockerfile").write_text("\n".join(("FROM debian-tree", f"COPY {file.name} /", *lines)), encoding="utf-8")
-        docker.shell(f"docker build -q -t {name} {context}")
-
-    docker.shell("docker build -q --build-arg PYTHON_IMAGE -t quorate:local .")
-    build("traefik:v3.6", require_part("Traefik"), 'ENTRYPOINT ["/traefik"]')
+    docker.build_image("traefik:v3.6", require_part("Traefik"), 'ENTRYPOINT ["/traefik"]')
     for name, (version, status) in VERSIONS.items():
         environment = f"ENV VERSION={version} STATUS={status}"
-        build(name, Path(__file__).with_name("shop.py"), environment, "STOPSIGNAL SIGKILL", 'CMD ["python3", "/shop.py"]')
+        docker.build_image(name, Path(__file__).with_name("shop.py"), environment, "STOPSIGNAL SIGKILL", 'CMD ["python3", "/shop.py"]')

@@ -1,0 +1,119 @@
+"""Chooses the checks for the services of a Compose project.
+
+A check must not raise a false alarm. So a protocol is used only if the file proves how to speak it. Otherwise the check falls back to a
+declared port, or to the state of the container.
+"""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import urlsplit
+
+from agent.setup.compose import traefik
+from agent.setup.compose.databases import database_check
+from agent.setup.compose.draft import StackDraft
+from agent.setup.compose.project import Project, Service, mapping
+from agent.setup.import_result import Keys
+
+IMAGE_PORTS = {
+    **dict.fromkeys(("mysql", "mariadb", "percona"), 3306),
+    "mongo": 27017,
+    "memcached": 11211,
+    "rabbitmq": 5672,
+    "nats": 4222,
+}
+"""The ports of images whose port a Compose file seldom declares."""
+_ONE_TIME_NAME = re.compile(r"(?:^|[-_.])(?:init|setup|seed|migrat\w*|bootstrap|create\w*|configurator|install)(?:$|[-_.])", re.IGNORECASE)
+_PLAIN_REQUEST = re.compile(
+    r"(?P<program>curl|wget)(?P<before>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*) +['\"]?(?P<url>http://[^ '\"$`|&;]+)['\"]?"
+    r"(?P<after>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*)(?: *[12&]?> *(?:/dev/null|&1))*(?: *\|\| *(?:exit 1|false))?"
+)
+"""A healthcheck that is one request without headers or credentials, and does nothing with the response."""
+_LOCAL_HOSTS = ("localhost", "127.0.0.1", "0.0.0.0", "::1")  # noqa: S104 - only compared
+
+
+def draft_checks(project: Project) -> StackDraft:
+    """Return the checks for all long-running services."""
+    draft = StackDraft(project.name, remarks=list(project.remarks))
+    awaited = _awaited_jobs(project)
+    services = []
+    for service in project.services.values():
+        if service.replicas == 0:
+            draft.remark(service.name, "not monitored, because it has no replicas")
+        elif service.name in awaited or _looks_like_a_job(service):
+            draft.remark(service.name, "not monitored, because it seems to run once and exit; if it keeps running, set `restart`")
+        else:
+            services.append(service)
+    names = {service.name: _add_service(draft, service) for service in services}
+    traefik.add_route_checks(draft, services, names)
+    return draft
+
+
+def _awaited_jobs(project: Project) -> set[str]:
+    return {
+        name
+        for service in project.services.values()
+        for name, dependency in mapping(service.definition.get("depends_on")).items()
+        if mapping(dependency).get("condition") == "service_completed_successfully"
+    }
+
+
+def _looks_like_a_job(service: Service) -> bool:
+    restart = service.definition.get("restart")
+    if service.ports or service.healthcheck or restart in ("always", "unless-stopped"):
+        return False
+    return restart == "no" or _ONE_TIME_NAME.search(service.name) is not None
+
+
+def _add_service(draft: StackDraft, service: Service) -> str:
+    """Add the checks of one service, and return the name of its main check."""
+    check = _network_check(draft, service) if service.networks else None
+    if check is None:
+        return draft.add_container_check(service, service.name)
+    name = draft.add_network_check(service, service.name, check)
+    has_untested_healthcheck = bool(service.healthcheck) and check["type"] == "tcp"
+    if service.replicas > 1 or has_untested_healthcheck:
+        draft.add_container_check(service, f"{service.name}-containers", requires=name)
+    return name
+
+
+def _network_check(draft: StackDraft, service: Service) -> Keys | None:
+    if (check := database_check(draft, service)) is not None:
+        return check
+    if traefik.is_traefik(service):
+        return traefik.traefik_check(draft, service)
+    routed_ports = traefik.backend_ports(service)
+    if (request := health_request(service, (*service.ports, *routed_ports))) is not None:
+        port, path = request
+        # Many applications reject a Host header that they do not know.
+        headers: Keys = {"Host": f"localhost:{port}"}
+        return {"type": "http", "url": f"http://{service.name}:{port}{path}", "headers": headers, "expect_status": ["2xx", "3xx"]}
+    if service.healthcheck and not routed_ports:  # it says more than an open port
+        return None
+    # Of several ports, some are often optional, such as 443 or a debugger's.
+    ports = routed_ports or ([IMAGE_PORTS[service.image_name]] if service.image_name in IMAGE_PORTS else service.ports)
+    if not ports or (len(ports) > 1 and not routed_ports and service.image_name not in IMAGE_PORTS):
+        draft.remark(service.name, "only its container is checked, because it has no healthcheck and no single port")
+        return None
+    draft.remark(service.name, f"only port {ports[0]} is checked; if it has a health URL, change the check to type http")
+    return {"type": "tcp", "address": f"{service.name}:{ports[0]}"}
+
+
+def health_request(service: Service, reachable_ports: tuple[int, ...]) -> tuple[int, str] | None:
+    """Return the port and path that the service's healthcheck requests, if another container can make the same request."""
+    match = _PLAIN_REQUEST.fullmatch(service.healthcheck.strip())
+    if match is None:
+        return None
+    options = f"{match['before']} {match['after']}"
+    if re.search(r" (?:-[HuXd]|--(?:header|user|request|data|post|unix))", options):
+        return None
+    if match["program"] == "curl" and not re.search(r" (?:-[a-zA-Z]*f|--fail)", options):  # it passes on any status
+        return None
+    try:
+        url = urlsplit(match["url"])
+        port = url.port or 80
+    except ValueError:
+        return None
+    if url.hostname not in (*_LOCAL_HOSTS, service.name) or url.username or port not in reachable_ports:
+        return None
+    return port, (url.path or "/") + (f"?{url.query}" if url.query else "")

@@ -1,0 +1,74 @@
+"""The checks for a Compose project while they are being chosen, and what the sidecar needs to run them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from itertools import count
+
+from agent.setup.compose.interpolation import escape
+from agent.setup.compose.project import Service
+from agent.setup.import_result import Keys, Remark, Value, to_name
+
+SECRETS_DIR = "/etc/quorate/secrets"
+"""Where the sidecar has its copies of the secrets."""
+
+
+@dataclass(slots=True)
+class StackDraft:
+    """The checks, in the form of quorate.yaml."""
+
+    project: str
+    checks: dict[str, Keys] = field(default_factory=dict)
+    passwords: dict[str, str] = field(default_factory=dict)
+    """The passwords that were found in the Compose file, by file name."""
+    compose_secrets: set[str] = field(default_factory=set)
+    """The project's own secrets that the sidecar reads."""
+    networks: set[str] = field(default_factory=set)
+    remarks: list[Remark] = field(default_factory=list)
+
+    def remark(self, service: str, sentence: str) -> None:
+        self.remarks.append(Remark(service, sentence))
+
+    def add_network_check(self, target: Service, name: str, check: Keys) -> str:
+        """Add a check that connects to the service, and return its name."""
+        if not self.networks & set(target.networks):
+            self.networks.add(target.networks[0])
+        return self._add(name, {key: _escaped(value) for key, value in check.items()})
+
+    def add_container_check(self, service: Service, name: str, requires: str = "") -> str:
+        """Add a check that asks Docker about the service's containers and their healthchecks, and return its name."""
+        check: Keys = {"type": "docker", "level": "readiness"}
+        check["compose_service"] = f"${{COMPOSE_PROJECT_NAME:-{self.project}}}/{escape(service.name)}"
+        if service.replicas > 1:
+            check["replicas"] = service.replicas
+        if requires:
+            check["requires"] = [requires]
+        return self._add(name, check)
+
+    def _add(self, name: str, check: Keys) -> str:
+        candidates = (to_name(name) if number == 1 else f"{to_name(name)[:58]}-{number}" for number in count(1))
+        unique = next(candidate for candidate in candidates if candidate not in self.checks)
+        self.checks[unique] = check
+        return unique
+
+    def password_option(self, service: Service, password: str) -> Keys:
+        """Store a password that is written in the Compose file, and return the option that refers to it."""
+        name = f"{service.name}.service.password"
+        self.passwords[name] = password
+        return {"password_file": f"{SECRETS_DIR}/{name}"}
+
+    def password_file_option(self, service: Service, path: str) -> Keys | None:
+        """Return the option for a password that the service reads from this file, or None if the file is unknown."""
+        if path in service.secrets:
+            self.compose_secrets.add(service.secrets[path])
+            return {"password_file": f"{SECRETS_DIR}/{service.secrets[path]}"}
+        password = (service.read_file(path) or "").partition("\n")[0].rstrip("\r")
+        return self.password_option(service, password) if password else None
+
+
+def _escaped(value: Value) -> Value:
+    if isinstance(value, dict):
+        return {key: _escaped(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_escaped(item) for item in value]
+    return escape(value) if isinstance(value, str) else value

@@ -1,0 +1,262 @@
+"""Reads a Compose project into one form, whichever syntax its file uses. Compose itself resolves the file if it is installed."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path, PurePosixPath
+
+from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
+from agent.configuration.loader import read_text
+from agent.setup import variables
+from agent.setup.compose.command import ComposeFiles, DockerError, find_files, is_compose_available, run_compose
+from agent.setup.compose.interpolation import interpolate_tree
+from agent.setup.import_result import ImportResult, Remark
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.text import clean
+
+MAX_SERVICES = 200
+MAX_MOUNTED_FILES = 20
+_PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:-[0-9]+)?(?:/tcp)?")
+_PUBLISHED_PORT = re.compile(r"(?:.*:)?([0-9]{1,5}):[^:]+")
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    """A volume or a bind mount. The `source` of a bind mount is an absolute path, and that of an anonymous volume is empty."""
+
+    source: str
+    target: PurePosixPath
+
+    @property
+    def is_bind(self) -> bool:
+        return self.source.startswith("/")
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """One service. `definition` has its keys as they are in the file."""
+
+    name: str
+    definition: Mapping[str, Tree]
+    image: str
+    command: tuple[str, ...]
+    """The entry point and its arguments."""
+    environment: Mapping[str, str]
+    labels: Mapping[str, str]
+    ports: tuple[int, ...]
+    """The container's TCP ports that are published or exposed."""
+    published_ports: tuple[int, ...]
+    healthcheck: str
+    networks: tuple[str, ...]
+    """Empty if it has a `network_mode`."""
+    replicas: int
+    mounts: tuple[Mount, ...]
+    inline_files: Mapping[str, str]
+    """The content of each of its `configs` that is written in the Compose file, by its path in the container."""
+    secrets: Mapping[str, str]
+    """The name of each of its secrets, by its path in the container."""
+
+    @property
+    def image_name(self) -> str:
+        """The last part of the image's name, without a tag: `postgres` for docker.io/library/postgres:17."""
+        return self.image.partition("@")[0].rpartition("/")[2].partition(":")[0].lower()
+
+    def read_file(self, path: str) -> str | None:
+        """Return the text of a file that the Compose file puts into the container, or None if it is unknown."""
+        for mount in self.mounts:
+            if mount.is_bind and PurePosixPath(path).is_relative_to(mount.target):
+                with contextlib.suppress(ConfigurationError):
+                    return read_text(Path(mount.source, PurePosixPath(path).relative_to(mount.target)), errors="replace")
+        return self.inline_files.get(path)
+
+    def file_texts(self) -> Iterator[str]:
+        """Yield the text of each single file that is put into the container."""
+        paths = [*self.inline_files, *(str(mount.target) for mount in self.mounts)]
+        yield from filter(None, map(self.read_file, paths[:MAX_MOUNTED_FILES]))
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """The services that `docker compose up` starts."""
+
+    name: str
+    files: ComposeFiles
+    services: Mapping[str, Service]
+    volumes: Mapping[str, Tree]
+    is_resolved: bool
+    """Compose has resolved the file."""
+    remarks: list[Remark] = field(default_factory=list)
+
+
+def read_project(path: Path) -> Project:
+    """Read the project of this Compose file. Raises ConfigurationError."""
+    path = path.absolute()
+    environment = _read_variables(path.with_name(".env")) | dict(os.environ)
+    files = find_files(path, has_file_variable="COMPOSE_FILE" in environment)
+    is_resolved = is_compose_available()
+    remarks: list[Remark] = []
+    if is_resolved:
+        tree = resolve(files.original)
+        remarks += _inactive_services(path, tree)
+    else:
+        tree = mapping(interpolate_tree(_parse(path, read_text(path)), environment))
+        remarks += _unresolved_parts(files, tree)
+    definitions = mapping(tree.get("services"))
+    if not 0 < len(definitions) <= MAX_SERVICES:
+        raise ConfigurationError((f"{path}: expected 1 to {MAX_SERVICES} services under `services`",))
+    services = {
+        name: _service(name, mapping(definition), mapping(tree.get("configs")), path.parent)
+        for name, definition in definitions.items()
+        if is_resolved or not mapping(definition).get("profiles")
+    }
+    name = str(environment.get("COMPOSE_PROJECT_NAME") or tree.get("name") or path.parent.name)
+    name = re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-") or "default"
+    return Project(name, files, services, mapping(tree.get("volumes")), is_resolved, remarks)
+
+
+def resolve(files: tuple[Path, ...]) -> dict[str, Tree]:
+    """Return the files as Compose resolves them. Raises ConfigurationError."""
+    try:
+        text = run_compose(files, "config")
+    except DockerError as error:
+        raise ConfigurationError((f"{files[0]}: `docker compose config` rejects the file: {error}",)) from None
+    return mapping(interpolate_tree(_parse(files[0], text), {}))  # Compose prints each $ as $$
+
+
+def _parse(path: Path, text: str) -> dict[str, Tree]:
+    try:
+        return read_foreign_document(text)
+    except UnreadableDocument as error:
+        raise ConfigurationError((f"{path}: line {error.line}: {error.sentence}",)) from None
+
+
+def _inactive_services(path: Path, resolved: Mapping[str, Tree]) -> Iterator[Remark]:
+    with contextlib.suppress(ConfigurationError):
+        for name in mapping(_parse(path, read_text(path)).get("services")):
+            if name not in mapping(resolved.get("services")):
+                yield Remark(name, "not monitored, because its profile is not active; to include it, set COMPOSE_PROFILES")
+
+
+def _unresolved_parts(files: ComposeFiles, tree: Mapping[str, Tree]) -> Iterator[Remark]:
+    sentence = "ignored, because `docker compose` is not installed here"
+    if files.own_override is not None:
+        yield Remark(files.own_override.name, sentence, is_warning=True)
+    if "include" in tree:
+        yield Remark("include", sentence, is_warning=True)
+    for name, definition in mapping(tree.get("services")).items():
+        if "extends" in mapping(definition):
+            yield Remark(f"{name}.extends", sentence, is_warning=True)
+        if mapping(definition).get("profiles"):
+            yield Remark(name, "not monitored, because it belongs to a profile")
+
+
+def _read_variables(path: Path) -> dict[str, str]:
+    if not path.is_file():
+        return {}
+    try:
+        return variables.read_file(read_text(path, errors="replace").removeprefix("\ufeff").replace("\r\n", "\n"), ImportResult())
+    except ConfigurationError as error:
+        raise ConfigurationError((f"{path}: {clean(error.problems[0], 400)}",)) from None
+
+
+def _service(name: str, definition: Mapping[str, Tree], configs: Mapping[str, Tree], directory: Path) -> Service:
+    environment: dict[str, str] = {}
+    for entry in _items(definition.get("env_file")):
+        environment |= _read_variables(directory / str(mapping(entry).get("path", entry)))
+    deploy = mapping(definition.get("deploy"))
+    replicas = str(deploy.get("replicas") or definition.get("scale") or "1")
+    ports = [*_items(definition.get("ports")), *_items(definition.get("expose"))]
+    networks = definition.get("networks") or ["default"]
+    config_files = _references(definition.get("configs"), "/")
+    config_mounts = (
+        Mount(str(directory / str(file)), PurePosixPath(path))
+        for path, config in config_files.items()
+        if (file := mapping(configs.get(config)).get("file"))
+    )
+    return Service(
+        name=name,
+        definition=definition,
+        image=str(definition.get("image") or ""),
+        command=(*_words(definition.get("entrypoint")), *_words(definition.get("command"))),
+        environment=environment | _assignments(definition.get("environment")),
+        labels=_assignments(deploy.get("labels")) | _assignments(definition.get("labels")),
+        ports=tuple(dict.fromkeys(filter(None, map(_container_port, ports)))),
+        published_ports=tuple(filter(None, map(_published_port, ports))),
+        healthcheck=_healthcheck(mapping(definition.get("healthcheck"))),
+        networks=() if definition.get("network_mode") else tuple(map(str, networks if isinstance(networks, dict) else _items(networks))),
+        replicas=int(replicas) if re.fullmatch("[0-9]{1,4}", replicas) else 1,
+        mounts=(*(_mount(entry, directory) for entry in _items(definition.get("volumes"))), *config_mounts),
+        inline_files={path: str(mapping(configs.get(config)).get("content") or "") for path, config in config_files.items()},
+        secrets=_references(definition.get("secrets"), "/run/secrets"),
+    )
+
+
+def mapping(value: Tree) -> dict[str, Tree]:
+    """Return the value if it is a mapping, and otherwise an empty one."""
+    return value if isinstance(value, dict) else {}
+
+
+def _items(value: Tree) -> list[Tree]:
+    if isinstance(value, list):
+        return value
+    return [] if value is None else [value]
+
+
+def _words(value: Tree) -> list[str]:
+    if not isinstance(value, str):
+        return [str(word or "") for word in _items(value)]
+    try:
+        return shlex.split(value)
+    except ValueError:
+        return value.split()
+
+
+def _assignments(value: Tree) -> dict[str, str]:
+    if isinstance(value, dict):
+        return {name: str(text or "") for name, text in value.items()}
+    pairs = (str(entry).partition("=") for entry in _items(value))
+    return {name: text for name, _, text in pairs}
+
+
+def _references(value: Tree, directory: str) -> dict[str, str]:
+    """Return the names of a service's secrets or configs, by their paths in the container."""
+    references = {}
+    for entry in _items(value):
+        name = str(mapping(entry).get("source", entry))
+        references[str(PurePosixPath(directory, str(mapping(entry).get("target") or name)))] = name
+    return references
+
+
+def _container_port(entry: Tree) -> int | None:
+    if isinstance(entry, dict):
+        entry = f"{entry.get('target')}/{entry.get('protocol') or 'tcp'}"
+    match = _PORT.fullmatch(str(entry))
+    return int(match[1]) if match and int(match[1]) < 65536 else None
+
+
+def _published_port(entry: Tree) -> int | None:
+    match = _PUBLISHED_PORT.fullmatch(f"{entry.get('published')}:0" if isinstance(entry, dict) else str(entry))
+    return int(match[1]) if match else None
+
+
+def _healthcheck(healthcheck: Mapping[str, Tree]) -> str:
+    words = [str(word) for word in _items(healthcheck.get("test"))]
+    if str(healthcheck.get("disable")).lower() == "true" or words == ["NONE"]:
+        return ""
+    return shlex.join(words[1:]) if words[:1] == ["CMD"] else " ".join(word for word in words if word != "CMD-SHELL")
+
+
+def _mount(entry: Tree, directory: Path) -> Mount:
+    if isinstance(entry, dict):
+        source = str(entry.get("source") or "")
+        target = str(entry.get("target"))
+    else:
+        source, target, *_ = str(entry).split(":") if ":" in str(entry) else ("", str(entry))
+    if source.startswith((".", "~")):
+        source = os.path.normpath(directory / os.path.expanduser(source))  # noqa: PTH111 - pathlib raises an error for an unknown user
+    return Mount(source, PurePosixPath(target))

@@ -1,0 +1,205 @@
+"""Assembles, validates and writes quorate's files for a Compose project. The user's own files are never changed."""
+
+from __future__ import annotations
+
+import copy
+import os
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from typing import cast
+
+from agent.configuration.document import read_foreign_document
+from agent.configuration.loader import parse, read_text
+from agent.setup.assembly import overlay
+from agent.setup.atomic_files import write_atomically, write_if_changed
+from agent.setup.compose import group, image
+from agent.setup.compose.adoption import data_mount
+from agent.setup.compose.command import MARKER, DockerError, is_generated, run_compose
+from agent.setup.compose.draft import SECRETS_DIR, StackDraft
+from agent.setup.compose.group import Adoption
+from agent.setup.compose.interpolation import escape
+from agent.setup.compose.override import API_PORT, DOCKER_SOCKET, SIDECAR, Definition, Layout, render_override, sidecar_service
+from agent.setup.compose.project import Project
+from agent.setup.draft import subsections
+from agent.setup.import_result import Keys
+from agent.setup.render import render_configuration
+from agent.toolkit import shipped
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.codec import CodecError, dumps, loads
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.secrets import read_secret
+
+DEFAULT_UID = 999
+ADOPTION_FILE = "failover.json"
+GENERATED_SECRETS = ("operator.token", "read.token")
+GROUP_SECRETS = ("peer.key", *(f"{key}.password" for key in group.ROLES))
+
+
+@dataclass(slots=True)
+class StackFiles:
+    """The files for one project, before they are written."""
+
+    directory: Path
+    port: int
+    context: image.BuildContext
+    uses_docker_socket: bool
+    texts: dict[Path, str] = field(default_factory=dict)
+    secrets: dict[str, str] = field(default_factory=dict)
+
+    def write_secrets(self) -> None:
+        for name, secret in self.secrets.items():
+            write_if_changed(self.directory / "secrets" / name, f"{secret}\n", 0o600)
+
+    def write(self) -> Iterator[str]:
+        """Write all files, the override file last, and yield a message for each that the user may want to read."""
+        self.write_secrets()
+        yield f"wrote the secrets to {self.directory / 'secrets'}"
+        for name, content in (("Dockerfile", self.context.dockerfile.encode()), (image.ARCHIVE, self.context.archive)):
+            write_atomically(self.directory / "image" / name, content.decode("utf-8", "surrogateescape"), mode=0o644, keeps_backup=False)
+        self.directory.chmod(self.directory.stat().st_mode | 0o055)  # the agent runs as another user
+        for path, text in self.texts.items():
+            yield write_if_changed(path, text, 0o644)
+
+
+def read_adoption(output: Path) -> Adoption | None:
+    """Return the stored description of the project's failover group, or None if it has none. Raises ConfigurationError."""
+    path = output.with_name(ADOPTION_FILE)
+    try:
+        return loads(Adoption, read_text(path).encode()) if path.exists() else None
+    except CodecError as error:
+        raise ConfigurationError((f"{path} is damaged ({error}); restore it from your version control or a backup",)) from None
+
+
+def write_adoption(output: Path, adoption: Adoption) -> None:
+    write_atomically(output.with_name(ADOPTION_FILE), dumps(adoption, indent=2).decode() + "\n", mode=0o644, keeps_backup=False)
+
+
+def assemble(
+    project: Project, draft: StackDraft, output: Path, answers: Keys, adoption: Adoption | None, removed: Adoption | None = None
+) -> StackFiles:
+    """Return the validated files. `removed` is a group to take out of the existing configuration. Raises ConfigurationError."""
+    if SIDECAR in project.services:
+        raise ConfigurationError((f"{project.files.main}: the project already has a service named {SIDECAR}",))
+    if project.files.override.exists() and not is_generated(project.files.override):
+        raise ConfigurationError((f"{project.files.override} exists and was not written by quorate; rename it",))
+    existing = _read_existing(output)
+    keys = _configuration(draft, copy.deepcopy(existing), adoption, removed)
+    overlay(keys, answers)
+    text = read_text(output) if keys == existing else render_configuration(keys)
+    parse(text, str(output), os.environ)
+    published = {port for service in project.services.values() for port in service.published_ports}
+    uses_socket = any(check.get("type") == "docker" for check in subsections(keys, "checks").values())
+    files = StackFiles(output.parent, next(port for port in count(API_PORT) if port not in published), image.build_context(), uses_socket)
+    files.secrets = _secrets(output.parent / "secrets", adoption) | draft.passwords
+    files.texts[output] = text
+    if not output.with_name(".gitignore").exists():
+        files.texts[output.with_name(".gitignore")] = "/secrets/\n"
+    if adoption is not None:
+        files.texts |= {output.with_name(name): content for name, content in _group_files(adoption).items()}
+    files.texts[project.files.override] = _override(project, draft, output, files, adoption)
+    return files
+
+
+def _read_existing(output: Path) -> Keys:
+    """Return the keys of an earlier run's file, with the user's changes and with its variables unexpanded."""
+    if not output.exists():
+        return {}
+    text = read_text(output)
+    parse(text, str(output), os.environ)
+    return cast("Keys", read_foreign_document(text))
+
+
+def _configuration(draft: StackDraft, keys: Keys, adoption: Adoption | None, removed: Adoption | None) -> Keys:
+    """Add what is missing to the keys of the existing file. Nothing that it has is changed, except by adding or removing the group."""
+    if removed is not None:
+        _remove_group(keys, removed)
+    if adoption is not None and adoption.group not in subsections(keys.copy(), "groups"):
+        overlay(keys, group.configuration_keys(adoption))
+    sections = {"api": {"tokens_file": f"{SECRETS_DIR}/tokens.yaml"}, "nodes": {SIDECAR: {"listen": f"0.0.0.0:{API_PORT}"}}}
+    for name, defaults in (*sections.items(), ("checks", draft.checks)):
+        section = keys.setdefault(name, {})
+        if isinstance(section, dict):
+            section |= {key: value for key, value in cast("Keys", defaults).items() if key not in section}
+    if adoption is not None:
+        for check in subsections(keys, "checks").values():
+            check.setdefault("on", [SIDECAR])
+    return keys
+
+
+def _remove_group(keys: Keys, adoption: Adoption) -> None:
+    entries = {"groups": (adoption.group,), "nodes": (SIDECAR, *adoption.members), "checks": tuple(group.CONSUL_SERVERS)}
+    for name, removed in (*entries.items(), ("api", ("peer_key_file",)), ("coordination", ("consul",))):
+        section = keys.get(name)
+        if isinstance(section, dict):
+            keys[name] = {key: value for key, value in section.items() if key not in removed}
+        if not keys.get(name):
+            keys.pop(name, None)
+
+
+def _secrets(directory: Path, adoption: Adoption | None) -> dict[str, str]:
+    """Return the generated secrets. Those of an earlier run are kept."""
+    clock = SystemClock()
+    secrets = {
+        name: read_secret(directory / name) if (directory / name).exists() else "".join(clock.nonce() for _ in range(4))
+        for name in (*GENERATED_SECRETS, *(() if adoption is None else GROUP_SECRETS))
+    }
+    if not (directory / "tokens.yaml").exists():
+        entries = (f'  - {{name: {role}, roles: [{role}], token: "{secrets[f"{role}.token"]}"}}' for role in ("operator", "read"))
+        secrets["tokens.yaml"] = "\n".join(("tokens:", *entries))
+    return secrets
+
+
+def _group_files(adoption: Adoption) -> Mapping[str, str]:
+    consul = (shipped.directory() / "config/compose/consul.hcl").read_text(encoding="utf-8").partition("\n")[2]
+    return {
+        "haproxy.cfg": group.haproxy_configuration(adoption),
+        "consul.hcl": f"{MARKER}.\n" + consul.replace('"consul', '"quorate-consul'),
+        "quorate-database": (shipped.directory() / "config/container/quorate-database").read_text(encoding="utf-8"),
+    }
+
+
+def _override(project: Project, draft: StackDraft, output: Path, files: StackFiles, adoption: Adoption | None) -> str:
+    uid = DEFAULT_UID if adoption is None else adoption.uid
+    layout = Layout(_relative(project, output.parent), escape(output.name), files.context.tag(uid), uid)
+    state_volume = "quorate-state" if adoption is None else f"{adoption.group}-witness-state"
+    socket = _docker_socket(project) if files.uses_docker_socket else None
+    sidecar = sidecar_service(layout, state_volume, draft.networks, draft.compose_secrets, files.port, socket)
+    sections: dict[str, Definition] = {"services": {SIDECAR: sidecar}, "volumes": {state_volume: {}}}
+    if adoption is not None:
+        original = project.services.get(adoption.service)
+        mount = None if original is None else data_mount(original, adoption.original_data_dir)
+        if original is None or mount is None:
+            raise ConfigurationError((f"{project.files.main}: the service {adoption.service} and its volume must stay in the file",))
+        source = _relative(project, Path(mount.source)) if mount.is_bind else mount.source
+        sidecar["networks"][group.NETWORK] = {"ipv4_address": adoption.address(SIDECAR)}
+        sections["services"] |= group.group_services(adoption, original, project.files.main.name, layout, source)
+        sections["volumes"] |= {name: {} for name in adoption.volumes}
+        sections["networks"] = {group.NETWORK: group.network_definition(adoption)}
+    text = render_override(sections)
+    if project.is_resolved:
+        _validate_override(project, text)
+    return text
+
+
+def _validate_override(project: Project, text: str) -> None:
+    try:
+        run_compose((*project.files.original, Path("-")), "config", "--quiet", stdin=text)
+    except DockerError as error:
+        sentence = f"Compose rejects the override file, so nothing was written: {error}. A failover group needs Compose 2.24.4 or later"
+        raise ConfigurationError((sentence,)) from None
+
+
+def _relative(project: Project, path: Path) -> str:
+    """Return the path as a Compose file writes it."""
+    is_inside = path.is_relative_to(project.files.directory)
+    return escape(f"./{path.relative_to(project.files.directory)}" if is_inside else str(path))
+
+
+def _docker_socket(project: Project) -> str:
+    """Return the socket that the project itself mounts, or else that of the Docker CLI."""
+    mounts = (mount for service in project.services.values() for mount in service.mounts)
+    host = os.environ.get("DOCKER_HOST", "")
+    default = host.removeprefix("unix://") if host.startswith("unix://") else DOCKER_SOCKET
+    return escape(next((mount.source for mount in mounts if mount.is_bind and str(mount.target) == DOCKER_SOCKET), default))

@@ -1,0 +1,130 @@
+"""Recognises Traefik in a Compose project, and the routes that the labels of the other services define."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import PurePosixPath
+
+from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
+from agent.setup.compose.draft import StackDraft
+from agent.setup.compose.project import Service
+from agent.setup.import_result import Keys
+
+CONFIG_FILES = ("/etc/traefik/traefik.yml", "/etc/traefik/traefik.yaml", "/traefik.yml", "/traefik.yaml")
+_MATCHER = re.compile(r"(!?\w+)\(\s*[`\"]([^`\"]*)[`\"][^)]*\)")
+_BACKEND_PORT = re.compile(r"traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port")
+_RULE = re.compile(r"traefik\.http\.routers\.([^.]+)\.rule")
+
+
+def is_traefik(service: Service) -> bool:
+    return service.image_name == "traefik"
+
+
+def backend_ports(service: Service) -> tuple[int, ...]:
+    """Return the ports to which the service's labels send requests."""
+    ports = (value for key, value in _labels(service).items() if _BACKEND_PORT.fullmatch(key))
+    return tuple(int(port) for port in ports if re.fullmatch("[0-9]{1,5}", port) and 0 < int(port) < 65536)
+
+
+def traefik_check(draft: StackDraft, service: Service) -> Keys | None:
+    """Return the check for Traefik itself: through its API if that is open, and otherwise of its first entry point."""
+    settings = _settings(service)
+    entry_points = _entry_points(settings)
+    api_port = entry_points.pop("traefik", 8080)
+    has_api = _is_on(settings, "api.insecure")
+    has_ping = _is_on(settings, "ping") and settings.get("ping.entrypoint", "traefik") == "traefik"
+    if has_ping:
+        return {"type": "traefik", "level": "deep" if has_api else "liveness", "url": f"http://{service.name}:{api_port}"}
+    draft.remark(service.name, "only its port is checked; with --ping and --api.insecure, a check of type traefik also sees its routers")
+    port = next(iter((*entry_points.values(), *service.ports)), None)
+    return None if port is None else {"type": "tcp", "address": f"{service.name}:{port}"}
+
+
+def add_route_checks(draft: StackDraft, services: Sequence[Service], names: Mapping[str, str]) -> None:
+    """Add a request through Traefik for each router. `names` has the main check of each service."""
+    proxy = next((service for service in services if is_traefik(service) and service.networks), None)
+    for service in services:
+        labels = _labels(service)
+        routers = [match[1] for key in labels if (match := _RULE.fullmatch(key))]
+        if not routers or service is proxy or labels.get("traefik.enable", "").lower() == "false":
+            continue
+        if proxy is None:
+            draft.remark(service.name, "its routes are not checked, because Traefik is not a service of this project")
+            continue
+        for router in routers:
+            check = _route_check(proxy, labels, router, draft.checks[names[service.name]])
+            if check is None:
+                draft.remark(service.name, f"the router {router} is not checked, because its rule or entry point was not understood")
+            else:
+                check["requires"] = [names[proxy.name], names[service.name]]
+                draft.add_network_check(proxy, f"{router}-route", check)
+
+
+def _route_check(proxy: Service, labels: Mapping[str, str], router: str, backend_check: Keys) -> Keys | None:
+    prefix = f"traefik.http.routers.{router}."
+    matchers = dict(_MATCHER.findall(labels[f"{prefix}rule"].partition("||")[0]))
+    settings = _settings(proxy)
+    entry_points = {name: port for name, port in _entry_points(settings).items() if name != "traefik"} or {"http": 80}
+    entry_point = labels.get(f"{prefix}entrypoints", "").partition(",")[0].strip().lower()
+    uses_tls = labels.get(f"{prefix}tls", "true").lower() != "false" and any(key.startswith(f"{prefix}tls") for key in labels)
+    entry_point = entry_point or next((name for name, port in entry_points.items() if (port == 443) == uses_tls), "")
+    if not matchers or not matchers.keys() <= {"Host", "Path", "PathPrefix"} or entry_point not in entry_points:
+        return None
+    uses_tls = uses_tls or any(key.startswith(f"entrypoints.{entry_point}.http.tls") for key in settings)
+    host = matchers.get("Host", "localhost")
+    path = matchers.get("Path") or matchers.get("PathPrefix") or "/"
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", host) or not re.fullmatch(r"/[\w./~-]*", path):
+        return None
+    health_path = "/" + str(backend_check.get("url", "")).partition("//")[2].partition("/")[2]
+    is_known = backend_check["type"] == "http" and "Path" not in matchers and health_path.startswith(path)
+    is_known = is_known and f"{prefix}middlewares" not in labels
+    check: Keys = {
+        "type": "http",
+        "level": "liveness",
+        "url": f"{'https' if uses_tls else 'http'}://{proxy.name}:{entry_points[entry_point]}{health_path if is_known else path}",
+        "headers": {"Host": host},
+        # Without a path that is known to work, only a server error proves a fault.
+        "expect_status": ["2xx", "3xx"] if is_known else ["2xx", "3xx", "4xx"],
+        "every": "15s",
+    }
+    return check | {"tls_server_name": host, "verify": False} if uses_tls else check
+
+
+def _labels(service: Service) -> dict[str, str]:
+    return {key.lower(): value for key, value in service.labels.items()}
+
+
+def _settings(service: Service) -> dict[str, str]:
+    """Return Traefik's static configuration, with dotted keys in lower case. Traefik uses only one source, and prefers a file."""
+    options = (word.removeprefix("--").partition("=") for word in service.command if word.startswith("--"))
+    flags = {key.lower(): value or "true" for key, _, value in options}
+    for path in (flags["configfile"],) if "configfile" in flags else CONFIG_FILES:
+        if (text := service.read_file(str(PurePosixPath("/", path)))) is not None:
+            with contextlib.suppress(UnreadableDocument):
+                return dict(_flatten(read_foreign_document(text), ""))
+    variables = {key.lower(): value for key, value in service.environment.items() if key.startswith("TRAEFIK_")}
+    return flags or {key.removeprefix("traefik_").replace("_", "."): value for key, value in variables.items()}
+
+
+def _flatten(tree: Tree, key: str) -> Iterator[tuple[str, str]]:
+    if isinstance(tree, dict) and tree:
+        for name, child in tree.items():
+            yield from _flatten(child, f"{key}.{name.lower()}".lstrip("."))
+    else:
+        yield key, tree if isinstance(tree, str) else "true"
+
+
+def _is_on(settings: Mapping[str, str], name: str) -> bool:
+    return settings.get(name, "").lower() == "true" or any(key.startswith(f"{name}.") for key in settings)
+
+
+def _entry_points(settings: Mapping[str, str]) -> dict[str, int]:
+    ports = {}
+    for key, value in settings.items():
+        name = re.fullmatch(r"entrypoints\.([^.]+)\.address", key)
+        port = re.fullmatch(r".*:([0-9]{1,5})(?:/tcp)?", value)
+        if name and port and 0 < int(port[1]) < 65536:
+            ports[name[1]] = int(port[1])
+    return ports

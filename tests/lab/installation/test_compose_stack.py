@@ -1,0 +1,117 @@
+"""Follows docs/compose.md with real Docker: an existing stack is monitored, its Postgres becomes a group, and goes back again."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from tests.lab.installation.containers.host import DockerHost, docker_host, retry_until_output
+from tests.lab.installation.containers.rollout import make_rollout_images
+from tests.lab.installation.debian.manual import manual_script
+from tests.polling import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1500), pytest.mark.usefixtures("namespaces")]
+
+FILES = Path(__file__).with_name("containers") / "stack"
+SERVICES = ("worker", "sentinel", "redis", "db", "backend", "proxy")
+PSQL = 'PGPASSWORD="it\'s \\$ecret" PGCONNECT_TIMEOUT=2 psql -h 127.0.0.1 -U shop -d postgres -qAtc'
+
+
+@dataclass
+class Stack:
+    docker: DockerHost
+    directory: Path
+
+    def script(self, script: str) -> str:
+        variables = f"PATH=$PATH:{Path(sys.executable).parent} QUORATE_PYTHON_IMAGE=python WEBHOOK=http://198.51.100.1:9000/"
+        return f"cd {self.directory}; export {variables} QUORATE_HAPROXY_IMAGE=servers QUORATE_CONSUL_IMAGE=servers\n{script}"
+
+    def shell(self, script: str) -> str:
+        return self.docker.shell(self.script(script))
+
+    def follow(self, heading: str) -> None:
+        self.shell(manual_script(heading, "compose.md"))
+
+    def statuses(self) -> dict[str, str]:
+        """Return the status of each check, as the web UI gets it."""
+        result = self.docker.try_shell(self.script("curl -fs -u any:$(cat quorate/secrets/read.token) localhost:8480/api/v1/checks"))
+        return {check["name"]: check["status"] for check in json.loads(result.stdout or "[]")}
+
+    def paged(self) -> set[str]:
+        lines = (self.directory / "pages").read_text(encoding="utf-8").splitlines()
+        return {notice["subject"] for line in lines for notice in json.loads(line)["notices"] if notice["level"] == "bad"}
+
+
+@pytest.fixture(scope="module")
+def stack() -> Iterator[Stack]:
+    with docker_host() as docker:
+        make_rollout_images(docker)
+        postgres = ("USER root", "ENV PGDATA=/var/lib/postgresql/data", "VOLUME /var/lib/postgresql/data")
+        docker.build_image(
+            "postgres:15", FILES / "postgres-entrypoint", *postgres, 'ENTRYPOINT ["bash", "/postgres-entrypoint"]', base="servers"
+        )
+        docker.shell("docker tag debian-tree redis:7")
+        stack = Stack(docker, docker.config_dir / "shop")
+        stack.directory.mkdir()
+        shutil.copy(FILES / "compose.yaml", stack.directory)
+        (stack.directory / "pages").touch()
+        docker.host.start_unit(
+            "webhook", [sys.executable, str(FILES / "webhook.py"), str(stack.directory / "pages")], stack.directory / "log"
+        )
+        stack.shell("docker compose up -d")
+        stack.follow("Monitor the stack")
+        yield stack
+        print(docker.try_shell(stack.script("docker compose ps -a; docker compose logs --tail 25")).stdout)  # noqa: T201 - shown after a failure
+
+
+def test_every_service_is_checked_and_its_death_pages_with_its_name(stack: Stack) -> None:
+    # The stack's Redis has no replica, so its Sentinel cannot fail over.
+    expected = dict.fromkeys((*SERVICES, "shop-route"), "healthy") | {"sentinel": "degraded"}
+    eventually(lambda: stack.statuses() == expected, 180, "all checks have their status")
+    assert (stack.directory / "compose.yaml").read_bytes() == (FILES / "compose.yaml").read_bytes()
+    stack.follow("Get paged")
+    eventually(lambda: stack.statuses() == expected, 180, "the agent has restarted")
+    assert stack.paged() == set()
+    stack.shell(f"docker compose kill {' '.join(SERVICES)}")
+    eventually(lambda: stack.paged() == set(SERVICES), 180, "each service has paged")
+    stack.shell("docker compose up -d")
+
+
+def test_database_is_adopted_fails_over_and_goes_back_with_every_row(stack: Stack) -> None:
+    retry_until_output(stack.docker, f"{PSQL} 'CREATE TABLE orders (id uuid); SELECT 1'")
+    insert = f"{PSQL} 'INSERT INTO orders VALUES (gen_random_uuid()) RETURNING id, extract(epoch FROM now())'"  # noqa: S608
+    writer = f"while :; do row=$({insert} 2> /dev/null) && echo $row; sleep 0.2; done"
+    rows = stack.directory / "rows"
+    stack.docker.host.start_unit("writer", ["bash", "-c", writer], rows)
+
+    def assert_no_row_is_lost() -> None:
+        count = len(rows.read_text(encoding="utf-8").splitlines())
+        eventually(lambda: len(rows.read_text(encoding="utf-8").splitlines()) > count + 1, 180, "the client writes again")
+        acknowledged = dict(line.split("|") for line in rows.read_text(encoding="utf-8").splitlines())
+        assert acknowledged.keys() <= set(stack.shell(f"{PSQL} 'TABLE orders'").split())
+        assert stack.shell(f"{PSQL} 'SHOW max_connections' -c 'SHOW shop.region'").split() == ["150", "east"]
+        times = [float(time) for time in acknowledged.values()]
+        print("outages:", [round(later - earlier, 1) for earlier, later in pairwise(times) if later - earlier > 2])  # noqa: T201
+
+    assert_no_row_is_lost()
+    backend = stack.shell("docker compose ps -q backend")
+    stack.follow("Add failover")
+    assert_no_row_is_lost()
+    assert stack.shell("docker compose ps -q backend") == backend
+    stack.follow("Test the failover")
+    assert_no_row_is_lost()
+    stack.follow("Remove failover")
+    assert_no_row_is_lost()
+    slots = "SELECT count(*) FROM pg_replication_slots"
+    assert stack.shell(f"{PSQL} '{slots}' -c 'SHOW data_directory'").split() == [
+        "0",
+        "/var/lib/postgresql/data",
+    ]
+    eventually(lambda: stack.statuses().get("db") == "healthy", 180, "the sidecar monitors the single server")

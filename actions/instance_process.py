@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import shutil
 import signal
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
@@ -82,6 +83,19 @@ def has_working_directory(pid: int, directory: Path) -> bool:
 
 def _is_same_file(path: str, directory: Path) -> bool:
     return os.path.samefile(path, directory)  # noqa: PTH121 - compares inodes, so links and mounts do not matter
+
+
+def runs_old_binary(pid: int | None, program: str | Path) -> bool:
+    """Return whether the process's executable has been replaced, or is not the one that `program` now names. False if it is unknown."""
+    with contextlib.suppress(OSError):
+        executable = Path(f"/proc/{pid}/exe")
+        if str(executable.readlink()).endswith(" (deleted)"):
+            return True
+        path = Path(shutil.which(program) or program)
+        with path.open("rb") as file:
+            is_script = file.read(2) == b"#!"
+        return not is_script and not executable.samefile(path)
+    return False
 
 
 def runs_as_owner(pid: int, directory: Path) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,10 +14,11 @@ import structlog
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import group_spec_of, is_in_a_group
 from agent.configuration.host_checks import missing_users_and_files
-from agent.configuration.loader import load
+from agent.configuration.loader import load, locate_problems
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
 from agent.decision.group import GroupSpec
+from agent.engines.contract import SettingsRefused, SupportsSettings
 from agent.group.loop import GroupLoop
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.scheduler import ScheduledCheck
@@ -110,6 +113,18 @@ class FileReader:
             return await self._worker.run(load_and_validate, READ_TIMEOUT_S)
         except JobTimeout:
             raise ConfigurationError((f"timed out after {READ_TIMEOUT_S:g} s reading {self.path}",)) from None
+
+    async def apply_settings(self, groups: Mapping[str, GroupLoop], running: Configuration, reloaded: Configuration) -> None:
+        """Apply the file's settings to this node's servers. If one refuses, restore the others and raise ConfigurationError."""
+        services = [loop.context.service for loop in groups.values() if isinstance(loop.context.service, SupportsSettings)]
+        for number, service in enumerate(services):
+            try:
+                await service.apply_settings(reloaded)
+            except SettingsRefused as error:
+                for changed in services[:number]:
+                    with contextlib.suppress(SettingsRefused):
+                        await changed.apply_settings(running)
+                raise ConfigurationError(await asyncio.to_thread(locate_problems, self.path, self._environment, error.problems)) from None
 
     def close(self) -> None:
         self._worker.stop()

@@ -135,7 +135,9 @@ class Services:
         verifier = None if parts.peer_keys is None else PeerVerifier(parts.node, parts.peer_keys, parts.clock)
         receivers = {name: connections.receive for name, connections in self._vip_connections.items()}
         peers = PeerHandlers(verifier, parts.failsafe_voters, receivers)
-        sources = Sources(status, groups, self._remediations, self._silences, self._heartbeats)
+        postgres_groups = [name for name in parts.groups if parts.configuration.groups[name].engine == "postgres"]
+        postgres_group = postgres_groups[0] if len(postgres_groups) == 1 else None
+        sources = Sources(status, groups, self._remediations, self._silences, self._heartbeats, postgres_group)
         application = make_app(sources, parts.metrics, self._access, peers)
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
@@ -206,6 +208,7 @@ class Services:
         try:
             reloaded = await reader.read(parts.configuration)
             tokens = await asyncio.to_thread(tokens_of, reloaded.configuration)
+            await reader.apply_settings(parts.groups, parts.configuration, reloaded.configuration)
         except ConfigurationError as error:
             parts.metrics.reloaded(parts.clock.wall_s(), is_applied=False)
             if not stopping.is_set() and should_restart(error, parts.groups, self._reload_errors):

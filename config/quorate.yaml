@@ -590,6 +590,8 @@ groups:                                # failover groups, each with one lease an
         #password: secret
         #password_file: /etc/quorate/rewind.password
       #logical_slots: ignore           # failover: logical slots with the option `failover` survive a failover (Postgres 17, sync)
+      parameters: {}                   # Postgres settings, such as {shared_buffers: 2GB}; a member's are added to these
+      pg_hba: []                       # rules at the top of pg_hba.conf, such as ["host app app 192.0.2.0/24 scram-sha-256"]
       #keep_slots: [dr_site]           # physical slots of servers outside the group; kept on every member to survive a failover
       start_timeout: 1m                # maximum time for Postgres to start
       stop_timeout: 5s                 # maximum time for a clean shutdown, after which Postgres is stopped by force

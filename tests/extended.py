@@ -144,6 +144,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/agent/test_credential_renewal.py",
         "integration/failover/test_replay.py",
         "integration/jobs/test_restart.py",
+        "integration/jobs/test_rolling_restart.py",
         "integration/failover/test_without_fences.py",
         "integration/redis/test_sentinel_switchover.py::test_a_",
         "integration/redis/test_sentinel_switchover.py::test_status_reports_an_acl_user_that_a_replica_lacks",

@@ -221,10 +221,13 @@ class Start(PostgresAction[Process]):
         result = await self._start_server({})
         if result.code != 0 and current_postmaster(self.instance.data_dir) is None:
             with contextlib.suppress(ActionError):  # the first failure is more informative
-                if required := await settings_to_raise(self.instance):
+                if required := await self._settings_to_raise():
                     result = await self._start_server({name: str(value) for name, value in required.items()})
         if result.code != 0:
             raise self._start_failure(result, log_offset)
+
+    async def _settings_to_raise(self) -> dict[str, int]:
+        return await settings_to_raise(self.instance)
 
     async def _start_server(self, extra_settings: Mapping[str, str]) -> ProgramResult:
         """Start the server with pg_ctl, which waits until it accepts connections. If the archive hangs, start again without it."""

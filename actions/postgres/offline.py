@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -94,6 +95,16 @@ async def read_setting(instance: PostgresInstance, name: str) -> str:
     if result.code != 0:
         raise ActionError(f"cannot read the Postgres configuration: {result.error_line}")
     return result.output.removesuffix("\n").rpartition("\n")[2].strip()  # it may log a notice first
+
+
+async def rejection_of(instance: PostgresInstance, settings: Mapping[str, str]) -> str:
+    """Return why Postgres rejects its configuration with these settings added, or "". It loads no library and reads no certificate."""
+    config = {} if instance.config_file is None else {"config_file": str(instance.config_file)}
+    options = (word for name, value in (config | dict(settings)).items() for word in ("-c", f"{name}={value}"))
+    result = await run(instance, "postgres", "-D", str(instance.data_dir), "-C", "port", *options, timeout_s=CONTROLDATA_TIMEOUT_S)
+    if result.code == 0:
+        return ""
+    return " ".join(re.findall(r"(?:FATAL|LOG|DETAIL|HINT): +(.*)", result.output)) or result.error_line
 
 
 async def settings_to_raise(instance: PostgresInstance) -> dict[str, int]:

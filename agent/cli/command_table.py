@@ -36,7 +36,7 @@ SECTIONS: Mapping[str, tuple[Command, ...]] = {
         Command("pause", "operator_commands", "Turn automatic failover off (maintenance mode)."),
         Command("resume", "operator_commands", "Turn automatic failover back on after a pause."),
         Command("silence", "silence_command", "Silence checks during maintenance, or list the silences."),
-        Command("restart", "operator_commands", "Restart a member's service."),
+        Command("restart", "operator_commands", "Restart one member's service, or all in turn."),
         Command("leave", "operator_commands", "Stop managing this host's server, without downtime."),
     ),
     "Recover": (

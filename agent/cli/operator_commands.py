@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
+import time
 from dataclasses import dataclass, replace
 from typing import Annotated
 
@@ -57,6 +58,9 @@ from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
 
 app = typer.Typer()
+
+REPORT_PERIODS = 3
+"""How many renewal intervals it takes until every agent knows what a reload on another host has changed."""
 
 NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as the request is submitted.")]
 
@@ -198,18 +202,29 @@ def restart(
     reason: ReasonOption = "",
     *,
     options: ClientOptions,
+    restarts_all: Annotated[bool, typer.Option("--all", help="Restart all members, one after another.")] = False,
+    pending: Annotated[bool, typer.Option("--pending", help="Restart the members that need it, one after another.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="With --all or --pending, print the plan and change nothing.")] = False,
     yes: YesOption = False,
     detach: DetachOption = False,
 ) -> None:
-    """Restart a member's service.
+    """Restart one member's service, or all in turn.
 
-    Use it to apply a setting that needs a restart. If the member is the leader, a switchover is done first. In a paused group, restart the
-    service manually instead; it keeps its role.
+    Use it to apply a setting that needs a restart, or a new minor version. If a member is the leader, a switchover is done first. In a
+    paused group, restart the service manually instead; it keeps its role.
 
-    Example: quorate restart pg-main pg2 --reason "max_connections"
+    Example: quorate restart pg-main --pending --reason "max_connections"
     """
+    if restarts_all + pending + (member is not None) > 1:
+        raise UsageError("expected only one of MEMBER, --all and --pending")
+    if dry_run and not (restarts_all or pending):
+        raise UsageError("--dry-run requires --all or --pending")
     configuration = options.configuration()
     client = client_for(options, configuration, group)
+    if restarts_all or pending:
+        command = JobCommand(client, group, "rolling-restart", {"pending": pending}, options.output)
+        _restart_in_turn(command, configuration.groups[group].lease.renew, reason, dry_run=dry_run, yes=yes, detach=detach)
+        return
     name = member or local_node(configuration, options.node)
     require_member(configuration, group, name, "")
     status = group_status(client, group)
@@ -219,6 +234,23 @@ def restart(
         if not yes and sys.stdin.isatty() and not confirm(f"{name} is the leader of {group}. Switch over to another member first?"):
             raise Refused("cancelled")
     JobCommand(client, group, "restart", {"member": name, "switchover": is_leader}, options.output).run(reason, detach=detach)
+
+
+def _restart_in_turn(command: JobCommand, renew_s: float, reason: str, *, dry_run: bool, yes: bool, detach: bool) -> None:
+    time.sleep(REPORT_PERIODS * renew_s)
+    if dry_run:
+        command.dry_run()
+        return
+    plan = command.plan()
+    if plan.refusal:
+        raise Refused(plan.refusal)
+    for number, line in enumerate(plan.lines, 1):
+        echo_stderr(f"{number}. {line}")
+    if not yes and sys.stdin.isatty():
+        warn_of_switchover(group_status(command.client, command.subject))
+        if not confirm("Proceed?"):
+            raise Refused("cancelled")
+    command.run(reason, detach=detach)
 
 
 @client_command(app, prints=False)

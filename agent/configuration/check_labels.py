@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterator
 
 from agent.configuration.document import Path, Problem
-from agent.toolkit.text import without_controls
 
 MAX_LABELS = 10
 MAX_VALUE_LENGTH = 200
@@ -31,7 +30,7 @@ def label_problems(path: Path, labels: object) -> Iterator[Problem]:
             yield Problem((*path, name), "quorate or Prometheus sets this label; choose another name")
         elif not re.fullmatch(NAME_PATTERN, name):
             yield Problem((*path, name), "expected a name of up to 63 letters, digits and underscores that begins with a letter")
-        elif not isinstance(value, str | int) or not 0 < len(str(value)) <= MAX_VALUE_LENGTH or without_controls(str(value)) != str(value):
+        elif not isinstance(value, str | int) or not 0 < len(str(value)) <= MAX_VALUE_LENGTH or not str(value).isprintable():
             yield Problem((*path, name), f"expected one line of text, with 1 to {MAX_VALUE_LENGTH} characters")
 
 

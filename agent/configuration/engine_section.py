@@ -62,11 +62,18 @@ def merged_section(group: Group, node: str, name: str, locations: Mapping[Path, 
     group_path = ("groups", name, group.engine)
     member_path = ("groups", name, "members", node)
     context = Section(locations, ("merged",), tuple(Member.model_fields), merged_from=(member_path, group_path))
-    merged = validate(INSTANCES[group.engine], {**group_keys, **member_keys}, context)
+    values = {**group_keys, **member_keys}
+    shared = group_keys.get("parameters")
+    own = member_keys.get("parameters")
+    if isinstance(shared, dict) and isinstance(own, dict):
+        values["parameters"] = shared | own
+    merged = validate(INSTANCES[group.engine], values, context)
 
     def origin(path: Path) -> Path:
         key = path[1] if len(path) > 1 else ""
         is_from_member = key in member_keys or (not group_keys and member_keys)
+        if key == "parameters" and isinstance(own, dict) and len(path) > 2:
+            is_from_member = path[2] in own
         return (*(member_path if is_from_member else group_path), *path[1:])
 
     problems = tuple(replace(problem, path=origin(problem.path)) for problem in merged.problems)

@@ -112,6 +112,10 @@ class Postgres(Instance):
     """Physical replication slots of servers outside the group. They are kept on every member so that they survive a failover."""
     logical_slots: Literal["ignore", "failover"] = "ignore"
     """failover: logical slots with the option `failover` survive a failover. Needs Postgres 17 or later, and `durability: sync`."""
+    parameters: Annotated[dict[str, str | int | bool], Field(max_length=400)] = Field(default={})
+    """Postgres settings, which a reload applies. A member's entries are added to those of the group."""
+    pg_hba: Annotated[tuple[Annotated[str, Field(max_length=1000)], ...], Field(max_length=1000)] = ()
+    """Rules at the top of pg_hba.conf, after quorate's own logins. A member's list replaces that of the group."""
     start_timeout: Duration = 60.0
     """Maximum time for Postgres to start."""
     stop_timeout: Duration = 5.0

@@ -112,6 +112,14 @@ def format_problems(name: str, document: Document, problems: Iterable[Problem]) 
     return tuple(f"{name}:{line}: {path + ': ' if path else ''}{sentence}" for line, path, sentence in located)
 
 
+def locate_problems(path: Path, environment: Mapping[str, str], problems: Iterable[Problem]) -> tuple[str, ...]:
+    """Format errors that were found after the file was loaded, with their lines. Raises ConfigurationError if it has become unreadable."""
+    try:
+        return format_problems(str(path), read_document(read_text(path), environment), problems)
+    except UnreadableDocument as error:
+        raise ConfigurationError((f"{path}:{error.line}: {error.sentence}",)) from None
+
+
 class PathSet:
     """A set of paths that have errors, indexed for fast lookup because there may be thousands."""
 

@@ -23,6 +23,7 @@ from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason, has
 from agent.configuration.instances import INSTANCES, Instance, Postgres
 from agent.configuration.model import Configuration, ConsulConnection, Group, Node
 from agent.configuration.notification_references import validate_notifications
+from agent.configuration.postgres_settings import settings_problems
 from agent.configuration.remediation_references import validate_remediations
 from agent.configuration.remote_fence import validate_remote_fences
 from agent.configuration.routing import validate_routing
@@ -308,6 +309,8 @@ def _instance_problems(configuration: Configuration, document: Document, path: P
         yield Problem(
             (*group_path, "fence"), f"the kernel fence needs a port to block, but the instance on {node} has none that can be blocked"
         )
+    if isinstance(instance, Postgres):
+        yield from settings_problems(str(path[1]), group, node, instance)
     if isinstance(instance, Postgres) and instance.logical_slots == "failover" and group.durability is not Durability.SYNC:
         sentence = "this needs `durability: sync`, because a consumer could otherwise get ahead of the standby that is promoted"
         yield Problem((*group_path, "postgres", "logical_slots"), sentence, ((*group_path, "durability"),))

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator, Mapping
 from pydantic import BaseModel
 
 from agent.configuration.engine_section import instance_of
-from agent.configuration.instances import Instance
 from agent.configuration.model import Configuration, Group
+from agent.configuration.postgres_settings import RELOADABLE_KEYS
 from agent.toolkit.errors import ConfigurationError
 
 MAX_LISTED_KEYS = 12
@@ -67,10 +67,11 @@ def _changed_keys(before: object, after: object, path: str) -> Iterator[str]:
         yield from _changed_keys(old.get(key), new.get(key), f"{path}.{key}")
 
 
-def _instances(configuration: Configuration, other: Configuration, names: list[str]) -> list[Instance]:
+def _instances(configuration: Configuration, other: Configuration, names: list[str]) -> list[dict[str, object]]:
     """Return the instance settings in `configuration` for each member of the named groups that also exists in `other`.
 
     The agent builds its services and probes from these settings only at startup.
     """
     pairs = [(configuration.groups[name], other.groups[name]) for name in names]
-    return [instance_of(group, node) for group, other_group in pairs for node in sorted(group.members) if node in other_group.members]
+    instances = (instance_of(group, node) for group, other_group in pairs for node in sorted(group.members) if node in other_group.members)
+    return [{key: value for key, value in instance if key not in RELOADABLE_KEYS} for instance in instances]

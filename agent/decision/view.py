@@ -148,6 +148,18 @@ class Inventory:
     redis: RedisAccess | None = None
     switchover_warning: str = ""
     """On a primary, why a switchover would be followed by a long resynchronisation, or empty."""
+    lowered_settings: tuple[str, ...] = ()
+    """Those of `pending_restart` that are lowered, and may not be lower on a standby than on its primary."""
+    has_old_binary: bool = False
+    """The server's program has been replaced on disk since it started."""
+    settings_warning: str = ""
+    """Why the member does not have the settings of quorate.yaml, as the rest of a sentence that begins with its name."""
+    has_fallen_back: bool = False
+    """The server did not start with those settings, and runs with its previous ones."""
+
+    @property
+    def needs_restart(self) -> bool:
+        return bool(self.pending_restart) or self.has_old_binary
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,15 +6,19 @@ leases; the Guard passed to them does.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from actions.base import Guard
+from agent.configuration.document import Problem
+from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, Position, Promotion
 from agent.decision.view import ServiceView
+from agent.toolkit.errors import QuorateError
 from agent.watchdog.deadline import Target, TargetKind
 from checks.base import Status
 
@@ -201,6 +205,28 @@ class LeaderProbe(Protocol):
     async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """Return True, False, or None for unknown, together with a message."""
         ...
+
+
+class SettingsRefused(QuorateError):
+    """The server rejects settings of the configuration file, and keeps its previous ones."""
+
+    def __init__(self, problems: Sequence[Problem]) -> None:
+        super().__init__("; ".join(problem.sentence for problem in problems))
+        self.problems = problems
+
+
+@runtime_checkable
+class SupportsSettings(Protocol):
+    """A service whose settings can be in the configuration file."""
+
+    async def apply_settings(self, configuration: Configuration) -> None:
+        """Apply the settings without a restart. Raises SettingsRefused."""
+
+    async def start_failure(self) -> str:
+        """Return why the service has fallen back to its previous settings, or "" if it has not."""
+
+    async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:
+        """Restart the primary of a paused group in the same role, inside the context. Raises ActionError."""
 
 
 @runtime_checkable

@@ -10,6 +10,8 @@ KINDS: Mapping[tuple[str, str], str] = {
     ("restart", "postgres"): "agent.jobs.restart:Restart",
     ("restart", "redis"): "agent.jobs.restart:Restart",
     ("restart", "service"): "agent.jobs.restart:Restart",
+    ("rolling-restart", "postgres"): "agent.jobs.rolling_restart:RollingRestart",
+    ("rolling-restart", "redis"): "agent.jobs.rolling_restart:RollingRestart",
     ("rollout", TRAFFIC): "agent.jobs.rollouts.job:Rollout",
     # Backups
     ("backup", "postgres"): "agent.jobs.backups.postgres:PostgresBackup",

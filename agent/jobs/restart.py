@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import ClassVar
+from dataclasses import dataclass, replace
+from typing import ClassVar, TypeVar
 
 from agent.configuration.section import Name, Section
 from agent.decision.command import IntentOutcome
-from agent.decision.view import IntentKind
-from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
+from agent.decision.view import IntentKind, ServiceState
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, P, Plan
 from agent.jobs.record import KeySegment, Step
 from agent.reporting.group_status import is_streaming
 from agent.reporting.status import GroupStatus
@@ -21,6 +21,7 @@ WAIT_TIMEOUT_S = 600.0
 """How long to wait for a state change. A standby may have much WAL to replay before it streams again."""
 STEP_TIMEOUT_S = WAIT_TIMEOUT_S + 10
 AGENT_WAIT_S = 60.0
+START_FAILURE_S = 10.0
 
 
 class RestartParameters(Section):
@@ -39,7 +40,63 @@ class RestartResults:
     intent: KeySegment = ""
 
 
-class Restart(JobKind[RestartParameters, RestartResults]):
+R = TypeVar("R", bound=RestartResults)
+
+
+class RestartSteps(JobKind[P, R]):
+    """The steps that this job shares with the rolling restart."""
+
+    async def switch_over(self, context: JobContext[R]) -> None:
+        groups = self.host.groups
+        job = context.job
+        if not context.results.intent:
+            if self._group().leader != self.host.node:
+                return
+            await context.ensure_owner()
+            why = job.why or f"restart of {self.host.node}"
+            context.record(replace(context.results, intent=await groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, why)))
+        intent = await groups.wait_for_intent(self.subject, context.results.intent, lambda: context.progress(self._group().sentence))
+        if intent.outcome is not IntentOutcome.DONE:
+            raise JobFailed(f"the switchover failed, so {self.host.node} was not restarted: {intent.sentence}")
+        if problem := await groups.verify_clients(self.subject, self.host.node):
+            raise JobFailed(f"the switchover has ended, but {problem}. See: quorate status {self.subject}")
+
+    async def await_streaming(self, context: JobContext[R]) -> None:
+        await self._wait(context, lambda group: is_streaming(group, self.host.node))
+
+    async def restart(self, context: JobContext[R]) -> None:
+        await context.ensure_owner()
+        self.host.groups.restart(self.subject, context.job.who, context.job.why)
+        await self._wait(context, lambda group: not group.restart_wanted)
+
+    async def _wait(
+        self, context: JobContext[R], condition: Callable[[GroupStatus], bool], describe: Callable[[GroupStatus], str] | None = None
+    ) -> None:
+        """Wait for the condition. Fail if this member's service keeps failing to start."""
+        failing_polls = 0
+        state = "the group has not been evaluated yet"
+        try:
+            async with asyncio.timeout(WAIT_TIMEOUT_S):
+                while (group := self.host.group(self.subject)) is None or not condition(group):
+                    for member in () if group is None else (entry for entry in group.members if entry.name == self.host.node):
+                        state = member.last_error or member.problem or f"it is in the state {member.state.value}"
+                        failing_polls += member.state is ServiceState.DOWN and bool(member.last_error)
+                    if failing_polls * POLL_S >= START_FAILURE_S:
+                        raise JobFailed(f"the service on {self.host.node} does not start: {state}")
+                    state = state if group is None or describe is None else describe(group)
+                    context.progress(state)
+                    await asyncio.sleep(POLL_S)
+        except TimeoutError:
+            raise JobUndecided(f"timed out after {format_elapsed(WAIT_TIMEOUT_S)}: {state}. See: quorate status {self.subject}") from None
+
+    def _group(self) -> GroupStatus:
+        group = self.host.group(self.subject)
+        if group is None:
+            raise JobRefused(f"the agent has just started and has not evaluated {self.subject} yet. Try again")
+        return group
+
+
+class Restart(RestartSteps[RestartParameters, RestartResults]):
     """Restart a member's service as a standby."""
 
     parameters_type = RestartParameters
@@ -63,47 +120,6 @@ class Restart(JobKind[RestartParameters, RestartResults]):
         )
         return Plan(steps, RestartResults(), is_disruptive=True)
 
-    async def switch_over(self, context: JobContext[RestartResults]) -> None:
-        groups = self.host.groups
-        job = context.job
-        if not context.results.intent:
-            if self._group().leader != self.host.node:
-                return
-            await context.ensure_owner()
-            why = job.why or f"restart of {self.host.node}"
-            context.record(RestartResults(await groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, why)))
-        intent = await groups.wait_for_intent(self.subject, context.results.intent, lambda: context.progress(self._group().sentence))
-        if intent.outcome is not IntentOutcome.DONE:
-            raise JobFailed(f"the switchover failed, so nothing was restarted: {intent.sentence}")
-        if problem := await groups.verify_clients(self.subject, self.host.node):
-            raise JobFailed(f"the switchover has ended, but {problem}. See: quorate status {self.subject}")
-
-    async def await_streaming(self, context: JobContext[RestartResults]) -> None:
-        await self._wait(context, lambda group: is_streaming(group, self.host.node))
-
-    async def restart(self, context: JobContext[RestartResults]) -> None:
-        await context.ensure_owner()
-        self.host.groups.restart(self.subject, context.job.who, context.job.why)
-        await self._wait(context, lambda group: not group.restart_wanted)
-
     async def await_return(self, context: JobContext[RestartResults]) -> None:
         await self.await_streaming(context)
         context.conclude(f"the service on {self.host.node} was restarted and is streaming again")
-
-    async def _wait(self, context: JobContext[RestartResults], condition: Callable[[GroupStatus], bool]) -> None:
-        state = "the group has not been evaluated yet"
-        try:
-            async with asyncio.timeout(WAIT_TIMEOUT_S):
-                while (group := self.host.group(self.subject)) is None or not condition(group):
-                    for member in () if group is None else (entry for entry in group.members if entry.name == self.host.node):
-                        state = member.last_error or member.problem or f"it is in the state {member.state.value}"
-                    context.progress(state)
-                    await asyncio.sleep(POLL_S)
-        except TimeoutError:
-            raise JobUndecided(f"timed out after {format_elapsed(WAIT_TIMEOUT_S)}: {state}. See: quorate status {self.subject}") from None
-
-    def _group(self) -> GroupStatus:
-        group = self.host.group(self.subject)
-        if group is None:
-            raise JobRefused(f"the agent has just started and has not evaluated {self.subject} yet. Try again")
-        return group

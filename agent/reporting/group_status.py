@@ -184,6 +184,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         diverged=None if current is None else current.diverged,
         rebuild=None if current is None else current.rebuild,
         pending_restart=() if current is None or current.inventory is None else current.inventory.pending_restart,
+        has_old_binary=current is not None and current.inventory is not None and current.inventory.has_old_binary,
         site=view.group.site_of(name) or "",
         agent_version=member.version if member is not None and view.standby_site is not None else "",
         is_reachable=current is not None,

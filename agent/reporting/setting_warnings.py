@@ -30,13 +30,19 @@ def differing_settings(members: Mapping[str, Inventory]) -> Mapping[str, Mapping
     return {name: by_node for name, by_node in values.items() if len(set(by_node.values())) > 1}
 
 
+def restart_reason(inventory: Inventory) -> str:
+    """Return what a restart of the member would apply."""
+    return ", ".join((*inventory.pending_restart, *(["the newly installed version"] if inventory.has_old_binary else [])))
+
+
 def setting_warnings(group: str, members: Mapping[str, Inventory]) -> tuple[str, ...]:
     """Return a message for each member that needs a restart, and for each of the first few settings that differ."""
-    warnings = [
-        f"{node} needs a restart to apply {', '.join(inventory.pending_restart)}. Run `quorate restart {group} {node}`"
-        for node, inventory in members.items()
-        if inventory.pending_restart
-    ]
+    warnings = [f"{node} {inventory.settings_warning}" for node, inventory in members.items() if inventory.settings_warning]
+    reasons = {node: restart_reason(inventory) for node, inventory in members.items() if inventory.needs_restart}
+    for reason in dict.fromkeys(reasons.values()):
+        nodes = [node for node in reasons if reasons[node] == reason]
+        verb = "needs" if len(nodes) == 1 else "need"
+        warnings.append(f"{', '.join(nodes)} {verb} a restart to apply {reason}. Run `quorate restart {group} --pending`")
     differing = differing_settings(members)
     names = list(differing)
     warnings += [f"{name} differs between members ({_format_values(differing[name])})" for name in names[:MAX_DETAILED]]

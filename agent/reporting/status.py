@@ -317,6 +317,8 @@ class MemberStatus:
     """Empty unless the group has `sites`."""
     is_reachable: bool = True
     """Whether its agent's heartbeat is current. If not, the other fields may be outdated."""
+    has_old_binary: bool = False
+    """The server's program has been replaced on disk since it started."""
 
 
 @dataclass(frozen=True, slots=True)

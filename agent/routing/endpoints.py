@@ -106,6 +106,16 @@ class LeaderEndpoints:
             self._start_reconcilers()
             raise
 
+    @contextlib.asynccontextmanager
+    async def clients_held(self, epoch: int) -> AsyncIterator[None]:
+        """Make the proxies hold their clients while the block restarts the primary of a paused group, and then release them."""
+        self._resume_after(MAX_PAUSE_S)
+        try:
+            await asyncio.gather(*(self._pause(endpoint, epoch) for endpoint in self._pausable))
+            yield
+        finally:
+            self._resume_after(0.0)
+
     async def _pause(self, endpoint: PausableEndpoint[Any], epoch: int) -> None:
         try:
             async with asyncio.timeout(PAUSE_TIMEOUT_S):

@@ -231,7 +231,8 @@ class Draft:
             first: Keys = dict(next(iter(members.values()), {}))
             for key, value in first.items():
                 if key not in PER_MEMBER_KEYS and all(member.get(key) == value for member in members.values()):
-                    section[key] = value
+                    shared = section.get(key)
+                    section[key] = shared | value if key == "parameters" and isinstance(shared, dict) and isinstance(value, dict) else value
                     for member in members.values():
                         del member[key]
             if section.get("port") == DEFAULT_PORTS.get(engine):

@@ -68,6 +68,7 @@ def read(tree: Mapping[str, Tree], host: ThisHost) -> ImportResult:
     _read_logins(settings, reading, group)
     _read_consul(settings, reading, group)
     patroni_cluster.read_postgresql(settings, reading, group)
+    patroni_cluster.read_settings(settings, reading, ("groups", group, "members", node), patroni_cluster.CLUSTER_WIDE_ONLY)
     reading.report_unread(settings, REMARKS, WARNINGS)
     return reading
 

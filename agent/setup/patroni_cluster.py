@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from agent.configuration.document import UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
-from agent.setup.import_result import NOT_IMPORTED, ImportResult, Value
+from agent.configuration.postgres_settings import parameter_refusal
+from agent.setup.import_result import NOT_IMPORTED, ImportResult, Keys, Value
 from agent.setup.postgres_safety import PAUSE_HINT, put_synchronous
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
@@ -24,12 +25,18 @@ DEFAULTS, BOOTSTRAP, CURRENT = range(3)
 """The sources of the settings, in order of increasing authority."""
 ROLES = ("primary", "replica", "standby_leader")
 KEPT_IN_FILES = "not imported; Postgres keeps reading these from the files that Patroni wrote"
+SET_BY_PATRONI = ("listen_addresses", "cluster_name", "wal_keep_segments")
+"""Patroni replaces these with its own values."""
+CLUSTER_WIDE_ONLY = (
+    *("max_connections", "max_locks_per_transaction", "max_worker_processes", "max_prepared_transactions", "max_wal_senders"),
+    *("max_replication_slots", "wal_level", "wal_log_hints", "wal_keep_size", "track_commit_timestamp"),
+)
+"""Patroni ignores these in a member's own file."""
 HBA_REMARK = "not imported; pg_hba.conf stays in effect, and must also admit quorate's roles (docs/install.md#postgres)"
 
 POSTGRESQL_REMARKS: Mapping[str, str] = {
-    **dict.fromkeys(("postgresql.parameters", "postgresql.pg_ident", "postgresql.custom_conf"), KEPT_IN_FILES),
+    **dict.fromkeys(("postgresql.pg_ident", "postgresql.custom_conf"), KEPT_IN_FILES),
     **dict.fromkeys(("postgresql.use_unix_socket", "postgresql.use_unix_socket_repl"), ""),
-    "postgresql.pg_hba": HBA_REMARK,
     "postgresql.pgpass": "not needed; each password is stored in its own file",
     "postgresql.create_replica_methods": "not imported; new members are always created with pg_basebackup",
     "postgresql.pg_ctl_timeout": "not imported; see postgres.start_timeout and postgres.stop_timeout",
@@ -77,8 +84,8 @@ def read(local: Settings, group: str, data_dir: str) -> tuple[int, ImportResult]
         cause = error.problems[0] if isinstance(error, ConfigurationError) else f"{path} is not valid JSON"
         reading.warn(
             "bootstrap.dcs",
-            f"later changes, such as synchronous_mode, may be missing ({cause}). Run this command on a member, or replace bootstrap.dcs "
-            "in a copy of the file with the output of `patronictl show-config`",
+            f"later changes, such as synchronous_mode or parameters, may be missing ({cause}). Run this command on a member, or "
+            "replace bootstrap.dcs in a copy of the file with the output of `patronictl show-config`",
         )
     if any(settings.get(f"standby_cluster.{key}") for key in ("host", "port", "restore_command")):
         sentence = "a standby cluster is not supported, because quorate would make its leader writable; promote it with Patroni first"
@@ -95,6 +102,7 @@ def read(local: Settings, group: str, data_dir: str) -> tuple[int, ImportResult]
     _read_durability(settings, reading, group)
     _read_slots(settings, reading, group)
     read_postgresql(settings, reading, group)
+    read_settings(settings, reading, ("groups", group, "postgres"))
     reading.put(("groups", group, "postgres", "socket_dir"), socket_dir(settings, data_dir))
     settings.skip_if_off("pause")
     reading.report_unread(settings, REMARKS, WARNINGS)
@@ -114,6 +122,30 @@ def read_postgresql(settings: Settings, reading: ImportResult, group: str) -> No
             )
     if settings.flag("postgresql.use_slots") is False:
         reading.remark(f"{settings.prefix}postgresql.use_slots", "quorate always creates a slot for each standby")
+
+
+def read_settings(settings: Settings, reading: ImportResult, section: tuple[str, ...], ignored: Collection[str] = ()) -> None:
+    """Import the parameters and pg_hba rules of a `postgresql` section into the group's or a member's section."""
+    parameters: Keys = {}
+    skipped = []
+    for name, value in settings.section("postgresql.parameters").items():
+        if not isinstance(value, str) or name.lower() in (*SET_BY_PATRONI, *ignored) or parameter_refusal(name, value):
+            skipped.append(name)
+        else:
+            parameters[name] = _escape(value)
+    reading.put((*section, "parameters"), parameters or None)
+    if skipped:
+        reading.remark(f"{settings.prefix}postgresql.parameters", f"{', '.join(skipped[:20])}: {KEPT_IN_FILES}")
+    rules = settings.get("postgresql.pg_hba")
+    if rules is not None and not (isinstance(rules, list) and all(isinstance(rule, str) for rule in rules)):
+        raise settings.error("postgresql.pg_hba", "expected a list of rules")
+    lines: list[Value] = [_escape(line) for rule in rules or () if (line := " ".join(str(rule).split())) and not line.startswith("#")]
+    reading.put((*section, "pg_hba"), lines or None)
+
+
+def _escape(text: str) -> str:
+    """Protect the text from the expansion of variables in quorate.yaml."""
+    return text.replace("$", "$$") if "${" in text or "$$" in text else text
 
 
 def socket_dir(settings: Settings, data_dir: str) -> str | None:

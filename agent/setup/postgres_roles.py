@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from ipaddress import ip_address
 from pathlib import Path
 from typing import LiteralString
 
@@ -17,6 +16,7 @@ from actions.postgres.passwords import matches_stored_hash, scram_verifier
 from agent.setup.atomic_files import write_atomically
 from agent.setup.detect_postgres import QUERY_TIMEOUT_S, ServerUnavailable
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.hosts import as_network
 from agent.toolkit.secrets import read_secret
 
 BEGIN = "# quorate init: begin"
@@ -108,14 +108,7 @@ def pg_hba_entries(roles: Iterable[Role], database: str, addresses: Iterable[str
     for role in roles:
         database_field = "replication" if "REPLICATION" in role.options else database
         for address in addresses:
-            yield f'{kind}  {database_field}  "{role.user}"  {_as_network(address)}  scram-sha-256'
-
-
-def _as_network(address: str) -> str:
-    try:
-        return f"{address}/{ip_address(address).max_prefixlen}"
-    except ValueError:
-        return address  # a host name, which Postgres resolves
+            yield f'{kind}  {database_field}  "{role.user}"  {as_network(address)}  scram-sha-256'
 
 
 def with_pg_hba_entries(before: str, entries: Iterable[str]) -> str:

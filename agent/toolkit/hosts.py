@@ -17,3 +17,11 @@ def is_host(text: str) -> bool:
     except ValueError:
         return bool(text) and _NAME.fullmatch(text) is not None and re.fullmatch(r"[0-9]+(\.[0-9]+){3}", text) is None
     return not has_zone or (":" in address and _ZONE.fullmatch(zone) is not None)
+
+
+def as_network(host: str) -> str:
+    """Return an IP address as a network that contains only it. A host name is returned unchanged."""
+    try:
+        return f"{host}/{ip_address(host).max_prefixlen}"
+    except ValueError:
+        return host

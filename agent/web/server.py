@@ -24,7 +24,7 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.text import size_text
 from agent.toolkit.tls import TlsError, server_context
-from agent.web import alerts, api, gates, heartbeats, jobs, orders, page, probes, silences, traffic
+from agent.web import alerts, api, gates, heartbeats, jobs, orders, page, patroni_routes, probes, silences, traffic
 from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection
 from agent.web.live import LiveUpdates
@@ -64,6 +64,7 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
         ("GET", "/readyz", AccessLevel.PROBE, partial(probes.readyz, source)),
         ("GET", "/groups/{group}/{role}", AccessLevel.PROBE, partial(probes.group_role, source)),
         ("OPTIONS", "/groups/{group}/{role}", AccessLevel.PROBE, partial(probes.group_role, source)),
+        *_patroni_routes(sources),
         ("GET", "/metrics", AccessLevel.PROBE, handlers.metrics),
         ("GET", "/health", AccessLevel.READ, health),
         ("GET", "/health/{part}", AccessLevel.READ, health),
@@ -118,6 +119,12 @@ def _job_routes(sources: Sources) -> tuple[Route, ...]:
         ("POST", "/api/v1/jobs/{identity}/abort", AccessLevel.WRITE, partial(jobs.abort, sources)),
         ("POST", "/api/v1/jobs/{identity}/confirm", AccessLevel.WRITE, partial(jobs.confirm, sources)),
     )
+
+
+def _patroni_routes(sources: Sources) -> tuple[Route, ...]:
+    handlers = {path: partial(patroni_routes.respond, sources, condition) for path, condition in patroni_routes.ROUTES.items()}
+    routes = ((method, path, AccessLevel.PROBE, handler) for path, handler in handlers.items() for method in ("GET", "OPTIONS"))
+    return (*routes, ("OPTIONS", "/", AccessLevel.PROBE, handlers["/primary"]))  # HAProxy's default check
 
 
 def _check_routes(sources: Sources) -> tuple[Route, ...]:

@@ -159,3 +159,5 @@ class Sources:
     remediations: RemediationSource
     silences: SilenceSource
     heartbeats: HeartbeatSource
+    postgres_group: str | None = None
+    """The node's Postgres group, if it has exactly one."""

@@ -104,6 +104,8 @@ class PostgresFacts(Facts):
     """The Unix time of the commit that `replay_age_s` refers to, by the primary's clock."""
     min_recovery_lsn: int = 0
     """On a standby, the LSN up to which its data files may contain changes."""
+    configuration_loaded: str = ""
+    """When the server last read its configuration files."""
 
     @property
     def upstream(self) -> tuple[str, int] | None:
@@ -140,6 +142,7 @@ SELECT json_build_object(
   'replayed_lsn', {_BYTES.format("CASE WHEN server.in_recovery THEN pg_last_wal_replay_lsn() END")},
   'replay_age_s', CASE WHEN server.in_recovery THEN {_AGE.format("pg_last_xact_replay_timestamp()")} END,
   'replayed_commit_wall_s', CASE WHEN server.in_recovery THEN extract(epoch FROM pg_last_xact_replay_timestamp())::float8 END,
+  'configuration_loaded', pg_conf_load_time(),
   'min_recovery_lsn', {_BYTES.format("recovery.min_recovery_end_lsn")},
   'receiver', CASE WHEN server.in_recovery AND receiver.pid IS NOT NULL THEN json_build_object(
     'status', receiver.status,

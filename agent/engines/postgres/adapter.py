@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import shutil
 from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -13,6 +14,7 @@ from pathlib import Path
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
+from actions.instance_process import runs_old_binary
 from actions.postgres import rejoin
 from actions.postgres.archive import START_RESTORE_TIMEOUT_S, configured_restore_command, latest_timeline
 from actions.postgres.files import is_initialised, newest_timeline, renew_passfile, restore_partial_segment
@@ -24,6 +26,7 @@ from actions.postgres.member_slots import create_member_slots
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
+from actions.postgres.restart_in_place import StartInSameRole
 from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.slots import drop_slots_of_former_members, maintain_kept_slots
 from actions.postgres.sync_names import CommitWaits, SetSyncNames
@@ -37,6 +40,7 @@ from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logical_slots import LogicalSlotKeeper
 from agent.engines.postgres.logins import login_rejection, standby_logins
+from agent.engines.postgres.managed_settings import ManagedSettings, WantedSettings, wanted_settings
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
 from agent.engines.postgres.settings import instance_and_upstreams
@@ -57,6 +61,8 @@ WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_back
   AND backend_start < now() - make_interval(secs => %s) AND application_name NOT LIKE %s
 """
 MAINTENANCE_TIMEOUT_S = 10.0
+RELOAD_SETTLE_S = 0.5
+"""The inventory is read this long after the last reload, so that it does not compete with a promotion, which reloads too."""
 ARCHIVE_TIMEOUT_S = 3.0
 """How long the promotion of an isolated server waits for the WAL archive."""
 CHECKPOINT_TIMEOUT_S = 60.0
@@ -74,6 +80,7 @@ class PostgresAdapter:
         upstreams: Mapping[str, Upstream],
         fence_budget_s: float,
         clone: Callable[[PostgresSession, Upstream], Copy] | None = None,
+        wanted: WantedSettings | None = None,
     ) -> None:
         """`clone` replaces the base backup of a member that has no data."""
         self._clone = clone
@@ -83,8 +90,12 @@ class PostgresAdapter:
         self._fence_budget_s = fence_budget_s
         self._session = PostgresSession(instance)
         self._background_checks = BackgroundPoller(
-            (self._renew_password, self._keep_slots, self._check_maintenance, self._check_logins, self._check_archive), SystemClock()
+            (self._renew_password, self._keep_slots, self._check_logins, self._check_archive), SystemClock()
         )
+        self._maintenance_check = BackgroundPoller((self._check_maintenance,), SystemClock())
+        self._settings = ManagedSettings(instance, wanted)
+        self._reloaded_at: Instant | None = None
+        """When the server was seen to start or to reload its configuration, if the inventory has not been read since."""
         self._audit = ArchiveAudit(instance)
         self._meter = StorageMeter(instance, SystemClock())
         self._commit_waits = CommitWaits(instance)
@@ -146,8 +157,15 @@ class PostgresAdapter:
         return GroupHistory(timelines, safe_beyond(record, self._instance.node), self._upstream(record.holder) if has_leader else None)
 
     def _background_warning(self, facts: PostgresFacts) -> str:
+        now = SystemClock().now()
+        if self._last_facts is not None and self._last_facts.configuration_loaded != facts.configuration_loaded:
+            self._reloaded_at = now
+        elif self._reloaded_at is not None and observer_elapsed_s(self._reloaded_at, now) >= RELOAD_SETTLE_S:
+            self._reloaded_at = None
+            self._maintenance_check.poll_soon()
         self._last_facts = facts
-        return self._background_checks.latest_problem()
+        maintenance_warning = self._maintenance_check.latest_problem()
+        return self._background_checks.latest_problem() or maintenance_warning
 
     async def _renew_password(self) -> str:
         """Update the password file, which the WAL receiver reads each time it connects. Return a warning or ""."""
@@ -186,12 +204,21 @@ class PostgresAdapter:
 
         This uses a separate connection, so that a slow query does not make the service look unresponsive.
         """
+        settings_warning = await self._settings.reconcile()
         with contextlib.suppress(ProbeFailed, TimeoutError):
             async with asyncio.timeout(MAINTENANCE_TIMEOUT_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
                 maintenance = await read_maintenance_facts(connection, MAINTENANCE_TIMEOUT_S)
                 self._reader.refusals.transaction_age = maintenance.oldest_transaction
                 with contextlib.suppress(ProbeFailed):  # an unreadable pg_hba.conf must not hide the other findings
-                    self._inventory = await read_inventory(connection, MAINTENANCE_TIMEOUT_S)
+                    is_standby = self._last_facts is not None and self._last_facts.in_recovery
+                    inventory = await read_inventory(
+                        connection, MAINTENANCE_TIMEOUT_S, self._reader.minimum_settings if is_standby else None
+                    )
+                    has_old_binary = await asyncio.to_thread(
+                        runs_old_binary, self.main_pid(), (self._instance.bin_dir or Path()) / "postgres"
+                    )
+                    inventory = replace(inventory, has_old_binary=has_old_binary, settings_warning=settings_warning)
+                    self._inventory = replace(inventory, has_fallen_back=bool(await self._settings.start_failure()))
                 return next(maintenance_warnings(maintenance), "")
         return ""
 
@@ -236,11 +263,30 @@ class PostgresAdapter:
     # ------------------------------------------------------------------ actions
 
     async def start(self, guard: Guard) -> None:
-        await Start(self._instance, self._session, group=self._group_history(), stuck_s=STUCK_S).apply(guard)
+        await self._settings.start(lambda: Start(self._instance, self._session, group=self._group_history(), stuck_s=STUCK_S).apply(guard))
+
+    async def apply_settings(self, configuration: Configuration) -> None:
+        await self._settings.change(wanted_settings(configuration, self._instance.group, self._instance.node))
+        self._maintenance_check.poll_soon()
+
+    async def start_failure(self) -> str:
+        return await self._settings.start_failure()
+
+    async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:
+        session = PostgresSession(self._instance)
+        await self.flush()
+        try:
+            async with holding_clients:
+                await Stop(self._instance, session).apply(Guard())
+                await self._settings.start(lambda: StartInSameRole(self._instance, session).apply(Guard()))
+        finally:
+            self._inventory = None
+            await session.disconnect()
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
         timeline_ends = self._group_history().safe_beyond
-        await StartIsolated(self._instance, self._session, timeline_ends, finish_recovery=finish_recovery, stuck_s=STUCK_S).apply(guard)
+        action = partial(StartIsolated, self._instance, self._session, timeline_ends, finish_recovery=finish_recovery, stuck_s=STUCK_S)
+        await self._settings.start(lambda: action().apply(guard))
 
     async def flush(self) -> None:
         await flush(PostgresSession(self._instance), CHECKPOINT_TIMEOUT_S)
@@ -295,6 +341,7 @@ class PostgresAdapter:
             await self._rejoining.apply(guard)
         finally:
             self._rejoining = None
+            self._settings.note_replaced_files()
         await self._prepare_for_promotion()
 
     def _upstream(self, leader: str) -> Upstream:
@@ -354,6 +401,7 @@ class PostgresAdapter:
 
     async def close(self) -> None:
         await self._background_checks.close()
+        await self._maintenance_check.close()
         await self._audit.close()
         await self._meter.close()
         await self._upkeep.close()
@@ -366,12 +414,13 @@ def postgres_service(configuration: Configuration, group: str, node: str) -> Pos
     """Build the adapter of the instance that `node` runs for `group`."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
     section = configuration.groups[group]
+    wanted = wanted_settings(configuration, group, node)
     if section.backups is None or section.backups.clone != "backup":
-        return PostgresAdapter(instance, upstreams, section.lease.fence_budget)
+        return PostgresAdapter(instance, upstreams, section.lease.fence_budget, wanted=wanted)
     from actions.postgres.clone import Clone  # noqa: PLC0415 - only a group with backups needs it
     from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - only a group with backups needs it
 
-    return PostgresAdapter(instance, upstreams, section.lease.fence_budget, partial(Clone, stanza_of(configuration, group, node)))
+    return PostgresAdapter(instance, upstreams, section.lease.fence_budget, partial(Clone, stanza_of(configuration, group, node)), wanted)
 
 
 # ------------------------------------------------------------------ a start that is stuck

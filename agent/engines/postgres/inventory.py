@@ -7,16 +7,19 @@ So is a setting whose value is text, because commands and connection strings can
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Awaitable, Callable, Mapping
 
 from pydantic import TypeAdapter
 
 from actions.postgres.files import ROLE_SETTINGS
 from actions.postgres.instance import SLOT_PREFIX
+from actions.postgres.offline import MINIMUM_SETTING_LABELS
 from agent.decision.settings import conceal, with_settings
 from agent.decision.view import Inventory
 from checks.postgres.client import Connection
 from checks.postgres.facts import query_json
 
+MinimumsReader = Callable[[], Awaitable[Mapping[str, int]]]
 MAX_SLOTS = 20
 MAX_PENDING = 20
 MAX_RULES = 50
@@ -57,20 +60,40 @@ SELECT coalesce(json_agg(json_build_array(name, value, vartype = 'string')), '[]
   FROM pg_settings AS own WHERE context <> 'internal' AND name !~ '^recovery_target'
 ) AS settings WHERE value <> coalesce(boot_val, '')
 """
+# For each setting that a standby needs at least as high as its primary: its value, whether the agent raised it, and the configured value.
+_MINIMUM_SETTINGS = f"""
+SELECT json_agg(json_build_array(name, setting::int, source = 'command line', coalesce(
+  (SELECT substring(file.setting FROM '^[0-9]{{1,9}}$') FROM pg_file_settings AS file
+    WHERE lower(file.name) = own.name ORDER BY seqno DESC LIMIT 1),
+  boot_val)::int))::text
+FROM pg_settings AS own WHERE name IN ({", ".join(f"'{name}'" for name in MINIMUM_SETTING_LABELS)})
+"""  # noqa: S608 - made of constants
+_MINIMUMS = TypeAdapter(list[tuple[str, int, bool, int]])
 _NAMES = TypeAdapter(list[str])
 _VALUES = TypeAdapter(list[tuple[str, str, bool]])
 _SLOTS_AND_RULES = TypeAdapter(tuple[list[tuple[str, bool]], list[tuple[int, str]]])
 
 
-async def read_inventory(connection: Connection, timeout_s: float) -> Inventory:
-    """Read the server's replication slots, pg_hba.conf rules and settings. Raises ProbeFailed."""
+async def read_inventory(connection: Connection, timeout_s: float, read_minimums: MinimumsReader | None = None) -> Inventory:
+    """Read the server's replication slots, pg_hba.conf rules and settings. Raises ProbeFailed.
+
+    On a standby, `read_minimums` returns the values below which it cannot start.
+    """
     slots, rules = await query_json(connection, _INVENTORY, timeout_s, "Postgres", _SLOTS_AND_RULES)
     if len(rules) > MAX_RULES:
         rules[MAX_RULES - 1 :] = [(rules[MAX_RULES - 1][0], "".join(text for _, text in rules[MAX_RULES - 1 :]))]
     pending = await query_json(connection, _PENDING, timeout_s, "Postgres", _NAMES)  # first: reading pg_file_settings sets the flag too
     values = await query_json(connection, _SETTINGS, timeout_s, "Postgres", _VALUES)
+    lowered = []
+    for name, running, is_raised, configured in await query_json(connection, _MINIMUM_SETTINGS, timeout_s, "Postgres", _MINIMUMS):
+        if is_raised:  # Postgres does not flag it, because the command line overrides the files
+            minimum = 0 if read_minimums is None else (await read_minimums()).get(name, running)
+            pending = [other for other in pending if other != name] + ([name] if max(configured, minimum) != running else [])
+        if name in pending and configured < running:
+            lowered.append(name)
     inventory = Inventory(
-        pending_restart=tuple(pending[:MAX_PENDING]),
+        pending_restart=tuple(sorted(pending)[:MAX_PENDING]),
+        lowered_settings=tuple(lowered),
         logical_slots=tuple(name for name, is_logical in slots if is_logical)[:MAX_SLOTS],
         physical_slots=tuple(name for name, is_logical in slots if not is_logical and not name.startswith(SLOT_PREFIX))[:MAX_SLOTS],
         access_rules=tuple((line, hashlib.blake2s(text.encode(), digest_size=4).hexdigest()) for line, text in rules),

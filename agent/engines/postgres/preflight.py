@@ -9,11 +9,14 @@ import asyncio
 import contextlib
 from collections.abc import Collection, Iterable, Iterator
 
+from actions.base import ActionError
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream
+from agent.configuration.document import dotted_path
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
-from agent.engines.contract import Findings
+from agent.engines.contract import Findings, SettingsRefused
 from agent.engines.postgres.logins import FORBIDDEN_SETTINGS, RISKY_SETTINGS, LoginTarget, login_rejection, standby_logins, unsafe_settings
+from agent.engines.postgres.managed_settings import validate_parameters, wanted_settings
 from agent.engines.postgres.probe import PostgresProbe
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
@@ -46,6 +49,12 @@ async def validate(configuration: Configuration, group: str, node: str) -> Findi
         with contextlib.suppress(OSError), as_data_owner(instance):  # without a data directory its owner is unknown
             local = await _validate_local_server(instance)
     errors = (*local.errors, *(f"the {login.purpose} login failed: {reason}" for login, reason in refused if login.member == node))
+    try:
+        await validate_parameters(instance, wanted_settings(configuration, group, node))
+    except SettingsRefused as error:
+        errors += tuple(f"{dotted_path(problem.path[2:])}: {problem.sentence}" for problem in error.problems)
+    except (ActionError, OSError):
+        pass  # the other checks report missing programs and permissions
     warnings = (
         *local.warnings,
         *(f"the {login.purpose} login to {login.member} failed: {reason}" for login, reason in refused if login.member != node),

@@ -194,7 +194,7 @@ class PostgresReader:
         if self._cached_restart_reason is None or self._cached_restart_reason[:2] != (process, facts.is_replay_paused):
             reason = ""
             if facts.is_replay_paused:
-                minimums = await self._minimum_settings()
+                minimums = await self.minimum_settings()
                 values = await read_integer_settings(connection, tuple(minimums), timeout_s)
                 too_low = [
                     f"{name} is {values[name]}, lower than the primary's {minimums[name]}"
@@ -392,7 +392,7 @@ class PostgresReader:
     def _is_busy(self) -> bool:
         return is_any_runnable(service_pids(str(self._data_dir), self._instance.owner_uid))
 
-    async def _minimum_settings(self) -> Mapping[str, int]:
+    async def minimum_settings(self) -> Mapping[str, int]:
         try:
             return (await read_offline(self._instance)).minimum_settings
         except ActionError:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from actions.base import ActionAbandoned, ActionError, CancellableWait, Guard
+from actions.instance_process import runs_old_binary
 from actions.redis import files
 from actions.redis.diverged_files import keep_files
 from actions.redis.files import HistoryEntry
@@ -120,11 +121,16 @@ class RedisAdapter:
         if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY):
             self._background_checks.latest_problem()
             view = replace(view, inventory=self._inventory)
+        elif view.state is ServiceState.DOWN:
+            self._inventory = None
+            self._background_checks.poll_soon()
         return view if self._copying is None else replace(view, rebuild=RebuildProgress(*self._copying.progress))
 
     async def _read_inventory(self) -> str:
         inventory = await read_inventory(self._instance.local, self._peer_key_file)
-        self._inventory = None if inventory is None else replace(inventory, switchover_warning=await self._resync.warning())
+        has_old_binary = await asyncio.to_thread(runs_old_binary, self.main_pid(), self._instance.program)
+        warning = "" if inventory is None else await self._resync.warning()
+        self._inventory = None if inventory is None else replace(inventory, switchover_warning=warning, has_old_binary=has_old_binary)
         return ""
 
     def _record_external_replica(self) -> None:

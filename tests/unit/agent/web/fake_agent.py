@@ -92,7 +92,7 @@ class FakeAgent:
 
     @property
     def sources(self) -> Sources:
-        return Sources(self, self, self, self.silences, Heartbeats(ManualClock()))
+        return Sources(self, self, self, self.silences, Heartbeats(ManualClock()), "pg-main")
 
     def status(self) -> StatusDocument:
         return self.document

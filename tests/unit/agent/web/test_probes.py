@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from agent.reporting.usable_roles import UsableRoles
+from agent.web.patroni_routes import ROUTES
 from checks.loading import load_kind
 from tests.unit.agent.reporting.samples import check_status, document
 from tests.unit.agent.web.fake_agent import AS_LEADER, AS_STANDBY, FakeAgent, http_request, serving
@@ -49,6 +50,24 @@ async def test_role_probe_status_depends_on_role_and_lag_limit(serves: UsableRol
         assert json.loads(response.body)["answer"] is (status == 200)
     else:
         assert response.body == b""
+
+
+@pytest.mark.parametrize(
+    ("serves", "query", "passing"),
+    [
+        (AS_LEADER, "lag=0", "primary master leader read-write read-only read-only-sync"),
+        (AS_STANDBY, "", "replica read-only sync synchronous read-only-sync"),
+        (replace(AS_STANDBY, sync=False, lag_bytes=1024), "lag=1kB", "replica read-only async asynchronous"),
+        (replace(AS_STANDBY, sync=False, lag_bytes=1025), "lag=1kB", ""),
+    ],
+)
+@pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
+async def test_patroni_routes_answer_by_role_and_lag(serves: UsableRoles, query: str, passing: str, method: str) -> None:
+    async with serving(FakeAgent(serves_as=serves)) as port:
+        statuses = {path[1:]: (await http_request(port, f"{path}?{query}", method)).status for path in ROUTES}
+        root = await http_request(port, "/", "OPTIONS")
+    assert statuses == {name: 200 if name in passing.split() else 503 for name in statuses}
+    assert root.status == statuses["primary"]
 
 
 async def test_replica_probe_reports_lag_above_the_limit() -> None:

@@ -1,0 +1,111 @@
+"""The files that hold `postgres.parameters` and `postgres.pg_hba`: an included file, and a marked block of pg_hba.conf.
+
+Beside the data directory, where no base backup or rewind replaces them, are a copy of the parameters with which the server last started
+and a record of those with which it failed to. All functions block, and raise ActionError or OSError.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import stat
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from actions.ownership import replace_file
+from actions.postgres.files import read_bytes, setting_line, write_durably
+from actions.postgres.instance import PostgresInstance
+
+HEADER = "# Written by quorate from postgres.parameters in quorate.yaml, which replaces any change to this file.\n"
+BEGIN = "# quorate: begin of postgres.pg_hba in quorate.yaml, which replaces any change to these lines\n"
+END = "# quorate: end\n"
+MAX_FILE_BYTES = 16 << 20
+
+
+def parameters_text(parameters: Mapping[str, str]) -> str:
+    """Return the content of the included file, which is empty if there are no parameters."""
+    return HEADER + "".join(f"{setting_line(name, value)}\n" for name, value in parameters.items()) if parameters else ""
+
+
+@dataclass(frozen=True, slots=True)
+class ParameterFiles:
+    """The files of one instance's parameters."""
+
+    instance: PostgresInstance
+
+    @property
+    def main_file(self) -> Path:
+        return self.instance.config_file or self.instance.data_dir / "postgresql.conf"
+
+    @property
+    def included(self) -> Path:
+        return self.main_file.with_suffix(".quorate.conf")
+
+    def _beside_data(self, suffix: str) -> Path:
+        return self.instance.log_file.with_name(f"{self.instance.data_dir.name}.quorate.{suffix}")
+
+    def current(self) -> str:
+        return _read(self.included) or ""
+
+    def is_in_place(self, text: str) -> bool:
+        """Return whether the server would read this text."""
+        return self.current() == text and (not text or self._is_included())
+
+    def _is_included(self) -> bool:
+        line = rf"^\s*include_if_exists\s*=?\s*'{re.escape(self.included.name)}'"
+        return re.search(line, _read(self.main_file) or "", re.MULTILINE) is not None
+
+    def write(self, text: str) -> None:
+        """Replace the included file, and include it at the end of postgresql.conf if it is not included yet."""
+        if _read(self._beside_data("started")) is None:
+            self.record_start()
+        write_durably(self.included, text.encode(), owner_of=self.main_file)
+        if not self._is_included():
+            rewrite(self.main_file, f"{_read(self.main_file)}\n{setting_line('include_if_exists', self.included.name)}\n")
+
+    def record_start(self) -> None:
+        """Keep the current parameters as those to fall back to."""
+        write_durably(self._beside_data("started"), self.current().encode(), owner_of=self.instance.data_dir)
+
+    def fallback(self) -> str | None:
+        """Return the parameters with which the server last started, or None if they are the current ones."""
+        started = _read(self._beside_data("started"))
+        return None if started == self.current() else started
+
+    def record_failure(self, text: str, reason: str) -> None:
+        write_durably(self._beside_data("failed"), f"{' '.join(reason.split())}\n{text}".encode(), owner_of=self.instance.data_dir)
+
+    def failure(self, text: str) -> str:
+        """Return why the server failed to start with this text, or "" if it has not."""
+        reason, _, failed_text = (_read(self._beside_data("failed")) or "").partition("\n")
+        return reason if failed_text == text else ""
+
+    def forget_failure(self) -> None:
+        self._beside_data("failed").unlink(missing_ok=True)
+
+
+def with_rules(text: str, rules: Sequence[str]) -> str:
+    """Return the content of pg_hba.conf with these rules in a block at the top, or without a block if there are none."""
+    before, _, rest = text.partition(BEGIN)
+    _, end, after = rest.partition(END)
+    block = "".join((BEGIN, *(f"{rule}\n" for rule in rules), END)) if rules else ""
+    if block and block in text:
+        return text
+    return block + (before + after if end else text)
+
+
+def read_text(path: Path) -> str:
+    return read_bytes(path, MAX_FILE_BYTES).decode("utf-8", "surrogateescape")
+
+
+def rewrite(path: Path, text: str) -> None:
+    """Replace a file atomically and durably, with the same owner and mode."""
+    status = path.stat()
+    replace_file(path, text.encode("utf-8", "surrogateescape"), status, stat.S_IMODE(status.st_mode))
+
+
+def _read(path: Path) -> str | None:
+    with contextlib.suppress(FileNotFoundError):
+        return read_text(path)
+    return None

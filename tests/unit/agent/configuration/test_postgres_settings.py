@@ -1,0 +1,67 @@
+"""The parameters and pg_hba rules that the configuration refuses without asking a server."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.configuration.engine_section import postgres_of
+from agent.configuration.loader import parse
+from agent.configuration.model import Configuration
+from agent.configuration.restart_only import refuse_restart_only
+from agent.toolkit.errors import ConfigurationError
+
+FILE = """\
+coordination: {local: {path: /c}}
+nodes: {pg1: {}, pg2: {api: "127.0.0.1:2"}}
+groups:
+  main:
+    engine: postgres
+    members:
+      pg1: {}
+      pg2: {port: 5433, data_dir: /two, MEMBER}
+    postgres:
+      data_dir: /one
+      socket_dir: /run
+      GROUP
+"""
+
+
+def load(group: str, member: str = "") -> Configuration:
+    return parse(FILE.replace("GROUP", group).replace("MEMBER", member), "f", {})
+
+
+def test_member_adds_to_the_parameters_of_its_group_and_a_change_needs_no_restart_of_the_agent() -> None:
+    configuration = load("parameters: {work_mem: 8MB, jit: off, max_connections: 50}", "parameters: {work_mem: 1MB}")
+    assert postgres_of(configuration.groups["main"], "pg2").parameters == {"work_mem": "1MB", "jit": "off", "max_connections": 50}
+    refuse_restart_only(load(""), configuration)
+
+
+@pytest.mark.parametrize(
+    ("group", "member", "location"),
+    [
+        ("parameters: {Primary_Conninfo: x}", "", "12: groups.main.postgres.parameters.Primary_Conninfo"),
+        ("parameters: {wal_level: minimal}", "parameters: {jit: off}", "12: groups.main.postgres.parameters.wal_level"),
+        ("parameters: {jit: off}", "parameters: {port: 1}", "8: groups.main.members.pg2.parameters.port"),
+        ('parameters: {cluster_name: "a\\nfsync = off"}', "", "12: groups.main.postgres.parameters.cluster_name"),
+        ("pg_hba: [local all all scram-sha-256]", "", "12: groups.main.postgres.pg_hba[0]"),
+        ("pg_hba: [host all all 0.0.0.0/0 reject]", "", "12: groups.main.postgres.pg_hba[0]"),
+        ("", "pg_hba: [host app app all md5, host replication replicator all reject]", "8: groups.main.members.pg2.pg_hba[1]"),
+        ("pg_hba: [host all all md5]", "", "12: groups.main.postgres.pg_hba[0]"),
+    ],
+)
+def test_refused_entry_is_reported_once_with_its_line(group: str, member: str, location: str) -> None:
+    with pytest.raises(ConfigurationError) as error:
+        load(group, member)
+    assert [problem.removeprefix("f:")[: len(location)] for problem in error.value.problems] == [location]
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        "local all postgres peer, local all all reject",
+        "host app app 192.0.2.0 255.255.255.0 md5, host all all all reject",
+        "hostnossl all all all reject, hostssl all all all cert map=people",
+    ],
+)
+def test_strict_rules_that_leave_quorate_a_way_in_are_accepted(rules: str) -> None:
+    assert len(postgres_of(load(f"pg_hba: [{rules}]").groups["main"], "pg1").pg_hba) == 2

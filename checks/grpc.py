@@ -171,4 +171,4 @@ def evaluate(options: GrpcOptions, response: Response) -> Finding:
         return unknown(_ACCESS_ERRORS[status], sentence) if status in _ACCESS_ERRORS else unhealthy(Cause.SERVER_ERROR, sentence)
     if response.body[_FRAME_HEADER_BYTES:].startswith(_SERVING):
         return healthy(f"{subject} is serving")
-    return unhealthy(Cause.HEALTH_CHECK_FAILED, f"{subject} reports that it is not serving")
+    return unhealthy(Cause.HEALTH_CHECK_FAILED, f"{subject} does not report the status SERVING")

@@ -6,9 +6,9 @@ import asyncio
 import contextlib
 from dataclasses import dataclass
 from time import time
-from typing import Annotated, ClassVar, Self
+from typing import ClassVar, Self
 
-from pydantic import Field, SecretStr, model_validator
+from pydantic import SecretStr, model_validator
 
 from agent.toolkit.codec import CodecError, loads
 from agent.toolkit.cron import Cron, TimeZone, surrounding_times
@@ -34,7 +34,7 @@ class HeartbeatOptions(StatefulOptions):
     """The time zone of the schedule."""
     grace: DurationOrZero = 300.0
     """How late a heartbeat may be. With `schedule`, this must cover the job's run time."""
-    token: Annotated[SecretStr, Field(min_length=MIN_TOKEN_LENGTH)] | None = None
+    token: SecretStr | None = None
     """The token that the job sends. Prefer token_file."""
     token_file: AbsolutePath | None = None
     """A file that contains the token. Reloaded when it changes."""
@@ -45,6 +45,8 @@ class HeartbeatOptions(StatefulOptions):
             raise ValueError("expected exactly one of period and schedule")
         if (self.token is None) == (self.token_file is None):
             raise ValueError("expected exactly one of token and token_file; `openssl rand -hex 16` makes a token")
+        if self.token is not None and len(self.token) < MIN_TOKEN_LENGTH:
+            raise ValueError(f"expected a token of at least {MIN_TOKEN_LENGTH} characters")
         return self
 
     def current_token(self) -> str:
@@ -98,8 +100,8 @@ nightly-export:
   #schedule: "30 2 * * *"            # or the job's own schedule
   timezone: UTC                      # of the schedule
   grace: 5m                          # how late a call may be; with schedule, it must cover the job's run time
-  token: 6f1c0b7e9a2d4c58b3e07a91    # prefer token_file
-  #token_file: /etc/quorate/nightly-export.token
+  #token: a-long-random-text         # prefer token_file
+  token_file: /etc/quorate/nightly-export.token
 """
 
     async def probe(self, timeout_s: float, log: RunLog) -> Result:  # noqa: ARG002 - the caller enforces the timeout of a file read

@@ -160,8 +160,8 @@ checks:                                # health checks by name; each has a type,
     #schedule: "30 2 * * *"            # or the job's own schedule
     timezone: UTC                      # of the schedule
     grace: 5m                          # how late a call may be; with schedule, it must cover the job's run time
-    token: 6f1c0b7e9a2d4c58b3e07a91    # prefer token_file
-    #token_file: /etc/quorate/nightly-export.token
+    #token: a-long-random-text         # prefer token_file
+    token_file: /etc/quorate/nightly-export.token
   web:
     type: http
     url: http://127.0.0.1:8080/health  # the URL to request, without credentials

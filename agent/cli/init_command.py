@@ -78,8 +78,7 @@ def init(
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
-    from agent.setup import assembly, detect_postgres  # noqa: PLC0415 - pydantic and a client library are not needed for --help
-    from agent.setup.atomic_files import write_if_changed  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup import assembly  # noqa: PLC0415 - pydantic and a client library are not needed for --help
     from agent.setup.import_result import to_name  # noqa: PLC0415 - slow, and not always needed
 
     has_host_options = any((node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel))
@@ -90,7 +89,6 @@ def init(
 
         init_stack((sources or [])[0], output, answers, failover, no_failover=no_failover, apply=apply)
         return 0
-    output = output or DEFAULT_FILE
     options = assembly.InitOptions(
         node=node or to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
         address=address,
@@ -104,21 +102,7 @@ def init(
         vip=vip,
         replaces_sentinel=replace_sentinel,
     )
-    draft, server = assembly.discover(options)
-    if not yes and sys.stdin.isatty():
-        options = _prompt_for_options(draft, options)
-    assembly.complete(draft, options, output.absolute().parent, assembly.asynchronous_groups(output))
-    _print_remarks(draft)
-    consul_files = _consul_files(draft, consul_config, consul_policy)  # any error here must be raised before a file is written
-    is_complete = _write(draft, output, _agent_uid(draft, server))
-    for file, text in consul_files.items():
-        echo(write_if_changed(file, text, 0o644))
-    if isinstance(server, detect_postgres.RunningPostgres):
-        _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
-    elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
-        echo_stderr("action required: no roles were created because PostgreSQL is not running here. Run this as root on the primary's host")
-        return EXIT_INCOMPLETE
-    return 0 if is_complete else EXIT_INCOMPLETE
+    return _init_hosts(options, output or DEFAULT_FILE, consul_config, consul_policy, yes=yes, apply=apply)
 
 
 @app.command()
@@ -170,6 +154,30 @@ def create(
     request = Request(target_of(to, configuration.groups[group].engine), repo, timeline, backup, is_copy)
     for line in asyncio.run(create(seen_from(configuration, name), group, name, request, echo_stderr)).splitlines():
         echo(line)
+
+
+def _init_hosts(
+    options: InitOptions, output: Path, consul_config: Path | None, consul_policy: Path | None, *, yes: bool, apply: bool
+) -> int:
+    """Write the configuration for agents on hosts, and return the exit code."""
+    from agent.setup import assembly, detect_postgres  # noqa: PLC0415 - not needed for --help
+    from agent.setup.atomic_files import write_if_changed  # noqa: PLC0415 - not needed for --help
+
+    draft, server = assembly.discover(options)
+    if not yes and sys.stdin.isatty():
+        options = _prompt_for_options(draft, options)
+    assembly.complete(draft, options, output.absolute().parent, assembly.asynchronous_groups(output))
+    _print_remarks(draft)
+    consul_files = _consul_files(draft, consul_config, consul_policy)  # any error here must be raised before a file is written
+    is_complete = _write(draft, output, _agent_uid(draft, server))
+    for file, text in consul_files.items():
+        echo(write_if_changed(file, text, 0o644))
+    if isinstance(server, detect_postgres.RunningPostgres):
+        _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
+    elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
+        echo_stderr("action required: no roles were created because PostgreSQL is not running here. Run this as root on the primary's host")
+        return EXIT_INCOMPLETE
+    return 0 if is_complete else EXIT_INCOMPLETE
 
 
 def _is_for_stack(sources: list[Path], *, is_requested: bool, has_host_options: bool) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
 from functools import partial
 from ipaddress import ip_interface
 from typing import TypeVar
@@ -63,6 +63,8 @@ class VipConnections:
         self._clock = clock
         self._held: dict[Address, set[asyncio.Task[None]]] = {}
         """The addresses that are assigned here, each with the tasks that end when it leaves."""
+        self._lapsed: set[Address] = set()
+        """The addresses that left without a removal, as by their lifetime. Their connections are kept in case they return."""
         self._own: dict[tuple[Address, Source], set[bytes]] = {}
         self._changed = {member: asyncio.Event() for member in members}
         self._copies: dict[str, tuple[ConnectionList, Instant]] = {}
@@ -96,24 +98,29 @@ class VipConnections:
         if address is None or present == (address in self._held):
             return
         if present:
+            self._lapsed.discard(address)
             lists = (*self._own.values(), *(copy.connections for copy, _ in self._copies.values()))
             sources = () if self._send is None else (local_connections, forwarded_connections)
             self._held[address] = {self._start(self._list_loop(address, source)) for source in sources}
             self._wake(address, (connection for connections in lists for connection in connections))
             return
+        self._lapsed.add(address)
         for task in self._held.pop(address):
             task.cancel()
 
     async def remove(self, text: str, remove_address: Callable[[], Awaitable[None]]) -> None:
         """Reset the connections of an address that is assigned here, and then remove it."""
         address = self._addresses.get(text)
-        if address not in self._held:
-            await remove_address()
-            return
-        await wait_for_future(self._start(self._reset(address, RESET_BUDGET_S)), RESET_BUDGET_S)
+        if address in self._held:
+            await wait_for_future(self._start(self._reset(address, RESET_BUDGET_S)), RESET_BUDGET_S)
         await remove_address()
         self.set_presence(text, present=False)
-        self._start(self._hand_over(address))
+        self._give_up_lapsed({address})
+
+    def _give_up_lapsed(self, addresses: Collection[Address | None]) -> None:
+        for address in self._lapsed.intersection(addresses):
+            self._lapsed.discard(address)
+            self._start(self._hand_over(address))
 
     async def _reset(self, address: Address, budget_s: float) -> None:
         try:
@@ -186,6 +193,7 @@ class VipConnections:
         self._copies[sender] = (copy, now)
         for address in self._held:
             self._wake(address, update.added)
+        self._give_up_lapsed(self._lapsed)  # another member holds them now
         return UpdateReply(is_applied=True)
 
     def _wake(self, address: Address, connections: Iterable[bytes]) -> None:

@@ -96,7 +96,7 @@ LAYERS = (
     Layer("actions.redis.snapshots", PURE | {"datetime", "json"}, ()),
     Layer("agent.jobs.record", PURE, ("agent.reporting.job_status",)),
     Layer("agent.jobs.rules", PURE, ("agent.jobs.record", "agent.reporting.job_status", "agent.toolkit.text")),
-    Layer("agent.jobs.schedules", PURE | {"cronsim", "datetime"}, ("agent.configuration",)),
+    Layer("agent.jobs.schedules", PURE, ("agent.configuration", "agent.toolkit.cron")),
     Layer("agent.toolkit.time_text", PURE | {"datetime"}, ("agent.toolkit.text",)),
     Layer("actions.postgres.restore_target", PURE, ("agent.toolkit",)),
     Layer(
@@ -111,7 +111,13 @@ LAYERS = (
     Layer(
         "agent.jobs.drills.guards",
         PURE,
-        ("agent.coordination.history", "agent.reporting.client_access", "agent.reporting.status", "agent.toolkit.text"),
+        (
+            "agent.coordination.history",
+            "agent.reporting.client_access",
+            "agent.reporting.status",
+            "agent.toolkit.text",
+            "agent.toolkit.units",
+        ),
     ),
     Layer(
         "agent.reporting.client_access",

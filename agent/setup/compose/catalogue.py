@@ -24,8 +24,9 @@ IMAGE_PORTS = {
 }
 """The ports of images whose port a Compose file seldom declares."""
 _ONE_TIME_NAME = re.compile(r"(?:^|[-_.])(?:init|setup|seed|migrat\w*|bootstrap|create\w*|configurator|install)(?:$|[-_.])", re.IGNORECASE)
+_TEST_NAME = re.compile(r"(?:^|[-_.])(?:tests?|e2e|playwright|cypress)$", re.IGNORECASE)
 _PLAIN_REQUEST = re.compile(
-    r"(?P<program>curl|wget)(?P<before>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*) +['\"]?(?P<url>http://[^ '\"$`|&;]+)['\"]?"
+    r"(?P<program>curl|wget)(?P<before>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*) +['\"]?(?P<url>(?:http://|localhost|127\.0\.0\.1)[^ '\"$`|&;]+)['\"]?"
     r"(?P<after>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*)(?: *[12&]?> *(?:/dev/null|&1))*(?: *\|\| *(?:exit 1|false))?"
 )
 """A healthcheck that is one request without headers or credentials, and does nothing with the response."""
@@ -60,7 +61,11 @@ def _awaited_jobs(project: Project) -> set[str]:
 
 def _looks_like_a_job(service: Service) -> bool:
     restart = service.definition.get("restart")
-    if service.ports or service.healthcheck or restart in ("always", "unless-stopped"):
+    if service.healthcheck or restart in ("always", "unless-stopped"):
+        return False
+    if _TEST_NAME.search(service.name):
+        return True
+    if service.ports:
         return False
     return restart == "no" or _ONE_TIME_NAME.search(service.name) is not None
 
@@ -95,7 +100,8 @@ def _network_check(draft: StackDraft, service: Service) -> Keys | None:
     if not ports or (len(ports) > 1 and not routed_ports and service.image_name not in IMAGE_PORTS):
         draft.remark(service.name, "only its container is checked, because it has no healthcheck and no single port")
         return None
-    draft.remark(service.name, f"only port {ports[0]} is checked; if it has a health URL, change the check to type http")
+    advice = "" if service.image_name in IMAGE_PORTS else "; if it has a health URL, change the check to type http"
+    draft.remark(service.name, f"only port {ports[0]} is checked{advice}")
     return {"type": "tcp", "address": f"{service.name}:{ports[0]}"}
 
 
@@ -110,7 +116,7 @@ def health_request(service: Service, reachable_ports: tuple[int, ...]) -> tuple[
     if match["program"] == "curl" and not re.search(r" (?:-[a-zA-Z]*f|--fail)", options):  # it passes on any status
         return None
     try:
-        url = urlsplit(match["url"])
+        url = urlsplit(match["url"] if "://" in match["url"] else f"http://{match['url']}")
         port = url.port or 80
     except ValueError:
         return None

@@ -73,7 +73,10 @@ def _redis_check(draft: StackDraft, service: Service) -> Keys | None:
     is_sentinel = is_sentinel or "sentinel monitor" in settings
     prefix = "REDIS_SENTINEL" if is_sentinel else "REDIS"
     bitnami = service.environment if "bitnami" in service.image else {}
-    port = _directive(service, settings, "port") or bitnami.get(f"{prefix}_PORT_NUMBER") or ("26379" if is_sentinel else "6379")
+    port = _directive(service, settings, "port") or bitnami.get(f"{prefix}_PORT_NUMBER") or ""
+    default_port = 26379 if is_sentinel else 6379
+    if not port:  # a configuration that cannot be read may set the declared port
+        port = str(default_port if is_complete or default_port in service.ports or not service.ports else service.ports[0])
     password = _directive(service, settings, "requirepass") or bitnami.get(f"{prefix}_PASSWORD", "")
     if not re.fullmatch("[1-9][0-9]{0,3}|[1-5][0-9]{4}", port):
         draft.remark(service.name, "only its container is checked, because it has no plain TCP port")

@@ -110,7 +110,7 @@ def read_project(path: Path) -> Project:
     if not 0 < len(definitions) <= MAX_SERVICES:
         raise ConfigurationError((f"{path}: expected 1 to {MAX_SERVICES} services under `services`",))
     services = {
-        name: _service(name, mapping(definition), mapping(tree.get("configs")), path.parent)
+        name: _service(name, mapping(definition), mapping(tree.get("configs")), path.parent, environment)
         for name, definition in definitions.items()
         if is_resolved or not mapping(definition).get("profiles")
     }
@@ -151,6 +151,9 @@ def _unresolved_parts(files: ComposeFiles, tree: Mapping[str, Tree]) -> Iterator
     for name, definition in mapping(tree.get("services")).items():
         if "extends" in mapping(definition):
             yield Remark(f"{name}.extends", sentence, is_warning=True)
+        for entry in _items(mapping(definition).get("env_file")):
+            if isinstance(entry, str) and not (files.directory / entry).is_file():
+                yield Remark(f"{name}.env_file", f"{entry} does not exist", is_warning=True)
         if mapping(definition).get("profiles"):
             yield Remark(name, "not monitored, because it belongs to a profile")
 
@@ -164,7 +167,9 @@ def _read_variables(path: Path) -> dict[str, str]:
         raise ConfigurationError((f"{path}: {clean(error.problems[0], 400)}",)) from None
 
 
-def _service(name: str, definition: Mapping[str, Tree], configs: Mapping[str, Tree], directory: Path) -> Service:
+def _service(
+    name: str, definition: Mapping[str, Tree], configs: Mapping[str, Tree], directory: Path, inherited: Mapping[str, str]
+) -> Service:
     environment: dict[str, str] = {}
     for entry in _items(definition.get("env_file")):
         environment |= _read_variables(directory / str(mapping(entry).get("path", entry)))
@@ -183,8 +188,8 @@ def _service(name: str, definition: Mapping[str, Tree], configs: Mapping[str, Tr
         definition=definition,
         image=str(definition.get("image") or ""),
         command=(*_words(definition.get("entrypoint")), *_words(definition.get("command"))),
-        environment=environment | _assignments(definition.get("environment")),
-        labels=_assignments(deploy.get("labels")) | _assignments(definition.get("labels")),
+        environment=environment | _assignments(definition.get("environment"), inherited),
+        labels=_assignments(deploy.get("labels"), {}) | _assignments(definition.get("labels"), {}),
         ports=tuple(dict.fromkeys(filter(None, map(_container_port, ports)))),
         published_ports=tuple(filter(None, map(_published_port, ports))),
         healthcheck=_healthcheck(mapping(definition.get("healthcheck"))),
@@ -216,11 +221,12 @@ def _words(value: Tree) -> list[str]:
         return value.split()
 
 
-def _assignments(value: Tree) -> dict[str, str]:
+def _assignments(value: Tree, inherited: Mapping[str, str]) -> dict[str, str]:
+    """Return the entries of a mapping, or of a list of NAME=VALUE. A name without a value gets the inherited one."""
     if isinstance(value, dict):
-        return {name: str(text or "") for name, text in value.items()}
-    pairs = (str(entry).partition("=") for entry in _items(value))
-    return {name: text for name, _, text in pairs}
+        return {name: inherited.get(name, "") if text is None else str(text) for name, text in value.items()}
+    entries = (str(entry).partition("=") for entry in _items(value))
+    return {name: text if separator else inherited.get(name, "") for name, separator, text in entries}
 
 
 def _references(value: Tree, directory: str) -> dict[str, str]:
@@ -248,6 +254,8 @@ def _healthcheck(healthcheck: Mapping[str, Tree]) -> str:
     words = [str(word) for word in _items(healthcheck.get("test"))]
     if str(healthcheck.get("disable")).lower() == "true" or words == ["NONE"]:
         return ""
+    if healthcheck and not words:
+        return "the image's own"
     return shlex.join(words[1:]) if words[:1] == ["CMD"] else " ".join(word for word in words if word != "CMD-SHELL")
 
 

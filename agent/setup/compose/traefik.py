@@ -37,7 +37,8 @@ def traefik_check(draft: StackDraft, service: Service) -> Keys | None:
     has_ping = _is_on(settings, "ping") and settings.get("ping.entrypoint", "traefik") == "traefik"
     if has_ping:
         return {"type": "traefik", "level": "deep" if has_api else "liveness", "url": f"http://{service.name}:{api_port}"}
-    draft.remark(service.name, "only its port is checked; with --ping and --api.insecure, a check of type traefik also sees its routers")
+    missing = "--ping" if has_api else "--ping and its API"
+    draft.remark(service.name, f"only its port is checked; with {missing}, a check of type traefik also sees its routers")
     port = next(iter((*entry_points.values(), *service.ports)), None)
     return None if port is None else {"type": "tcp", "address": f"{service.name}:{port}"}
 

@@ -26,13 +26,13 @@ async def group(postgres_bin: Path, request: pytest.FixtureRequest) -> AsyncIter
         assert started.sampler.overlap_s() <= 0, f"two primaries for {started.sampler.overlap_s()} s\n{started.logs()}"
 
 
-async def quorate(group: TestGroup, *args: str) -> tuple[int, str]:
+async def quorate(group: TestGroup, *args: str, timeout_s: float = WAIT_LIMIT_S) -> tuple[int, str]:
     """Run a `quorate` command and return its exit code and combined output."""
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "agent", *args, "--config", str(group.cluster.config_file),
         stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
     )  # fmt: skip
-    async with asyncio.timeout(WAIT_LIMIT_S):
+    async with asyncio.timeout(timeout_s):
         output, _ = await process.communicate()
     assert process.returncode is not None
     return process.returncode, output.decode()

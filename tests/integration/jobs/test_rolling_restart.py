@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import shutil
 import signal
 import subprocess
@@ -45,18 +44,7 @@ class Operator:
             assert code == 0, output
 
     async def restart(self, option: str) -> tuple[int, str]:
-        code, output = await quorate(self.group, "restart", "main", option, "--detach", "--output", "json")
-        if code != 0:
-            return code, output
-        identity = json.loads(output[output.index("{") :])["identity"]
-
-        async def report() -> dict | None:
-            job = json.loads((await quorate(self.group, "job", "show", identity, "--output", "json"))[1])
-            await asyncio.sleep(2)
-            return job if job["ended_wall_s"] else None
-
-        job = await eventually_async(report, 240, "the job ends")
-        return int(job["outcome"] != "succeeded"), json.dumps(job, indent=1)
+        return await quorate(self.group, "restart", "main", option, timeout_s=240)
 
     def values(self, query: str) -> list[str]:
         return [self.group.cluster.servers[node].psql(query).strip() for node in MEMBERS]

@@ -32,7 +32,7 @@ HELP_ONLY_COMMANDS = {"job", "agent", "watchdog", "demo", "simulate", "restart",
 """Daemons, slow commands and commands that write, as well as any with --site. Only their options are checked; other tests run them."""
 SUBSTITUTIONS: Mapping[str, str] = {
     **dict.fromkeys(("GROUP", "main", "cache", "redis-cache"), "pg-main"),
-    **dict.fromkeys(("NAME", "runners-east", "west"), "answers"),
+    **dict.fromkeys(("NAME", "runners-east", "west", "shop", "cache-*"), "answers"),
     "MEMBER": "pg2",
     "NODE": "pg1",
     "RUN": "r1",

@@ -52,7 +52,8 @@ def test_any_result_arrives_with_its_status_and_within_the_size_limit(value: obj
 
 @pytest.mark.parametrize("kind", [kind for kind in known_kinds() if load_kind(kind).example])
 def test_every_built_in_type_reaches_the_worker_with_its_options(kind: str) -> None:
-    example = "".join(f"  {line}\n" for line in load_kind(kind).example.splitlines() if not line.lstrip().startswith(("on:", "requires:")))
+    lines = load_kind(kind).example.replace("on: [pg1, pg2]", "on: [pg1]").splitlines()
+    example = "".join(f"  {line}\n" for line in lines if not line.lstrip().startswith("requires:"))
     configuration = parse(f"{BASE}checks:\n{example}", "quorate.yaml", {})
     catalogue = catalogue_of(configuration, "pg1", pool=WorkerPool(ShiftedClock()))
     assert catalogue

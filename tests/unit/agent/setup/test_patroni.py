@@ -54,7 +54,8 @@ def test_complete_patroni_file_is_imported(tmp_path: Path) -> None:
     assert section["replication"] == {"user": "repl", "password": "x"}
     assert (group["lease"], group["max_lag"], group["durability"]) == ({"ttl": "20s", "renew": "5s"}, "3000001B", "sync")
     assert group["follows_leader"] == [{"consul_service": {"name": "shop"}}]
-    assert {"bootstrap.dcs.retry_timeout", "bootstrap.initdb", "postgresql.parameters.shared_buffers"} <= result.remarks
+    assert {"bootstrap.dcs.retry_timeout", "bootstrap.initdb"} <= result.remarks
+    assert section["parameters"] == {"shared_buffers": "1GB"}
     assert "tags.nofailover" not in result.remarks
 
 
@@ -199,3 +200,22 @@ def test_name_and_address_options_apply_only_to_the_first_file(tmp_path: Path) -
 )
 def test_unusable_patroni_file_is_rejected_with_the_key_or_line(tmp_path: Path, text: str, prefix: str) -> None:
     assert refusal(tmp_path, text).startswith(f"file0: {prefix}")
+
+
+def test_parameters_and_rules_are_carried_over_as_patroni_applies_them(tmp_path: Path) -> None:
+    text = """\
+scope: shop
+name: pg-a
+bootstrap:
+  dcs:
+    postgresql:
+      parameters: {max_connections: 300, work_mem: 4MB, hot_standby: "on", archive_command: 'echo $$ ${HOME}'}
+      pg_hba: ["host all all 192.0.2.0/24 md5"]
+postgresql:
+  data_dir: /srv/pg
+  connect_address: 192.0.2.11:5432
+  parameters: {max_connections: 10, work_mem: 8MB}
+"""
+    section = imported(tmp_path, text).group["postgres"]
+    assert section["parameters"] == {"max_connections": "300", "work_mem": "8MB", "archive_command": "echo $$$$ $${HOME}"}
+    assert section["pg_hba"] == ["host all all 192.0.2.0/24 md5"]

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
 import aiohttp
 from aiohttp.test_utils import TestServer
 
+from agent.configuration.loader import parse
 from agent.coordination.peers.signing import PeerVerifier
+from agent.monitoring.catalogue import catalogue_of
 from agent.reporting.metrics import Metrics
+from agent.web import patroni_routes
 from agent.web.peers import PeerHandlers
 from agent.web.server import make_app
 from tests.unit.agent.node_harness import ShiftedClock
@@ -23,6 +27,8 @@ ROUTES = {
         "GET /groups/{group}/{role}",
         "OPTIONS /groups/{group}/{role}",
         "GET /metrics",
+        *(f"{method} {path}" for path in patroni_routes.ROUTES for method in ("GET", "OPTIONS")),
+        "OPTIONS /",
     ),
     "read": (
         "GET /health",
@@ -46,6 +52,7 @@ ROUTES = {
         "GET /api/v1/traffic",
         "GET /api/v1/traffic/{name}",
         "GET /api/v1/remediations",
+        "GET /api/v1/silences",
         "POST /api/v1/sentinel-event",
         "GET /",
         "GET /static/{name}",
@@ -66,8 +73,11 @@ ROUTES = {
         "POST /api/v1/remediations/{identity}/approve",
         "POST /api/v1/remediations/pause",
         "POST /api/v1/remediations/resume",
+        "POST /api/v1/silences",
+        "POST /api/v1/silences/end",
     ),
     "alerts": ("POST /api/v1/alerts",),
+    "heartbeat": ("GET /heartbeats/{check}", "POST /heartbeats/{check}"),
     "peer": ("POST /api/v1/peers/{group}/promise", "POST /api/v1/peers/{group}/connections"),
 }
 CLIENTS = {
@@ -82,6 +92,7 @@ ADMITTED = {
     "read": {"local", "read", "operator"},
     "operator": {"operator"},
     "alerts": {"alerts", "operator"},
+    "heartbeat": set(),
     "peer": set(),
 }
 
@@ -97,9 +108,12 @@ async def admitted_clients(port: int, route: str) -> set[str]:
     return admitted
 
 
-async def test_every_route_admits_exactly_its_roles() -> None:
+async def test_every_route_admits_exactly_its_roles(tmp_path: Path) -> None:
     expected = {route: ADMITTED[role] for role, routes in ROUTES.items() for route in routes}
-    app = make_app(FakeAgent().sources, Metrics(), WITH_TOKENS, PeerHandlers(PeerVerifier("pg1", KEYS, ShiftedClock()), {}))
+    sources = FakeAgent().sources
+    checks = "checks: {a1: {type: heartbeat, period: 1h, token: its-own-secret-token}}"
+    await sources.heartbeats.reconfigure(catalogue_of(parse(f"state_dir: {tmp_path}\n{checks}", "f", {}), "local"))
+    app = make_app(sources, Metrics(), WITH_TOKENS, PeerHandlers(PeerVerifier("pg1", KEYS, ShiftedClock()), {}))
     routes = [f"{route.method} {route.resource.canonical}" for route in app.router.routes()]
     assert {route.replace("HEAD ", "GET ") for route in routes} == expected.keys()
     async with TestServer(app) as server:

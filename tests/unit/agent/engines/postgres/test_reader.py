@@ -22,6 +22,7 @@ from agent.engines.postgres.reader import PAUSED, OfflineStatus, PostgresReader,
 from checks.network import ProbeFailed, Reason
 from checks.postgres.client import Connection
 from checks.postgres.facts import PostgresFacts, ReceiverFacts, ReplicaFacts
+from tests.polling import WAIT_LIMIT_S
 from tests.unit.actions.examples import instance
 from tests.unit.agent.reporting.samples import ManualClock
 
@@ -65,7 +66,7 @@ class FakeServer:
     def __post_init__(self) -> None:
         upstreams = {name: Upstream(name, "127.0.0.1", 5433 if name == "pg2" else 1) for name in ("pg2", "pg3", "pg4")}
         self.reader = PostgresReader(instance(node="pg1", data_dir=self.data_dir), upstreams, lambda _: self.warning, self.clock)
-        for name in ("_connect", "_minimum_settings", "_read_files"):
+        for name in ("_connect", "minimum_settings", "_read_files"):
             setattr(self.reader, name, getattr(self, name))
         self.reader._oldest_process_age_s = lambda: self.oldest_process_age_s
         self.reader._history = lambda t: (Branch(t - 1, 90),)
@@ -80,7 +81,7 @@ class FakeServer:
             await asyncio.Event().wait()
         return cast("Connection", self)
 
-    async def _minimum_settings(self) -> dict[str, int]:
+    async def minimum_settings(self) -> dict[str, int]:
         return {"max_connections": 100, "max_wal_senders": 10}
 
     async def _read_files(self) -> OfflineStatus:
@@ -150,23 +151,23 @@ def test_zombie_postmaster_gives_no_main_pid(server: FakeServer) -> None:
 
 async def test_stopped_servers_files_are_read_once_and_cached_until_it_runs_again(server: FakeServer, tmp_path: Path) -> None:
     for _ in range(2):
-        status = await server.reader.read(1.0)
+        status = await server.reader.read(WAIT_LIMIT_S)
         assert (status.state, status.position, status.history, status.system_identifier) == (ServiceState.DOWN, *offline_fields(OFFLINE))
         assert (status.sealed, status.initialised) == (False, True)
     assert server.offline_reads == 1
     (tmp_path / "standby.signal").touch()
-    assert (await server.reader.read(1.0)).sealed
+    assert (await server.reader.read(WAIT_LIMIT_S)).sealed
     server.start()
-    await server.reader.read(1.0)
+    await server.reader.read(WAIT_LIMIT_S)
     server.stop()
-    await server.reader.read(1.0)
+    await server.reader.read(WAIT_LIMIT_S)
     assert server.offline_reads == 2, "the server ran in between"
 
 
 async def test_data_directory_of_an_interrupted_rewind_counts_as_uninitialised(server: FakeServer) -> None:
     """Regression test: after an agent died at the end of a rewind, its member stayed down, because nothing triggered a new base backup."""
     server.offline = OfflineStatus(None, (), None, initialised=False)
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.state, status.initialised, status.position) == (ServiceState.DOWN, False, None)
 
 
@@ -176,14 +177,14 @@ def offline_fields(offline: OfflineStatus) -> tuple[object, ...]:
 
 async def test_unreadable_files_are_read_again_on_the_next_poll(server: FakeServer) -> None:
     server.offline = OfflineStatus(None, (), None)
-    assert (await server.reader.read(1.0)).position is None
+    assert (await server.reader.read(WAIT_LIMIT_S)).position is None
     server.offline = OFFLINE
-    assert (await server.reader.read(1.0)).position == OFFLINE.position
+    assert (await server.reader.read(WAIT_LIMIT_S)).position == OFFLINE.position
 
 
 async def test_empty_data_directory_is_uninitialised(server: FakeServer, tmp_path: Path) -> None:
     (tmp_path / "PG_VERSION").unlink()
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.state, status.initialised, status.sentence) == (ServiceState.DOWN, False, "the data directory is not initialised")
     assert server.offline_reads == 0
 
@@ -195,7 +196,7 @@ async def test_processes_without_a_postmaster_mean_a_crash_unless_they_just_star
     server: FakeServer, oldest_process_age_s: float, state: ServiceState
 ) -> None:
     server.oldest_process_age_s = oldest_process_age_s
-    assert (await server.reader.read(1.0)).state is state
+    assert (await server.reader.read(WAIT_LIMIT_S)).state is state
     assert server.offline_reads == 0
 
 
@@ -222,7 +223,7 @@ async def test_state_is_unknown_if_the_data_directory_is_unreadable(tmp_path: Pa
     unreadable_dir.chmod(0)
     fake_server = FakeServer(unreadable_dir / "data")
     with as_unprivileged_user():
-        status = await fake_server.reader.read(1.0)
+        status = await fake_server.reader.read(WAIT_LIMIT_S)
         assert fake_server.reader.main_pid() is None
     unreadable_dir.chmod(0o700)
     assert (status.state, "no permission" in status.sentence) == (ServiceState.UNKNOWN, True)
@@ -236,7 +237,7 @@ async def test_postmaster_that_cannot_be_inspected_is_not_reported_as_down() -> 
         (Path(directory) / "postmaster.pid").write_text("1\n")
         fake_server = FakeServer(Path(directory), ProbeFailed(Reason.REFUSED, "it refuses"))
         with as_unprivileged_user():
-            status = await fake_server.reader.read(1.0)
+            status = await fake_server.reader.read(WAIT_LIMIT_S)
     assert status.state not in (ServiceState.DOWN, ServiceState.STANDBY)
 
 
@@ -246,7 +247,7 @@ async def test_postmaster_that_cannot_be_inspected_is_not_reported_as_down() -> 
 async def test_standby_status_has_its_position_history_and_upstream(server: FakeServer, tmp_path: Path) -> None:
     server.start()
     (tmp_path / "standby.signal").touch()
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.state, status.position, status.history) == (ServiceState.STANDBY, Position(2, 500), (Branch(1, 90),))
     assert (status.upstream, status.receiving, status.sealed, status.system_identifier) == ("pg2", True, True, "7")
 
@@ -263,9 +264,9 @@ async def test_full_disk_is_reported_for_a_stopped_and_a_running_server(server: 
 async def test_standby_reports_the_newest_timeline_that_it_received(server: FakeServer, newest_timeline: int, timeline: int) -> None:
     server.start()
     server.newest_timeline = newest_timeline
-    assert (await server.reader.read(1.0)).position == Position(timeline, 500)
+    assert (await server.reader.read(WAIT_LIMIT_S)).position == Position(timeline, 500)
     server.answer = replace(FACTS, in_recovery=False, receiver=None)
-    assert (await server.reader.read(1.0)).position == Position(2, 500), "a primary reports its own timeline"
+    assert (await server.reader.read(WAIT_LIMIT_S)).position == Position(2, 500), "a primary reports its own timeline"
 
 
 @pytest.mark.parametrize(
@@ -284,7 +285,7 @@ async def test_standby_reports_the_newest_timeline_that_it_received(server: Fake
 async def test_upstream_is_derived_from_primary_conninfo(server: FakeServer, conninfo: str | None, upstream: str | None) -> None:
     server.start()
     server.answer = replace(FACTS, primary_conninfo=conninfo)
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.state, status.upstream) == (ServiceState.STANDBY, upstream)
 
 
@@ -292,7 +293,7 @@ async def test_upstream_is_derived_from_primary_conninfo(server: FakeServer, con
 async def test_standby_without_a_streaming_wal_receiver_is_not_receiving(server: FakeServer, receiver: ReceiverFacts | None) -> None:
     server.start()
     server.answer = replace(FACTS, receiver=receiver)
-    assert not (await server.reader.read(1.0)).receiving
+    assert not (await server.reader.read(WAIT_LIMIT_S)).receiving
 
 
 def replica(name: str, state: str | None, sync: str | None, flushed: int | None = 7) -> ReplicaFacts:
@@ -314,7 +315,7 @@ async def test_primary_reports_its_replicas_and_synchronous_standbys(server: Fak
         ),
         synchronous_standby_names='FIRST 1 ("quorate/pg2")',
     )
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert status.state is ServiceState.PRIMARY
     assert [(row.name, row.streaming, row.flushed_lsn, row.is_sync) for row in status.replicas] == [
         ("pg2", True, 7, True),
@@ -324,9 +325,9 @@ async def test_primary_reports_its_replicas_and_synchronous_standbys(server: Fak
     assert {(row.sender_pid, row.reply_stamp, row.last_alive_at) for row in status.replicas} == {(100, "12:00", None)}
     assert (status.sync_names, status.sync_effective_lsn) == (("pg2",), None)
     server.reader.effective_sync = (("pg2",), 77)
-    assert (await server.reader.read(1.0)).sync_effective_lsn == 77
+    assert (await server.reader.read(WAIT_LIMIT_S)).sync_effective_lsn == 77
     server.reader.effective_sync = (("pg3",), 77)
-    assert (await server.reader.read(1.0)).sync_effective_lsn is None
+    assert (await server.reader.read(WAIT_LIMIT_S)).sync_effective_lsn is None
     assert status.unknown_replicas == ("pg4 from this host", "walreceiver from this host"), "a copy of a member's data is not a member"
 
 
@@ -335,10 +336,10 @@ async def test_member_with_an_older_agent_streams_under_its_plain_node_name(serv
     server.reader.streams = replace(server.reader.streams, reported_names={"pg2": "", "pg3": "quorate/pg3"})
     streams = (replica("pg2", "streaming", "sync"), replica("pg3", "streaming", "async"))
     server.answer = replace(FACTS, in_recovery=False, receiver=None, replicas=streams, synchronous_standby_names="pg2, pg3")
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert ([row.name for row in status.replicas], status.sync_names) == (["pg2"], ("pg2", "?pg3"))
     server.answer = replace(FACTS, primary_conninfo="host=127.0.0.1 port=5433 application_name=pg1")
-    assert (await server.reader.read(1.0)).upstream == "pg2", "the older agent knows only the plain name"
+    assert (await server.reader.read(WAIT_LIMIT_S)).upstream == "pg2", "the older agent knows only the plain name"
 
 
 # ---------------------------------------------------------------------------------------------------- health problems
@@ -349,11 +350,11 @@ async def test_standby_with_settings_below_the_primarys_must_be_restarted(server
     server.start()
     server.answer = replace(FACTS, is_replay_paused=True)
     server.settings["max_connections"] = 50
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert status.restart_reason == status.unhealthy_reason == "max_connections is 50, lower than the primary's 100"
     server.settings["max_connections"] = 100
     server.start()
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.restart_reason, status.unhealthy_reason) == ("", PAUSED)
 
 
@@ -363,15 +364,15 @@ async def test_standby_not_started_by_the_agent_must_be_restarted(
 ) -> None:
     server.start()
     server.is_started_by_agent = is_started_by_agent
-    assert bool((await server.reader.read(1.0)).restart_reason) is must_restart
+    assert bool((await server.reader.read(WAIT_LIMIT_S)).restart_reason) is must_restart
     server.answer = replace(FACTS, in_recovery=False, receiver=None)
-    assert not (await server.reader.read(1.0)).restart_reason, "a primary needs no restart"
+    assert not (await server.reader.read(WAIT_LIMIT_S)).restart_reason, "a primary needs no restart"
 
 
 async def test_warning_does_not_make_the_server_unhealthy(server: FakeServer) -> None:
     server.start()
     server.warning = "it could not follow pg2"
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.warning, status.unhealthy_reason) == ("it could not follow pg2", "")
 
 
@@ -379,7 +380,7 @@ async def test_closed_connection_is_reopened_without_affecting_the_state(server:
     """idle_session_timeout or an operator may close the connection, so only the reply on a new connection counts."""
     server.start()
     server.drops_next_connection = True
-    assert (await server.reader.read(1.0)).state is ServiceState.STANDBY
+    assert (await server.reader.read(WAIT_LIMIT_S)).state is ServiceState.STANDBY
 
 
 # ---------------------------------------------------------------------------------------------------- unresponsive servers
@@ -406,19 +407,19 @@ async def test_state_after_a_failed_probe_depends_on_the_reason_and_on_earlier_r
     """A server counts as hung only if this same postmaster responded before, and then stops responding without giving a reason."""
     server.start()
     server.answer = ProbeFailed(reason, "it says so")
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.state, status.sentence) == (state_without_reply, "it says so")
     server.answer = FACTS
-    await server.reader.read(1.0)
+    await server.reader.read(WAIT_LIMIT_S)
     server.answer = ProbeFailed(reason, "it says so")
-    assert (await server.reader.read(1.0)).state is state_after_reply
+    assert (await server.reader.read(WAIT_LIMIT_S)).state is state_after_reply
     server.start()
-    assert (await server.reader.read(1.0)).state is state_without_reply, "the new postmaster has not responded yet"
+    assert (await server.reader.read(WAIT_LIMIT_S)).state is state_without_reply, "the new postmaster has not responded yet"
 
 
 async def test_timeout_is_reported_as_hung_with_its_duration(server: FakeServer) -> None:
     server.start()
-    await server.reader.read(1.0)
+    await server.reader.read(WAIT_LIMIT_S)
     server.answer = TimeoutError()
     status = await server.reader.read(0.02)
     assert (status.state, status.sentence) == (ServiceState.HUNG, "Postgres did not respond within 0.02 s")
@@ -433,7 +434,7 @@ async def unhealthy_after_each(server: FakeServer, *polls: tuple[float, Postgres
     for seconds, facts in polls:
         server.clock.instant = server.clock.instant.after(seconds)
         server.answer = facts
-        results.append(bool((await server.reader.read(1.0)).unhealthy_reason))
+        results.append(bool((await server.reader.read(WAIT_LIMIT_S)).unhealthy_reason))
     return results
 
 
@@ -446,7 +447,7 @@ async def test_primary_with_stalled_wal_writes_becomes_unhealthy_after_10_second
     assert await unhealthy_after_each(
         server, (0, WAITING_FOR_WAL), (5, WAITING_FOR_WAL), (4.9, WAITING_FOR_WAL), (0.1, WAITING_FOR_WAL), (1, WAITING_FOR_WAL)
     ) == [False, False, False, True, True]
-    status = await server.reader.read(1.0)
+    status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.state, status.unhealthy_reason) == (
         ServiceState.PRIMARY,
         "WAL writes have been stalled for 10 s while sessions are waiting for them",
@@ -505,10 +506,10 @@ async def test_crashed_primary_reports_at_least_its_last_observed_position(
     """pg_control can be a whole checkpoint behind. A gap of 22 MB was measured, whereas a standby may lag by only 1 MB."""
     server.answer = replace(FACTS, in_recovery=in_recovery, timeline=2, lsn=500)
     server.start()
-    await server.reader.read(1.0)
+    await server.reader.read(WAIT_LIMIT_S)
     server.stop()
     server.offline = OfflineStatus(offline, (), "7")
-    assert (await server.reader.read(1.0)).position == expected
+    assert (await server.reader.read(WAIT_LIMIT_S)).position == expected
 
 
 @pytest.mark.parametrize(("flushed_lsn", "cause"), [(500, "standby_replay"), (499, "standby_flush")])
@@ -518,7 +519,7 @@ async def test_commits_count_as_blocked_only_if_the_same_commit_keeps_waiting(se
     causes = []
     for commit in ("a", "b", "c", "c", "c", None):
         server.answer = replace(FACTS, in_recovery=False, replicas=(standby,), waiting_commit=commit)
-        causes.append((await server.reader.read(1.0)).refusal_cause)
+        causes.append((await server.reader.read(WAIT_LIMIT_S)).refusal_cause)
         server.clock.instant = server.clock.instant.after(2.0)
     assert causes == ["", "", "", "", cause, ""]
 
@@ -528,4 +529,4 @@ async def test_writes_are_refused_from_the_age_at_which_postgres_stops_assigning
     server.start()
     server.answer = replace(FACTS, in_recovery=False)
     server.reader.refusals.transaction_age = age
-    assert (await server.reader.read(1.0)).refusal_cause == cause
+    assert (await server.reader.read(WAIT_LIMIT_S)).refusal_cause == cause

@@ -1,0 +1,37 @@
+"""The sockets of a VIP that leaves its host without a removal, as when its lifetime ends on a busy host."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+
+import pytest
+
+from actions.vip.connections import local_connections
+from agent.routing.connection_lists import ConnectionList
+from agent.routing.vip_connections import VipConnections
+from agent.toolkit.clock import SystemClock
+from tests.polling import eventually_async, holds_async
+from tests.servers.network_namespace import own_loopback
+
+VIP = "127.0.0.100/32"
+
+
+@pytest.mark.parametrize("is_removed", [True, False], ids=["the agent gives it up", "another member holds it"])
+def test_sockets_of_an_expired_address_are_closed_only_when_it_is_lost_for_good(is_removed: bool) -> None:
+    async def run() -> None:
+        connections = VipConnections("main", [VIP], ["pg2"], None, SystemClock())
+        address = connections._addresses[VIP]
+        with socket.create_server((str(address), 7000)) as server, socket.create_connection((str(address), 7000)), server.accept()[0]:
+            connections.set_presence(VIP, present=True)
+            connections.set_presence(VIP, present=False)
+            await holds_async(lambda: local_connections(address), 0.2)
+            if is_removed:
+                await connections.remove(VIP, lambda: asyncio.to_thread(int))
+            else:
+                connections.receive("pg2", ConnectionList().next_update(set()))
+            await eventually_async(lambda: not local_connections(address), 30, "the socket is closed")
+        await connections.close()
+
+    with own_loopback():
+        asyncio.run(run())

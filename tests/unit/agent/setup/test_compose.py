@@ -1,0 +1,99 @@
+"""`quorate init --from compose.yaml` without Docker: the checks that it chooses, and the files that it writes."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from agent.cli.init_compose import init_stack
+from agent.configuration.loader import load
+from agent.setup.compose.catalogue import draft_checks
+from agent.setup.compose.interpolation import interpolate
+from agent.setup.compose.project import read_project
+from agent.toolkit.errors import ConfigurationError
+
+STACK = Path(__file__).parents[3] / "lab/installation/containers/stack/compose.yaml"
+
+
+@pytest.fixture(autouse=True)
+def without_docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+
+def init(file: Path) -> None:
+    init_stack(file, None, None, None, no_failover=False, apply=False)
+
+
+@pytest.mark.parametrize(
+    ("service", "expected"),
+    [
+        ({"image": "postgis/postgis:17", "environment": ["POSTGRES_PASSWORD=x", "PGPORT=5433"]}, "postgres 5433"),
+        ({"image": "postgres", "environment": {"POSTGRES_PASSWORD_FILE": "/run/secrets/a"}, "secrets": ["a"]}, "postgres 5432"),
+        ({"image": "postgres", "environment": {"POSTGRES_PASSWORD": "${UNSET_HERE}"}}, "tcp 5432"),
+        ({"image": "postgres", "command": "sh -c 'while :; do pg_dump postgres; done'"}, "docker"),
+        ({"image": "prometheuscommunity/postgres-exporter", "ports": ["9187:9187"]}, "tcp 9187"),
+        ({"image": "valkey/valkey", "command": "valkey-server --port 6380"}, "redis 6380"),
+        ({"image": "redis", "command": "redis-server /etc/unknown.conf"}, "tcp 6379"),
+        ({"image": "bitnami/redis-sentinel"}, "sentinel 26379"),
+        ({"build": ".", "image": "redis-sentinel", "ports": ["26380:26380"]}, "tcp 26380"),
+        ({"image": "postgres", "environment": ["POSTGRES_PASSWORD"]}, "postgres 5432"),
+        ({"image": "a", "expose": [9200], "healthcheck": {"test": "curl -s --fail localhost:9200/up || exit 1"}}, "http 9200"),
+        ({"image": "traefik:v3", "command": ["--ping", "--api.insecure=true"]}, "traefik 8080"),
+        (
+            {"image": "a", "expose": [3000], "healthcheck": {"test": ["CMD", "wget", "-q", "--spider", "http://localhost:3000/up"]}},
+            "http 3000",
+        ),
+        ({"image": "a", "expose": [3000], "healthcheck": {"test": "curl http://localhost:3000/"}}, "docker"),
+        ({"image": "a", "expose": [3000], "healthcheck": {"test": "curl -f http://localhost:3000/ | grep ok"}}, "docker"),
+        ({"image": "a", "healthcheck": {"test": "curl -f http://localhost:3000/"}}, "docker"),
+        ({"image": "a", "ports": ["53:53/udp", "127.0.0.1:8000:80"]}, "tcp 80"),
+        ({"image": "a", "ports": ["80:80"], "network_mode": "host"}, "docker"),
+    ],
+)
+def test_protocol_is_used_only_if_the_file_proves_how_to_speak_it(tmp_path: Path, service: dict, expected: str) -> None:
+    (tmp_path / ".env").write_text("POSTGRES_PASSWORD=inherited\n")
+    (tmp_path / "compose.yaml").write_text("services:\n  one: " + json.dumps(service))
+    check = draft_checks(read_project(tmp_path / "compose.yaml")).checks["one"]
+    kind, _, port = expected.partition(" ")
+    assert check["type"] == kind
+    assert port in json.dumps(check)
+
+
+def test_variables_expand_as_in_compose() -> None:
+    text = "$A ${A} ${EMPTY:-d} ${EMPTY-d}|${NONE:-${A}} ${A:+x}${NONE:+x} $$A ${NONE}."
+    assert interpolate(text, {"A": "a", "EMPTY": ""}) == "a a d |a x $A ."
+
+
+def test_second_run_keeps_the_users_edits_and_tokens_and_adds_new_services(tmp_path: Path) -> None:
+    file = Path(shutil.copy(STACK, tmp_path))
+    configuration = tmp_path / "quorate/quorate.yaml"
+    init(file)
+    assert (tmp_path / "quorate/secrets/db.service.password").read_text() == "it's $ecret\n"
+    assert "$ecret" not in configuration.read_text() + (tmp_path / "compose.override.yaml").read_text()
+    configuration.write_text(configuration.read_text().replace("proxy:80'", "proxy:81'") + "defaults: {every: 9s}  # ours\n")
+    before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
+    init(file)
+    assert {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()} == before
+    file.write_text(file.read_text().replace("services:\n", "services:\n  mail: {image: mail, expose: [25]}\n"))
+    init(file)
+    loaded = load(configuration, {})
+    assert (loaded.defaults.every, loaded.checks["proxy"].options.address, loaded.checks["mail"].type) == (9, "proxy:81", "tcp")
+
+
+def test_users_own_override_file_is_left_alone(tmp_path: Path) -> None:
+    (tmp_path / "docker-compose.override.yml").write_text("services: {}\n")
+    init(Path(shutil.copy(STACK, tmp_path)))
+    assert (tmp_path / "docker-compose.override.yml").read_text() == "services: {}\n"
+    assert [*yaml.safe_load((tmp_path / "compose.quorate.yaml").read_text())["services"]] == ["quorate"]
+    assert not (tmp_path / "compose.override.yaml").exists()
+
+
+def test_invalid_file_writes_nothing(tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text("services:\n  web: {image: a\n")
+    with pytest.raises(ConfigurationError, match=r"compose\.yaml: line \d"):
+        init(tmp_path / "compose.yaml")
+    assert [path.name for path in tmp_path.iterdir()] == ["compose.yaml"]

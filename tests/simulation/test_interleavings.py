@@ -46,7 +46,7 @@ def test_no_order_of_steps_violates_an_invariant(configuration: Configuration) -
 
 
 def test_exploration_reaches_eight_steps_for_each_of_two_members() -> None:
-    result = explore(BY_NAME["taking over"], 4 * MAX_STATES)
+    result = explore(BY_NAME["taking over"], 8 * MAX_STATES)
     assert result.depth >= 2 * STEPS_PER_MEMBER
     assert min(result.steps.values()) >= STEPS_PER_MEMBER, format_result(result)
 

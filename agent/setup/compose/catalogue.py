@@ -26,7 +26,8 @@ IMAGE_PORTS = {
 _ONE_TIME_NAME = re.compile(r"(?:^|[-_.])(?:init|setup|seed|migrat\w*|bootstrap|create\w*|configurator|install)(?:$|[-_.])", re.IGNORECASE)
 _TEST_NAME = re.compile(r"(?:^|[-_.])(?:tests?|e2e|playwright|cypress)$", re.IGNORECASE)
 _PLAIN_REQUEST = re.compile(
-    r"(?P<program>curl|wget)(?P<before>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*) +['\"]?(?P<url>(?:http://|localhost|127\.0\.0\.1)[^ '\"$`|&;]+)['\"]?"
+    r"(?P<program>curl|wget)(?P<before>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*)"
+    r" +['\"]?(?P<url>(?:http://|localhost|127\.0\.0\.1)[^ '\"$`|&;]+)['\"]?"
     r"(?P<after>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*)(?: *[12&]?> *(?:/dev/null|&1))*(?: *\|\| *(?:exit 1|false))?"
 )
 """A healthcheck that is one request without headers or credentials, and does nothing with the response."""

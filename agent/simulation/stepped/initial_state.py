@@ -31,6 +31,8 @@ GROUP = "g"
 TERMS = Terms(2.0, 0.3)
 TICK_S = 0.76
 """Three ticks exceed the ttl on the leader's clock. Four exceed takeover_wait on the others' clocks, and three do not."""
+RACE_TICK_S = 0.9
+"""After two ticks a voter may vote, while the leader's lease is still valid and it can ask for an acknowledgement."""
 RENEW_S = 0.7
 FAULT_KINDS = frozenset({"crash", "service", "freeze", "cut", "session", "stale", "hold"})
 UNREACHED_TIMEOUT_S = 1000.0
@@ -152,12 +154,20 @@ _TRIO = make_group_spec(("a", "b"), ("w",))
 
 CONFIGURATIONS: tuple[Configuration, ...] = (
     Configuration("a calm pair, one fault", _PAIR, ticks=6, fault_ticks=1),
-    Configuration("vote against promise", _PAIR, cut_off_host="a", from_tick=2, ticks=3, faults=0),
-    Configuration("vote against promise, one fault", _PAIR, cut_off_host="a", from_tick=2, ticks=3, fault_ticks=3),
-    Configuration("taking over", _PAIR, cut_off_host="a", from_tick=3, ticks=5, faults=0, failsafe=False),
+    Configuration("vote against promise", _PAIR, cut_off_host="a", from_tick=2, ticks=3, tick_s=RACE_TICK_S, faults=0),
+    Configuration("vote against promise, one fault", _PAIR, cut_off_host="a", from_tick=2, ticks=3, tick_s=RACE_TICK_S, fault_ticks=3),
+    # With half ticks, the vote is cast before the exploration begins.
+    Configuration("taking over", _PAIR, cut_off_host="a", from_tick=6, ticks=8, tick_s=TICK_S / 2, faults=0, failsafe=False),
     Configuration("taking over, one fault", _PAIR, cut_off_host="a", from_tick=4, ticks=5, fault_ticks=5, failsafe=False),
     Configuration(
-        "vote against promise, with a witness", _TRIO, cut_off_host="a", from_tick=2, ticks=3, faults=0, may_see_primary=frozenset({"w"})
+        "vote against promise, with a witness",
+        _TRIO,
+        cut_off_host="a",
+        from_tick=2,
+        ticks=3,
+        tick_s=RACE_TICK_S,
+        faults=0,
+        may_see_primary=frozenset({"w"}),
     ),
     Configuration(
         "taking over, with a witness",

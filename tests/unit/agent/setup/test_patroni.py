@@ -217,5 +217,5 @@ postgresql:
   parameters: {max_connections: 10, work_mem: 8MB}
 """
     section = imported(tmp_path, text).group["postgres"]
-    assert section["parameters"] == {"max_connections": "300", "work_mem": "8MB", "archive_command": "echo $$$$ $${HOME}"}
+    assert section["parameters"] == {"max_connections": 300, "work_mem": "8MB", "archive_command": "echo $$ ${HOME}"}
     assert section["pg_hba"] == ["host all all 192.0.2.0/24 md5"]

@@ -61,6 +61,9 @@ class Cluster:
         primary = self.servers[MEMBERS[0]]
         self._progress("initialising a Postgres cluster")
         self._initialise_data(primary)
+        # No standby streams until the agents start, so the checkpoints in between must keep the WAL that the first one needs.
+        primary.settings["wal_keep_size"] = "64MB"
+        primary.write_config()
         primary.start()
         primary.psql("CREATE TABLE quorate_demo (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
         primary.psql("GRANT INSERT, SELECT ON quorate_demo TO plain")
@@ -70,6 +73,8 @@ class Cluster:
             self._progress(f"taking a base backup for {name}")
             self.servers[name].base_backup_from(primary, name=name)
         primary.stop()
+        del primary.settings["wal_keep_size"]
+        primary.write_config()
         for name in MEMBERS:
             seal = self.servers[name].data_dir / "standby.signal"
             seal.touch()

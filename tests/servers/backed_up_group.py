@@ -99,8 +99,11 @@ async def backed_up_group(
 
     section = {"pgbackrest": {"config": f"{repositories.directory}/{{node}}.conf"}, "schedules": [], **(backups or {})}
     options = ClusterOptions(bin_dir, LONG_LEASE, {"backups": section, **group_options}, adjust_server=adjust, has_templates=has_templates)
-    async with running_group(options) as group:
+
+    async def create_stanza(group: TestGroup) -> None:
+        await BackedUpGroup(group, repositories).run("backup", "setup", "main", "--node", group.leader)
+
+    async with running_group(options, set_up=create_stanza) as group:
         ready = BackedUpGroup(group, repositories)
-        await ready.run("backup", "setup", "main", "--node", group.leader)
         await asyncio.to_thread(ready.server(group.leader).psql, "CREATE TABLE t (n int)")
         yield ready

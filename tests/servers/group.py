@@ -6,7 +6,7 @@ import asyncio
 import os
 import signal
 import sqlite3
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -152,8 +152,13 @@ class TestGroup:
 
 
 @asynccontextmanager
-async def running_group(options: ClusterOptions, *, cuttable: bool = False) -> AsyncIterator[TestGroup]:
-    """Run a healthy group that is sampled from the start. With `cuttable`, members reach each other's Postgres only through relays."""
+async def running_group(
+    options: ClusterOptions, *, cuttable: bool = False, set_up: Callable[[TestGroup], Awaitable[object]] | None = None
+) -> AsyncIterator[TestGroup]:
+    """Run a healthy group that is sampled from the start. With `cuttable`, members reach each other's Postgres only through relays.
+
+    `set_up` is called once there is a primary, for a group that is not healthy without it.
+    """
     if cuttable:
         options.addresses = {name: f"127.0.{number}.1" for number, name in enumerate(MEMBERS, start=77)}
     cluster = Cluster(options)
@@ -169,6 +174,9 @@ async def running_group(options: ClusterOptions, *, cuttable: bool = False) -> A
                 await relays[name].start()
         cluster.start()
         group = TestGroup(cluster, "", Sampler(_conninfos(cluster)), relays)
+        if set_up is not None:
+            group.leader = await group.new_leader(WAIT_LIMIT_S)
+            await set_up(group)
         group.leader = await group.wait_healthy()
         await asyncio.to_thread(_make_sampler_table, cluster, group.leader)
         await group.wait_healthy()

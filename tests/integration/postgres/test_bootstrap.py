@@ -42,3 +42,15 @@ async def test_installing_agents_one_by_one_does_not_disturb_the_running_primary
         assert cluster.servers[leader].psql("SELECT count(*) FROM quorate_demo") == written
     finally:
         await cluster.close_uninterruptibly()
+
+
+async def test_demo_standbys_find_all_wal_on_the_primary_and_need_no_second_copy(postgres_bin: Path) -> None:
+    cluster = Cluster(ClusterOptions(postgres_bin))
+    try:
+        await cluster.prepare()
+        oldest = min(path.name for path in cluster.servers[MEMBERS[0]].data_dir.glob("pg_wal/0*") if not path.suffix)
+        for name in MEMBERS[1:]:
+            copied = max(path.name for path in cluster.servers[name].data_dir.glob("pg_wal/0*"))
+            assert int(oldest, 16) <= int(copied, 16) + 1
+    finally:
+        await cluster.close_uninterruptibly()

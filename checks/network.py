@@ -12,6 +12,7 @@ import errno
 import math
 import re
 import socket
+import struct
 import time
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
@@ -27,6 +28,8 @@ from agent.toolkit.text import clean
 from checks.base import Check, Level, OptionsT, Result, RunLog, Status
 from checks.findings import Cause, Finding, alert_only, unhealthy, unknown
 
+POSTGRES_SSL_REQUEST = struct.pack("!ii", 8, 80877103)
+"""The SSLRequest message, which a Postgres client sends first."""
 T = TypeVar("T")
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-import struct
 from dataclasses import dataclass, replace
 from time import time
 from typing import Any, ClassVar, Literal, NamedTuple, Self
@@ -19,11 +18,8 @@ from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, degraded, healthy, unhealthy
-from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address
+from checks.network import POSTGRES_SSL_REQUEST, RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address
 from checks.tls_trust import DAY_S, EXPIRED, HOSTNAME_MISMATCH, TlsCheckOptions, context_for, time_left
-
-POSTGRES_SSL_REQUEST = struct.pack("!ii", 8, 80877103)
-"""The SSLRequest message, which a Postgres client sends first."""
 
 
 class TlsOptions(TlsCheckOptions):

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from actions.postgres.offline import MINIMUM_SETTING_LABELS
 from agent.configuration.document import Path, Problem
 from agent.configuration.instances import Postgres
 from agent.configuration.model import Group
@@ -27,7 +28,8 @@ _OWNED = {
     ),
     **dict.fromkeys(("include", "include_dir", "include_if_exists"), "it is not a setting; write it in postgresql.conf"),
 }
-_FORBIDDEN_VALUES = {("wal_level", "minimal"), ("max_wal_senders", "0"), ("max_replication_slots", "0")}
+_ONE_FOR_EACH_MEMBER = ("max_wal_senders", "max_replication_slots")
+"""Each standby uses one of each, and a base backup one more."""
 _CONNECTION_TYPES = ("local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc")
 _PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
@@ -47,17 +49,31 @@ def parameter_refusal(name: str, value: str) -> str:
         return f"this setting cannot be set here, because {_OWNED[key]}"
     if key.startswith(("recovery_target", "quorate.")):
         return "this setting cannot be set here, because quorate sets it at each start"
-    if (key, value.lower()) in _FORBIDDEN_VALUES:
+    if (key, value.lower()) == ("wal_level", "minimal"):
         return "this value would make replication impossible"
     if not value.isprintable() or len(value) > MAX_VALUE_LENGTH:
         return f"expected one line with at most {MAX_VALUE_LENGTH} characters"
     return ""
 
 
+def _limit_refusal(group: Group, node: str, name: str, value: str) -> str:
+    """Return why this value would keep a standby of the group from replicating, or ""."""
+    key = name.lower()
+    if key in MINIMUM_SETTING_LABELS and _is_own_parameter(group, node, name):
+        return "a standby cannot run with a lower value than its primary; set it for all members, in `postgres.parameters`"
+    if key in _ONE_FOR_EACH_MEMBER and re.fullmatch("[0-9]{1,9}", value) and int(value) < len(group.members):
+        return f"expected at least {len(group.members)}: one for each standby, and one for a base backup"
+    return ""
+
+
+def _is_own_parameter(group: Group, node: str, name: str) -> bool:
+    own = group.members[node].extra_values.get("parameters")
+    return isinstance(own, dict) and name in own
+
+
 def parameter_path(group_name: str, group: Group, node: str, name: str) -> Path:
     """Return where the file sets this parameter for the member."""
-    own = group.members[node].extra_values.get("parameters")
-    is_own = isinstance(own, dict) and name in own
+    is_own = _is_own_parameter(group, node, name)
     return ("groups", group_name, *(("members", node) if is_own else ("postgres",)), "parameters", name)
 
 
@@ -70,7 +86,7 @@ def rules_path(group_name: str, group: Group, node: str) -> Path:
 def settings_problems(group_name: str, group: Group, node: str, instance: Postgres) -> Iterator[Problem]:
     """Yield the errors in one member's parameters and rules."""
     for name, value in instance.parameters.items():
-        if refusal := parameter_refusal(name, value_text(value)):
+        if refusal := parameter_refusal(name, value_text(value)) or _limit_refusal(group, node, name, value_text(value)):
             yield Problem(parameter_path(group_name, group, node, name), refusal)
     earlier: list[_Rule] = []
     for index, text in enumerate(instance.pg_hba):

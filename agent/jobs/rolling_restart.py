@@ -98,7 +98,10 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
         if group.paused:
             return f"{self.subject} is paused. Resume it, or restart the services manually; they keep their roles"
         if problem := self._unreadiness(group):
-            return f"{problem}. See: quorate status {self.subject}"
+            advice = f"{problem}. See: quorate status {self.subject}"
+            if group.leader in members and members[group.leader].pending_restart:
+                advice += f". If a setting of the primary is the cause, restart it alone: quorate restart {self.subject} {group.leader}"
+            return advice
         if len({member.agent_version for member in group.members if member.name in names}) > 1:
             return "the members' agents have different versions; finish that upgrade first"
         for name in names:

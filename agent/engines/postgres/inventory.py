@@ -46,6 +46,11 @@ SELECT json_build_array(
 )::text
 """
 _PENDING = "SELECT coalesce(json_agg(name ORDER BY name), '[]')::text FROM pg_settings WHERE pending_restart AND name !~ '^recovery_target'"
+# Postgres keeps the flag of a setting that was added to the files and removed again, although a restart would not change it.
+_TAKEN_BACK = """
+SELECT coalesce(json_agg(name), '[]')::text FROM pg_settings
+WHERE pending_restart AND source <> 'configuration file' AND lower(name) NOT IN (SELECT lower(name) FROM pg_file_settings WHERE name <> '')
+"""
 # Each setting that is not at its default, and whether it is text. The agent's session and its start without the archive hide some of the
 # server's values, so those are taken from the files.
 _SETTINGS = """
@@ -83,6 +88,9 @@ async def read_inventory(connection: Connection, timeout_s: float, read_minimums
     if len(rules) > MAX_RULES:
         rules[MAX_RULES - 1 :] = [(rules[MAX_RULES - 1][0], "".join(text for _, text in rules[MAX_RULES - 1 :]))]
     pending = await query_json(connection, _PENDING, timeout_s, "Postgres", _NAMES)  # first: reading pg_file_settings sets the flag too
+    if pending:
+        taken_back = await query_json(connection, _TAKEN_BACK, timeout_s, "Postgres", _NAMES)
+        pending = [name for name in pending if name not in taken_back]
     values = await query_json(connection, _SETTINGS, timeout_s, "Postgres", _VALUES)
     lowered = []
     for name, running, is_raised, configured in await query_json(connection, _MINIMUM_SETTINGS, timeout_s, "Postgres", _MINIMUMS):

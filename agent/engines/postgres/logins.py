@@ -7,6 +7,7 @@ result.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
@@ -15,8 +16,9 @@ from pydantic import SecretStr
 
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance, Upstream
+from agent.toolkit.resolver import addresses_of
 from checks.base import RunLog
-from checks.network import ProbeFailed, Progress, Reason
+from checks.network import POSTGRES_SSL_REQUEST, ProbeFailed, Progress, Reason, abort
 from checks.postgres.client import Connection, Target, connect, parse_target
 from checks.postgres.facts import read_settings
 
@@ -62,6 +64,20 @@ async def login_rejection(login: LoginTarget) -> str:
     except TimeoutError:
         return ""
     return ""
+
+
+async def declines_tls(target: Target) -> bool:
+    """Return whether the server answers that it does not support TLS."""
+    with contextlib.suppress(OSError):
+        async with asyncio.timeout(LOGIN_TIMEOUT_S):
+            addresses = await addresses_of(target.host)
+            reader, writer = await asyncio.open_connection(addresses[0], target.port)
+            try:
+                writer.write(POSTGRES_SSL_REQUEST)
+                return await reader.read(1) == b"N"
+            finally:
+                abort(writer.transport)
+    return False
 
 
 # ------------------------------------------------------------------ server settings

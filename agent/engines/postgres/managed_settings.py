@@ -24,7 +24,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.postgres_settings import parameter_path, rules_path, value_text
 from agent.engines.contract import SettingsRefused
 from agent.engines.instances import login_of
-from agent.engines.postgres.logins import LoginTarget, login_rejection, login_target, standby_logins
+from agent.engines.postgres.logins import LoginTarget, declines_tls, login_rejection, login_target, standby_logins
 from agent.engines.postgres.settings import instance_and_upstreams
 from agent.toolkit.hosts import as_network
 from agent.toolkit.text import clean
@@ -239,10 +239,7 @@ class ManagedSettings:
             undo.push_async_callback(_restore, session, lambda: self._files.write(before))
             await asyncio.to_thread(self._files.write, wanted.text)
             if is_running:
-                invalid = [(str(name), error) for name, error in await session.rows(_INVALID_PARAMETERS) if name in wanted.places]
-                if invalid:
-                    raise SettingsRefused([Problem(wanted.places[name], f"Postgres rejects it: {error}") for name, error in invalid])
-                await _reload(session)
+                await _load_parameters(session, wanted)
         if is_running:
             await _change_rules(session, wanted, undo)
         else:
@@ -253,6 +250,19 @@ async def _is_running(session: PostgresSession) -> bool:
     with contextlib.suppress(ActionError, psycopg.Error):
         return bool(await session.rows("SELECT 1"))
     return False
+
+
+async def _load_parameters(session: PostgresSession, wanted: WantedSettings) -> None:
+    """Reload the written parameters. Postgres only logs a certificate that it cannot load, and then shows `ssl = on` nevertheless."""
+    invalid = [(str(name), error) for name, error in await session.rows(_INVALID_PARAMETERS) if name in wanted.places]
+    if invalid:
+        raise SettingsRefused([Problem(wanted.places[name], f"Postgres rejects it: {error}") for name, error in invalid])
+    await _reload(session)
+    place = next((place for name, place in wanted.places.items() if name.lower() == "ssl"), None)
+    target = next(login.target for login in wanted.logins if not login.target.is_socket)
+    if place is not None and (await session.rows("SHOW ssl"))[0][0] == "on" and await declines_tls(target):
+        sentence = "Postgres could not turn TLS on; check ssl_cert_file and ssl_key_file, and see the server's log for the cause"
+        raise SettingsRefused([Problem(place, sentence)])
 
 
 async def _change_rules(session: PostgresSession, wanted: WantedSettings, undo: contextlib.AsyncExitStack) -> None:

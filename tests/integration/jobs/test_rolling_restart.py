@@ -159,6 +159,7 @@ async def test_bad_settings_change_nothing_or_stop_the_job_and_the_primary_keeps
     for parameters, rules, culprit in (
         ({"work_mem": "6MB", "shared_bufers": "1GB"}, [], "shared_bufers"),
         ({"work_mem": "6MB", "max_connections": -3}, [], "max_connections"),
+        ({"work_mem": "6MB", "ssl": "on"}, [], "ssl:"),
         ({"work_mem": "6MB"}, [RULE, "host all plain 192.0.2.0/33 md5"], "192.0.2.0/33"),
         ({"work_mem": "6MB"}, ["local all postgres peer map=missing"], "pg_hba:"),
     ):
@@ -184,9 +185,14 @@ async def test_bad_settings_change_nothing_or_stop_the_job_and_the_primary_keeps
     await group.wait_healthy()
     operator.edit(parameters={})
     await operator.reload_all()
+    before = operator.pids()
+
+    async def has_no_warning() -> bool:
+        return await operator.warnings() == []
+
+    await eventually_async(has_no_warning, 60, "a setting that was taken back needs no restart")
     code, output = await operator.restart("--pending")
-    assert code == 0, output
-    assert await operator.warnings() == []
+    assert (code, operator.pids()) == (0, before), output
 
 
 async def test_all_redis_members_restart_and_keep_their_data(tmp_path: Path) -> None:

@@ -41,6 +41,9 @@ def test_member_adds_to_the_parameters_of_its_group_and_a_change_needs_no_restar
     [
         ("parameters: {Primary_Conninfo: x}", "", "12: groups.main.postgres.parameters.Primary_Conninfo"),
         ("parameters: {wal_level: minimal}", "parameters: {jit: off}", "12: groups.main.postgres.parameters.wal_level"),
+        ("parameters: {max_wal_senders: 1}", "", "12: groups.main.postgres.parameters.max_wal_senders"),
+        ("parameters: {Max_Replication_Slots: '0'}", "", "12: groups.main.postgres.parameters.Max_Replication_Slots"),
+        ("", "parameters: {max_connections: 80}", "8: groups.main.members.pg2.parameters.max_connections"),
         ("parameters: {jit: off}", "parameters: {port: 1}", "8: groups.main.members.pg2.parameters.port"),
         ('parameters: {cluster_name: "a\\nfsync = off"}', "", "12: groups.main.postgres.parameters.cluster_name"),
         ("pg_hba: [local all all scram-sha-256]", "", "12: groups.main.postgres.pg_hba[0]"),

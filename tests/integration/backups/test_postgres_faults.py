@@ -208,7 +208,7 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             main.config(leader).write_text(original_config)
 
             server = main.server(leader)
-            server.psql("CREATE TABLE damaged AS SELECT generate_series(1, 100)")
+            server.psql("CREATE TABLE damaged WITH (autovacuum_enabled = off) AS SELECT generate_series(1, 100)")  # or it rewrites the page
             server.psql("CHECKPOINT")
             with (server.data_dir / server.psql("SELECT pg_relation_filepath('damaged')")).open("r+b") as table:
                 table.seek(8000)

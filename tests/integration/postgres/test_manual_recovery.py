@@ -71,6 +71,7 @@ async def pair(request: pytest.FixtureRequest):
         "archive_mode": "on",
         "archive_command": f"test ! -f {archive}/%f && cp %p {archive}/.%f && mv {archive}/.%f {archive}/%f",
         "restore_command": f"cp {archive}/%f %p",
+        "wal_keep_size": "1GB",  # as in docs/postgres.md, for a rewind after a checkpoint
     }
     async with AsyncExitStack() as stack:
         stack.callback(shutil.rmtree, archive)

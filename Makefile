@@ -6,7 +6,7 @@ VENV := .venv/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help install demo fast test test-all walks sim lab bench check package
+.PHONY: help install demo fast test test-all walks sim lab bench check docs package
 
 help:  ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "make %-10s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -51,6 +51,11 @@ check: install  ## run ruff and mypy, compare the configuration schema and print
 	@$(VENV)/mypy --no-incremental  # its cache has hidden errors that a clean checkout shows
 	@$(VENV)/quorate config schema | diff -u config/schema.json - || { echo "check: config/schema.json is out of date; regenerate it with $(VENV)/quorate config schema > config/schema.json" >&2; exit 1; }
 	@$(VENV)/python -m tests.tidy.code_size
+
+docs:  ## build the manual as a site in build/site; a broken link is an error
+	@$(PYTHON) -m venv build/docs-venv
+	@build/docs-venv/bin/pip install --quiet mkdocs==1.6.1 mkdocs-same-dir==0.1.5
+	@DISABLE_MKDOCS_2_WARNING=true build/docs-venv/bin/mkdocs build
 
 package: install  ## build a self-contained Debian package in build/ (ARGS="--pythons 3.13 --architecture arm64")
 	@$(VENV)/python -m config.debian.build $(ARGS)

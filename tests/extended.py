@@ -17,6 +17,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "lab/installation/test_migration.py",
         "lab/installation/test_python_installs.py",
         "lab/installation/test_sidecar.py",
+        "lab/installation/test_tutorial.py",
     ),
     "real client libraries in Python, Node.js, Java and Go": ("lab/libraries/test_libraries.py",),
     "the web UI in Chromium": (

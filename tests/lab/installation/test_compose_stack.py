@@ -63,7 +63,7 @@ def stack() -> Iterator[Stack]:
         shutil.copy(FILES / "compose.yaml", stack.directory)
         (stack.directory / "pages").touch()
         docker.host.start_unit(
-            "webhook", [sys.executable, str(FILES / "webhook.py"), str(stack.directory / "pages")], stack.directory / "log"
+            "webhook", [sys.executable, str(FILES / "webhook.py"), str(stack.directory / "pages"), "198.51.100.1"], stack.directory / "log"
         )
         stack.shell("docker compose up -d")
         stack.follow("Monitor the stack")

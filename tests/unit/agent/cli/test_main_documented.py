@@ -13,6 +13,7 @@ from itertools import takewhile
 from pathlib import Path
 
 import pytest
+import yaml
 
 from agent.decision.memory import Memory
 from agent.engines.rules import decide
@@ -109,3 +110,14 @@ def test_minimal_documented_configuration_is_valid(quorate: Run, tmp_path: Path)
     file.write_text(re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0], encoding="utf-8")
     result = quorate("config", "check", file)
     assert (result.code, result.out) == (0, f"{file} is valid (1 node, 1 check, 0 groups)\n")
+
+
+def test_readme_excerpt_is_valid_within_a_complete_configuration(quorate: Run, tmp_path: Path) -> None:
+    (excerpt,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(encoding="utf-8"), re.DOTALL)
+    keys = yaml.safe_load(excerpt)
+    example = yaml.safe_load((ROOT / "config/examples/postgres-three-hosts/quorate.yaml").read_text(encoding="utf-8"))
+    keys["groups"]["pg-main"]["postgres"] = example["groups"]["pg-main"]["postgres"]
+    file = tmp_path / "quorate.yaml"
+    file.write_text(yaml.safe_dump(example | keys), encoding="utf-8")
+    result = quorate("config", "check", file)
+    assert (result.code, result.out) == (0, f"{file} is valid (3 nodes, 2 checks, 1 group)\n")

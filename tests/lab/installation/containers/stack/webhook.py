@@ -1,4 +1,4 @@
-"""Appends each notification to a file, as one line of JSON."""
+"""Appends each notification to a file, as one line of JSON. The arguments are the file and the address to listen on."""
 
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -14,4 +14,4 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    HTTPServer(("198.51.100.1", 9000), Handler).serve_forever()
+    HTTPServer((sys.argv[2], 9000), Handler).serve_forever()

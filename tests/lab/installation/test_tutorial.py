@@ -1,0 +1,57 @@
+"""Follows docs/tutorial.md on three Debian hosts with a real systemd."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
+from tests.lab.network import ROOT
+from tests.plugins.left_out import require_part
+from tests.polling import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
+
+WEBHOOK = Path(__file__).with_name("containers") / "stack" / "webhook.py"
+
+
+def follow(hosts: DebianHosts, heading: str) -> None:
+    """Run the scripts of one section, each where its first line says."""
+    page = (ROOT / "docs/tutorial.md").read_text(encoding="utf-8")
+    section = page.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    scripts = re.findall(r"^```sh\n# on ([^\n]+)\n(.*?)^```", section, re.DOTALL | re.MULTILINE)
+    assert len(scripts) == section.count("```sh") > 0
+    for places, script in scripts:
+        if places == "your workstation":
+            hosts.shell(f"set -eu\n{script}")
+            continue
+        for host in places.split(", "):
+            hosts.run_on(host, f"set -eu\nWEBHOOK=http://192.0.2.50:9000/\n{script}")
+
+
+def test_a_monitored_host_becomes_a_group_that_keeps_its_rows_and_its_channel(package: Path, tmp_path: Path) -> None:
+    pages = tmp_path / "pages"
+    pages.touch()
+
+    def notified() -> set[tuple[str, str]]:
+        lines = pages.read_text(encoding="utf-8").splitlines()
+        return {(notice["event"], notice["subject"]) for line in lines for notice in json.loads(line)["notices"]}
+
+    with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, require_part("Debian 12")) as hosts:
+        hosts.network.add("pager", 50).start_unit("webhook", [sys.executable, str(WEBHOOK), str(pages), "192.0.2.50"], tmp_path / "log")
+        hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
+        for name in ("pg1", "pg2", "edge1"):
+            hosts.shell(f"scp {package} {name}:/tmp/quorate.deb")
+        hosts.sql("pg1", "CREATE TABLE orders AS SELECT 42")
+        for heading in ("Monitor one host", "Get paged", "See a failure"):
+            follow(hosts, heading)
+        eventually(lambda: ("check.changed", "db") in notified(), 60, "the failure has paged")
+        for heading in ("Prepare the hosts", "Create the group", "Fail over"):
+            follow(hosts, heading)
+        eventually(lambda: ("leader.changed", "pg-main") in notified(), 120, "the failover is notified")
+        assert [hosts.sql(name, "SELECT *, pg_is_in_recovery() FROM orders") for name in ("pg1", "pg2")] == ["42|f", "42|t"]
+        assert "192.0.2.100" in hosts.run_on("pg1", "ip address")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +19,8 @@ from agent.reporting.status import GroupStatus
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.servers.group import TestGroup
+from tests.servers.sampler import Sampler
 
 SITES = {"east": ("pg1", "pg2"), "west": ("pg3",)}
 
@@ -60,9 +62,15 @@ class TwoSites:
 
 @asynccontextmanager
 async def two_sites(
-    postgres_bin: Path, edit: Callable[[dict], object] = lambda _: None, adjust: Callable[[Cluster], object] = lambda _: None
+    postgres_bin: Path,
+    edit: Callable[[dict], object] = lambda _: None,
+    adjust: Callable[[Cluster], object] = lambda _: None,
+    set_up: Callable[[TwoSites, str], Awaitable[object]] | None = None,
 ) -> AsyncIterator[TwoSites]:
-    """Yields the group when all its members stream. `edit` changes the configuration first, and `adjust` the stopped servers."""
+    """Yields the group when all its members stream. `edit` changes the configuration first, and `adjust` the stopped servers.
+
+    `set_up` is called with the primary's name, for a group that is not healthy without it.
+    """
     with ExitStack() as stack:
         consuls = {site: stack.enter_context(loopback_cluster(require_part("Consul"), servers=1)) for site in SITES}
         cluster = Cluster(postgres_bin, lambda _: None)
@@ -83,8 +91,11 @@ async def two_sites(
             adjust(cluster)
             cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False))
             cluster.start()
+            sites = TwoSites(cluster, consuls)
+            if set_up is not None:
+                await set_up(sites, await TestGroup(cluster, "", Sampler({})).new_leader(WAIT_LIMIT_S))
             await client.wait_for_group(cluster.api, WAIT_LIMIT_S)
-            yield TwoSites(cluster, consuls)
+            yield sites
         except BaseException:
             print(cluster.log_tails())  # noqa: T201 - the logs are deleted with the cluster
             raise

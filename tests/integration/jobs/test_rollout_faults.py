@@ -41,7 +41,9 @@ async def test_another_agent_finishes_the_rollout_of_a_killed_agent(tmp_path):
             shop.start(runner)
         code, job = await wait_for_job(shop, identity, "edge1")
         assert (code, shop.failures) == (0, {})
-        assert [event["sentence"] for event in job["events"]].count("send 25 % to green") == 2
+        sentences = [event["sentence"] for event in job["events"]]
+        steps = [sentence.split()[1] for sentence in sentences if sentence.startswith("send ")]
+        assert steps in (["25", "25", "100"], ["25", "100", "100"]), "only the interrupted step is repeated"
         await shop.until_weights(GREEN, "edge1")
 
 

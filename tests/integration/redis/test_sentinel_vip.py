@@ -20,6 +20,7 @@ from tests.servers.sentinel import MASTER
 
 pytestmark = pytest.mark.slow
 
+TOKEN = "the-operator-token"
 VIP = "192.0.2.100"
 CLIENT = Path(__file__).parents[1] / "agents" / "redis_client.py"
 MAX_DELAY_S = 2.0
@@ -60,7 +61,8 @@ class Lab:
         self.hosts[name].start_unit("sentinel", [str(self.redis), str(file), "--sentinel"], directory / "log", restart=False)
 
     def agent_command(self, name: str, *args: str) -> list[str]:
-        return [sys.executable, "-m", "agent", *args, "--config", str(self.network.directory / "quorate.yaml"), "--node", name]
+        program = ["env", f"QUORATE_TOKEN={TOKEN}", sys.executable, "-m", "agent"]
+        return [*program, *args, "--config", str(self.network.directory / "quorate.yaml"), "--node", name]
 
     def client_events(self, kind: str) -> list[tuple[float, str]]:
         lines = (self.network.directory / "client").read_text().splitlines()
@@ -124,11 +126,15 @@ def running_lab(scripts: str = "") -> Iterator[Lab]:
             "sentinel": {"sentinels": [f"{host.address}:26379" for host in hosts.values()]},
             "follows_leader": [{"vip": {"address": f"{VIP}/24"}}, {"traefik_file": route}],
         }
-        nodes = {name: {"address": host.address, "api": f"127.0.0.1:{8470 + host.number}"} for name, host in hosts.items()}
+        nodes = {name: {"address": host.address, "api": f"{host.address}:8480"} for name, host in hosts.items()}
+        tokens = network.directory / "tokens.yaml"
+        tokens.touch(0o600)
+        tokens.write_text(yaml.safe_dump({"tokens": [{"name": "test", "roles": ["operator"], "token": TOKEN}]}))
         tree = {
             "state_dir": str(network.directory / "state"),
             "coordination": {"local": {"path": str(network.directory / "coordination.sqlite")}},
             "nodes": nodes,
+            "api": {"tokens_file": str(tokens)},
             "groups": {"cache": group},
         }
         (network.directory / "quorate.yaml").write_text(yaml.safe_dump(tree))

@@ -34,10 +34,12 @@ async def sites_with_backups(postgres_bin: Path, *schedules: str) -> AsyncIterat
             "pgbackrest": {"config": f"{repositories.directory}/{{node}}.conf"},
             "schedules": [{"type": "diff", "schedule": schedule} for schedule in schedules],
         }
-        async with two_sites(postgres_bin, lambda tree: tree["groups"][GROUP].update(backups=backups), archive) as sites:
-            leader = await client.wait_for_group(sites.cluster.api, WAIT_LIMIT_S)
+
+        async def create_stanza(sites: TwoSites, leader: str) -> None:
             code, output = await sites.quorate(leader, "backup", "setup", GROUP)
             assert code == 0, output
+
+        async with two_sites(postgres_bin, lambda tree: tree["groups"][GROUP].update(backups=backups), archive, create_stanza) as sites:
             yield sites
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import time
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 from urllib.parse import unquote
@@ -18,7 +19,7 @@ import h2.exceptions
 from pydantic import Field
 
 from agent.toolkit.text import as_suffix, clean
-from checks.base import CheckOptions, Level, Result
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, healthy, unhealthy, unknown
 from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address
 from checks.tls_trust import TlsCheckOptions, context_for, explain_certificate, explain_handshake
@@ -55,12 +56,25 @@ class Response:
     body: bytes = b""
 
 
+@dataclass(frozen=True, slots=True)
+class GrpcFacts(Facts):
+    """The timing of one run."""
+
+    call_s: float
+
+
+MEASUREMENTS: tuple[Measurement[GrpcFacts], ...] = (
+    Measurement("call", Unit.SECONDS, "The duration of the call, without the connection and TLS.", lambda f: f.call_s, is_key=True),
+)
+
+
 class GrpcCheck(TargetCheck[GrpcOptions]):
     """Probes one gRPC server."""
 
     kind: ClassVar[str] = "grpc"
     options_model: ClassVar[type[CheckOptions]] = GrpcOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS, Level.READINESS})
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a gRPC server: what its standard health service reports"
     example: ClassVar[str] = """\
 orders:
@@ -82,7 +96,9 @@ orders:
                 await self._start_tls(writer, progress)
             progress.enter("calling grpc.health.v1.Health/Check")
             progress.awaited_protocol = "gRPC"
+            started_s = time.monotonic()
             response = await self._call(reader, writer)
+            facts = GrpcFacts(time.monotonic() - started_s)
         except ssl.SSLCertVerificationError as error:
             raise explain_certificate(error, address).error from None
         except ssl.SSLError as error:
@@ -91,7 +107,7 @@ orders:
             raise ProbeFailed(Reason.GARBAGE, f"{address} did not send a valid HTTP/2 response; check the port and `tls`") from None
         finally:
             abort(writer.transport)
-        return evaluate(self.options, response).result()
+        return evaluate(self.options, response).result(facts)
 
     async def _connect(self, progress: Progress) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connect to the first of the host's addresses that accepts. Each address gets a share of the time."""

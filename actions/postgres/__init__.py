@@ -4,12 +4,13 @@
 | --- | --- | --- |
 | Start | running read-only; sealed before it is started | lifecycle |
 | StartIsolated | the same, with its own WAL only | isolated_start |
+| StartInSameRole | the primary of a paused group runs as the primary again | restart_in_place |
 | Stop | stopped, cleanly if possible and by force if necessary | lifecycle |
 | Fence | no process is left; uses no SQL and no programs | lifecycle |
 | Seal | every restart is read-only | lifecycle |
 | StopReceiving | has no upstream, and its position is final | replication |
 | Follow | streams from its upstream | replication |
-| Promote | primary and sealed, with its synchronous standbys in effect; the only action that makes it writable | promotion |
+| Promote | primary and sealed, with its synchronous standbys in effect; the only action that makes a standby writable | promotion |
 | SetSyncNames | commits provably wait for these standbys | promotion |
 | Rewind, Copy | a diverged member streams again | rejoin |
 

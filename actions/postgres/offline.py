@@ -18,20 +18,13 @@ from actions.base import ActionError
 from actions.postgres.commands import run
 from actions.postgres.files import is_initialised, segment_suffix
 from actions.postgres.instance import PostgresInstance, parse_lsn
+from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from actions.postgres.saved_files import is_rewind_unfinished
 
 CONTROLDATA_TIMEOUT_S = 10.0
 STATE_OFFSET = 16
 """The offset of the state field in pg_control, after the first four fields. It is the same in every version so far."""
 SHUT_DOWN = frozenset({1, 2})
-MINIMUM_SETTING_LABELS: Mapping[str, str] = {
-    "max_connections": "max_connections setting",
-    "max_worker_processes": "max_worker_processes setting",
-    "max_wal_senders": "max_wal_senders setting",
-    "max_prepared_transactions": "max_prepared_xacts setting",
-    "max_locks_per_transaction": "max_locks_per_xact setting",
-}
-"""The settings that must be at least as high on a standby as on its primary, with their labels in pg_controldata."""
 WAL_SETTINGS = ("wal_level", "wal_log_hints", "track_commit_timestamp")
 
 

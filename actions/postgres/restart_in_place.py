@@ -21,11 +21,12 @@ class StartInSameRole(Start):
 
     async def _apply(self, guard: Guard) -> Process:
         data_dir = self.instance.data_dir
-        await asyncio.to_thread(self._require_startable)
         if await asyncio.to_thread(is_sealed, data_dir):
             raise ActionError("the pause has ended, so Postgres was not started as the primary")
-        await guard.step("start")
-        await self._launch()
+        if current_postmaster(data_dir) is None:
+            await asyncio.to_thread(self._require_startable)
+            await guard.step("start")
+            await self._launch()
         await poll_until(self._accepts_connections)
         postmaster = current_postmaster(data_dir)
         if postmaster is None:

@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from actions.postgres.offline import MINIMUM_SETTING_LABELS
+from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from agent.configuration.document import Path, Problem
 from agent.configuration.instances import Postgres
 from agent.configuration.model import Group

@@ -99,7 +99,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
             return f"{self.subject} is paused. Resume it, or restart the services manually; they keep their roles"
         if problem := self._unreadiness(group):
             advice = f"{problem}. See: quorate status {self.subject}"
-            if group.leader in members and members[group.leader].pending_restart:
+            if group.leader is not None and group.leader in members and members[group.leader].pending_restart:
                 advice += f". If a setting of the primary is the cause, restart it alone: quorate restart {self.subject} {group.leader}"
             return advice
         if len({member.agent_version for member in group.members if member.name in names}) > 1:

@@ -22,6 +22,7 @@ from actions.postgres.pgbackrest import Stanza
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
+from actions.postgres.restart_in_place import StartInSameRole
 from actions.postgres.sync_names import SetSyncNames
 from tests.contract.action_discovery import actions_in
 from tests.guards import GUARD
@@ -60,6 +61,10 @@ async def stop_receiving(servers: Servers) -> None:
     await servers.standby.do(StopReceiving(servers.standby.instance, servers.standby.session))
 
 
+async def stop_primary(servers: Servers) -> None:
+    servers.primary.server.stop()
+
+
 async def diverge(servers: Servers) -> None:
     """Promote the standby, write rows on both servers, and kill the former primary."""
     await stop_receiving(servers)
@@ -92,6 +97,7 @@ def clone_without_repository(servers: Servers) -> Clone:
 SCENARIOS: Mapping[type[PostgresAction[object]], Scenario] = {
     Start: Scenario("standby", action_factory(Start, "standby"), stop_standby, ("start",)),
     StartIsolated: Scenario("standby", action_factory(StartIsolated, "standby"), None, ("stop", "start")),
+    StartInSameRole: Scenario("primary", action_factory(StartInSameRole, "primary"), stop_primary, ("start",)),
     Stop: Scenario("primary", action_factory(Stop, "primary"), None, ("stop",)),
     Fence: Scenario("primary", action_factory(Fence, "primary", 0.5)),
     Seal: Scenario("primary", action_factory(Seal, "primary"), None, ("seal",)),

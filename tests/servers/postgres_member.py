@@ -21,6 +21,7 @@ from actions.postgres.lifecycle import Fence, Seal, Stop, Unseal
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
+from actions.postgres.restart_in_place import StartInSameRole
 from actions.postgres.session import PostgresSession
 from actions.postgres.sync_names import SetSyncNames
 from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster
@@ -91,6 +92,8 @@ class Member:
             case Follow() | Rewind() | Copy():
                 streaming_query = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming' AND sender_port = %s"
                 return bool(in_recovery and await self.session.rows(streaming_query, (action.upstream.port,)))
+            case StartInSameRole():
+                return not in_recovery
             case StartIsolated():
                 restores = (await self.session.rows("SELECT source FROM pg_settings WHERE name = 'restore_command'"))[0][
                     0

@@ -13,7 +13,7 @@ from pydantic import TypeAdapter
 
 from actions.postgres.files import ROLE_SETTINGS
 from actions.postgres.instance import SLOT_PREFIX
-from actions.postgres.offline import MINIMUM_SETTING_LABELS
+from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from agent.decision.settings import conceal, with_settings
 from agent.decision.view import Inventory
 from checks.postgres.client import Connection

@@ -224,7 +224,7 @@ async def test_differing_or_pending_postgres_settings_are_reported_without_secre
     inventories = await inventories_of(a=pair.primary, b=pair.standby)
     a, b = (server.psql("SHOW work_mem") for server in changes)
     assert setting_warnings("g", inventories) == (
-        "b needs a restart to apply max_files_per_process. Run `quorate restart g b`",
+        "b needs a restart to apply max_files_per_process. Run `quorate restart g --pending`",
         "archive_command differs between members (a: value 1; b: value 2)",
         "synchronous_commit differs between members (a: remote_write; b: default)",
         f"work_mem differs between members (a: {a}; b: {b})",

@@ -116,7 +116,7 @@ class FileReader:
 
     async def apply_settings(self, groups: Mapping[str, GroupLoop], running: Configuration, reloaded: Configuration) -> None:
         """Apply the file's settings to this node's servers. If one refuses, restore the others and raise ConfigurationError."""
-        all_services = (loop.context.service for loop in groups.values())
+        all_services: list[object] = [loop.context.service for loop in groups.values()]
         services = [service for service in all_services if isinstance(service, SupportsSettings)]
         for number, service in enumerate(services):
             try:

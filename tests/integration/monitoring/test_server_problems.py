@@ -76,7 +76,7 @@ async def wait_for_view(service: Service, condition: Callable[[ServiceView], obj
 async def test_a_standby_that_exits_during_replay_reports_the_fatal_error(pair: Pair) -> None:
     directory = pair.a.server.data_dir.with_name("fast_space")
     pair.b.server.psql("SELECT pg_wal_replay_pause()")
-    pair.a.server.psql(f"COPY (SELECT) TO PROGRAM 'mkdir {directory}'")
+    pair.a.server.psql(f"COPY (SELECT WHERE false) TO PROGRAM 'mkdir {directory}'")
     pair.a.server.psql(f"CREATE TABLESPACE fast LOCATION '{directory}'")
     directory.rename(directory.with_name("elsewhere"))
     await asyncio.to_thread(_resume_replay, pair.b)

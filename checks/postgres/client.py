@@ -418,13 +418,13 @@ async def log_in(conninfo: str, progress: Progress) -> psycopg.AsyncConnection[t
     server = pq.PGconn.connect_start(conninfo.encode())
     try:
         await _finish_login(server, progress)
+        server.nonblocking = 1
+        connection: psycopg.AsyncConnection[tuple[Any, ...]] = psycopg.AsyncConnection(server)
+        connection.prepare_threshold = None
+        await connection.set_autocommit(True)
     except BaseException:
         server.finish()
         raise
-    server.nonblocking = 1
-    connection: psycopg.AsyncConnection[tuple[Any, ...]] = psycopg.AsyncConnection(server)
-    connection.prepare_threshold = None
-    await connection.set_autocommit(True)
     return connection
 
 

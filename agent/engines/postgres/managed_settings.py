@@ -101,12 +101,15 @@ async def validate_parameters(instance: PostgresInstance, wanted: WantedSettings
     """Raise SettingsRefused if the server's own binary rejects a parameter. A member without data cannot tell."""
     if not wanted.parameters or not await asyncio.to_thread(is_initialised, instance.data_dir):
         return
-    if not await rejection_of(instance, wanted.parameters):
+    joint_reason = await rejection_of(instance, wanted.parameters)
+    if not joint_reason:
         return
+    section = next(iter(wanted.places.values()))[:-1]
     if reason := await rejection_of(instance, {}):
-        raise SettingsRefused([Problem(next(iter(wanted.places.values()))[:-1], f"Postgres rejects its existing configuration: {reason}")])
+        raise SettingsRefused([Problem(section, f"Postgres rejects its existing configuration: {reason}")])
     reasons = {name: await rejection_of(instance, {name: value}) for name, value in wanted.parameters.items()}
-    raise SettingsRefused([Problem(wanted.places[name], f"Postgres rejects it: {reason}") for name, reason in reasons.items() if reason])
+    problems = [Problem(wanted.places[name], f"Postgres rejects it: {reason}") for name, reason in reasons.items() if reason]
+    raise SettingsRefused(problems or [Problem(section, f"Postgres rejects this combination: {joint_reason}")])
 
 
 class ManagedSettings:

@@ -159,6 +159,7 @@ async def test_bad_settings_change_nothing_or_stop_the_job_and_the_primary_keeps
     for parameters, rules, culprit in (
         ({"work_mem": "6MB", "shared_bufers": "1GB"}, [], "shared_bufers"),
         ({"work_mem": "6MB", "max_connections": -3}, [], "max_connections"),
+        ({"log_statement_stats": "on", "log_parser_stats": "on"}, [], "parameters:"),
         ({"work_mem": "6MB", "ssl": "on"}, [], "ssl:"),
         ({"work_mem": "6MB"}, [RULE, "host all plain 192.0.2.0/33 md5"], "192.0.2.0/33"),
         ({"work_mem": "6MB"}, ["local all postgres peer map=missing"], "pg_hba:"),

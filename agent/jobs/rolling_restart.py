@@ -24,6 +24,7 @@ from agent.jobs.restart import AGENT_WAIT_S, POLL_S, STEP_TIMEOUT_S, RestartResu
 from agent.reporting.group_status import has_primary, is_streaming
 from agent.reporting.setting_warnings import inventories, restart_reason
 from agent.reporting.status import GroupStatus
+from agent.toolkit.waiting import shielded
 
 VERIFY_TIMEOUT_S = 45.0
 
@@ -165,7 +166,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
         endpoints = loop.context.endpoints
         holding_clients = contextlib.nullcontext() if endpoints is None else endpoints.clients_held(self._group().epoch or 0)
         # An abort must not leave the primary stopped.
-        await asyncio.shield(asyncio.ensure_future(service.restart_primary(holding_clients)))
+        await shielded(asyncio.ensure_future(service.restart_primary(holding_clients)))
         await self._require_new_settings()
 
     def _may_restart_primary(self) -> bool:

@@ -11,8 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from actions.instance import Login
 from actions.postgres.files import AUTO_CONF, setting_line
-from actions.postgres.passwords import scram_verifier
+from actions.postgres.passwords import matches_stored_hash, scram_verifier
 from agent.setup import postgres_roles
 from agent.setup.compose.command import DockerError, run_compose, run_docker
 from agent.setup.compose.databases import is_postgres, postgres_user
@@ -203,7 +204,7 @@ def prepare(project: Project, inspection: Inspection, passwords: Mapping[str, st
     """Create the roles, pg_hba.conf entries and settings without a restart, and yield a message for each. It can be repeated."""
     adoption = inspection.adoption
     container = Container(project.files.original, adoption.service, adoption.superuser)
-    container.sql(_role_script(passwords))
+    create_roles(container, passwords)
     yield f"created the roles {', '.join(ROLES.values())}"
     roles = [postgres_roles.Role(user, Path(), postgres_roles.PRIVILEGES[key][0]) for key, user in ROLES.items()]
     entries = postgres_roles.pg_hba_entries(roles, "postgres", ("127.0.0.1", f"{adoption.network}.0/25"))
@@ -220,6 +221,16 @@ def prepare(project: Project, inspection: Inspection, passwords: Mapping[str, st
         yield f"added to {name}: {', '.join(inspection.settings)}"
     if error := container.sql("SELECT error FROM pg_hba_file_rules UNION SELECT error FROM pg_file_settings WHERE name IS NULL"):
         raise AdoptionRefused(f"Postgres reports an error in its configuration files: {error}. Correct it, and run this command again")
+
+
+def create_roles(container: Container, passwords: Mapping[str, str]) -> None:
+    """Create the group's roles. Raises AdoptionRefused, before any change, if one exists with a different password."""
+    for key, user in ROLES.items():
+        stored_hash = container.sql(f"SELECT rolpassword FROM pg_authid WHERE rolname = '{user}'")  # noqa: S608 (our names)
+        if stored_hash and not matches_stored_hash(Login(user, passwords[key]), stored_hash):
+            advice = f"Write that password to secrets/{key}.password beside quorate.yaml, and run this command again"
+            raise AdoptionRefused(f"role {user} already has a different password, which other clients may use. {advice}")
+    container.sql(_role_script(passwords))
 
 
 def _role_script(passwords: Mapping[str, str]) -> str:

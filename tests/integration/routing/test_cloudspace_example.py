@@ -62,8 +62,12 @@ class Traffic:
         dns |= {"server": f"127.0.0.1:{self.bind.port}", "tsig_file": str(self.bind.key_file)}
         file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
         for node in tree["nodes"]:
+            state = self.directory / "state" / node
+            state.mkdir(parents=True, mode=0o700)
+            watchdog = [sys.executable, "-m", "agent", "watchdog", "--state-dir", str(state)]
+            self.supervisor.start(Program(f"watchdog {node}", watchdog, self.directory / f"{node}.watchdog.log"))
             command = [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", node]
-            self.supervisor.start(Program(node, command, self.directory / f"{node}.log"))
+            self.supervisor.start(Program(node, command, self.directory / f"{node}.log", {"QUORATE_WATCHDOG": "unit"}))
 
     async def wait_for(self, condition: Callable[[GroupStatus], object]) -> GroupStatus:
         """Wait until the witness's group status meets the condition, and return it. Each poll also records the DNS name's target."""

@@ -207,6 +207,15 @@ class LeaderProbe(Protocol):
         ...
 
 
+@runtime_checkable
+class KeepsConnections(Protocol):
+    """Optional: a `LeaderProbe` that keeps connections open between its probes."""
+
+    async def close(self) -> None:
+        """Close those connections."""
+        ...
+
+
 class SettingsRefused(QuorateError):
     """The server rejects settings of the configuration file, and keeps its previous ones."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
@@ -12,13 +13,14 @@ from checks.base import Facts, Status
 
 MAX_FACTS = 60
 MAX_TEXT = 300
+MAX_TREE_CHARACTERS = 8 << 10
 
 
 @dataclass(frozen=True, slots=True)
-class FlatFacts(Facts):
-    """Facts as the agent receives them from a worker."""
+class ReceivedFacts(Facts):
+    """Facts as the agent receives them from a worker. They are flattened only when they are displayed, which most never are."""
 
-    values: Mapping[str, str]
+    json_text: str
     part_statuses: Mapping[str, Status]
 
     @property
@@ -26,14 +28,28 @@ class FlatFacts(Facts):
         return self.part_statuses
 
 
+def as_json(facts: Facts) -> str:
+    """Return JSON text from which `flatten` gets the same values. Large facts are flattened first, which bounds their size."""
+    tree = _tree(facts)
+    text = json.dumps(tree)
+    return text if len(text) <= MAX_TREE_CHARACTERS else json.dumps(_flat_values(tree), ensure_ascii=False)
+
+
 def flatten(facts: Facts) -> Mapping[str, str]:
     """Return the first MAX_FACTS values by their dotted paths. Empty and unknown values are omitted."""
-    if isinstance(facts, FlatFacts):
-        return facts.values
+    return _flat_values(_tree(facts))
+
+
+def _tree(facts: Facts) -> object:
     try:
-        tree = to_jsonable_python(facts, inf_nan_mode="strings", serialize_unknown=True)
-    except ValueError as error:  # a cycle, or text that is not Unicode; the check's result is still valid
+        if isinstance(facts, ReceivedFacts):
+            return json.loads(facts.json_text)
+        return to_jsonable_python(facts, inf_nan_mode="strings", serialize_unknown=True)
+    except (ValueError, RecursionError) as error:  # a cycle, or text that is not Unicode; the check's result is still valid
         return {"error": f"the measurements cannot be displayed ({type(error).__name__})"}
+
+
+def _flat_values(tree: object) -> Mapping[str, str]:
     return {
         path[:MAX_TEXT]: text[:MAX_TEXT].encode("utf-8", "replace").decode() for path, text in islice(_leaf_values("", tree), MAX_FACTS)
     }

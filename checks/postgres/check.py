@@ -22,12 +22,12 @@ from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
-from checks.postgres.client import Connection, Target, bounded_sql, parse_target, query_value
-from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, ReceiverFacts, read_facts
-from checks.postgres.maintenance import maintenance_findings, read_maintenance_facts
+from checks.postgres.client import Connection, Target, accepts_new_connections, bounded_sql, parse_target, query_value
+from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, ReceiverFacts
+from checks.postgres.maintenance import maintenance_findings
 from checks.postgres.pool import PooledConnection
 from checks.postgres.query import QUERY_VALUE, run_query
-from checks.postgres.statistics import MEASUREMENTS, DeepFacts, read_activity, read_database_sizes, read_statistics
+from checks.postgres.statistics import MEASUREMENTS, DeepFacts, read_database_sizes, read_statistics, read_status
 from checks.secret_file import at_most_one, secret_of
 from checks.thresholds import Thresholds, ValueFacts, with_value
 
@@ -112,7 +112,7 @@ pg-lag:
     def __init__(self, level: Level, options: PostgresOptions) -> None:
         self._target = parse_target(options.dsn)
         super().__init__(level, options, self._target.name)
-        self._pooled = PooledConnection(tests_new_connections=level is Level.LIVENESS)
+        self._pooled = PooledConnection(accepts_new_connections if level is Level.LIVENESS else None)
         self._sizes: Mapping[str, int | None] | None = None
         self._sizes_due_s = 0.0
 
@@ -125,15 +125,15 @@ pg-lag:
 
     async def _probe_connection(self, connection: Connection, target: Target, progress: Progress) -> Result:
         probe = {Level.LIVENESS: _probe_liveness, Level.READINESS: self._probe_readiness, Level.DEEP: self._probe_deep}[self.level]
-        result = await probe(connection, target, progress.timeout_s, progress)
+        result = await probe(connection, target, progress)
         if self.options.query is None or result.status is Status.UNHEALTHY:
             return result
         finding, value = await run_query(connection, self.options.query, self.options, target.name, progress)
         return extend(result, finding, ValueFacts(value, result.facts))
 
-    async def _probe_readiness(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
+    async def _probe_readiness(self, connection: Connection, target: Target, progress: Progress) -> Result:
         progress.enter("querying the role")
-        in_recovery, read_only, is_full = await query_value(connection, bounded_sql(_READINESS_SQL, timeout_s), target.name)
+        in_recovery, read_only, is_full = await query_value(connection, bounded_sql(_READINESS_SQL, progress.timeout_s), target.name)
         role = self._role_finding(target.name, in_recovery=in_recovery, read_only=read_only)
         if not is_full or role.status is Status.UNHEALTHY:
             return role.result()
@@ -147,23 +147,19 @@ pg-lag:
         is_expected = role is Role.ANY or (role is Role.STANDBY and in_recovery) or (role is Role.PRIMARY and is_writable_primary)
         return healthy(f"{name} is {actual}") if is_expected else unhealthy(Cause.WRONG_ROLE, f"{name} is {actual} (expected role: {role})")
 
-    async def _probe_deep(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
-        facts = await self._read_deep_facts(connection, target.name, timeout_s, progress)
+    async def _probe_deep(self, connection: Connection, target: Target, progress: Progress) -> Result:
+        facts = await self._read_deep_facts(connection, target.name, progress)
         role = self._role_finding(target.name, in_recovery=facts.in_recovery, read_only=facts.default_read_only)
         findings = tuple(self._findings(facts))
         if findings and role.status is Status.HEALTHY:
             return conclude(findings, f"{target.name} ({'standby' if facts.in_recovery else 'primary'}): {joined(findings)}", facts)
         return conclude((role, *findings), f"{role.sentence}; {joined(findings) or _summary(facts)}", facts)
 
-    async def _read_deep_facts(self, connection: Connection, name: str, timeout_s: float, progress: Progress) -> DeepFacts:
-        progress.enter("reading the replication status")
-        status = await read_facts(connection, timeout_s, name, bounded=True)
+    async def _read_deep_facts(self, connection: Connection, name: str, progress: Progress) -> DeepFacts:
+        status, activity, maintenance = await read_status(connection, name, progress)
         if not status.sees_all:
             message = f"{name} hides replication and activity statistics from this role; grant pg_monitor to the role"
             raise ProbeFailed(Reason.LOGIN, message, Cause.PERMISSION_DENIED)
-        activity = await read_activity(connection, name, progress)
-        progress.enter("reading the status of archiving, slots and transaction IDs")
-        maintenance = await read_maintenance_facts(connection, timeout_s, name)
         statistics = await read_statistics(connection, name, progress)
         if time.monotonic() >= self._sizes_due_s:
             self._sizes = None
@@ -210,9 +206,9 @@ pg-lag:
             yield degraded(Cause.REPLICATION_LAG, message)
 
 
-async def _probe_liveness(connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
+async def _probe_liveness(connection: Connection, target: Target, progress: Progress) -> Result:
     progress.enter("running SELECT 1")
-    if await query_value(connection, bounded_sql("SELECT 1", timeout_s), target.name) != 1:
+    if await query_value(connection, bounded_sql("SELECT 1", progress.timeout_s), target.name) != 1:
         raise ProbeFailed(Reason.GARBAGE, f"{target.name} returned an unexpected result for SELECT 1")
     return Result(Status.HEALTHY, f"{target.name} is responding")
 

@@ -18,8 +18,10 @@ from typing import Any, TypeVar
 
 import psycopg
 from psycopg import pq
+from psycopg.adapt import Transformer
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
-from psycopg.pq.abc import PGconn
+from psycopg.errors import error_from_result
+from psycopg.pq.abc import PGconn, PGresult
 from pydantic import SecretStr
 
 from agent.toolkit.resolver import is_address
@@ -28,16 +30,13 @@ from agent.toolkit.waiting import shielded
 from checks.base import RunLog
 from checks.findings import Cause
 from checks.network import (
-    MAY_STILL_SERVE,
     RESOLVER,
     Failure,
-    LastKnownResolver,
     ProbeFailed,
     Progress,
     Reason,
     Resolver,
     explain_os_error,
-    timeout_failure,
 )
 
 Connection = psycopg.AsyncConnection[tuple[Any, ...]]
@@ -46,6 +45,7 @@ T = TypeVar("T")
 
 _SHUTDOWN_GRACE_S = 1.0
 _RAW_STARTUP_TIMEOUT_S = 1.0
+_NO_FILE = "/dev/null/none"
 _PROTOCOL_3 = (196608).to_bytes(4, "big")
 _GSS_REQUEST = (8).to_bytes(4, "big") + (80877104).to_bytes(4, "big")
 _MIN_GSS_VERSION = 120000
@@ -154,22 +154,53 @@ def shut_down_socket(connection: Connection) -> None:
 
 
 async def query_value(connection: Connection, sql: str, target_name: str) -> Any:
-    """Run `sql` in one round trip, and return the first column of its only row. Raises ProbeFailed, and is safe to cancel."""
+    """Run `sql` in one round trip, and return the first column of its last statement's only row.
+
+    Raises ProbeFailed. A cancellation closes the connection at once.
+    """
     try:
-        row = await run_bounded(connection, _fetch(connection, sql))
+        async with connection.lock:
+            result = await _execute(connection.pgconn, sql)
     except psycopg.Error as error:
         raise explain_query(error, target_name).error from None
-    if row is None:
+    except asyncio.CancelledError:
+        shut_down_socket(connection)
+        await connection.close()
+        raise
+    if result is None or not result.ntuples:
         raise ProbeFailed(Reason.GARBAGE, f"{target_name} returned no rows")
-    return row[0]
+    value = result.get_value(0, 0)
+    return None if value is None else Transformer(connection).get_loader(result.ftype(0), pq.Format.TEXT).load(value)
 
 
-async def _fetch(connection: Connection, sql: str) -> tuple[Any, ...] | None:
-    async with connection.cursor() as cursor:
-        await cursor.execute(sql.encode())
-        while cursor.nextset():  # a SET may precede the query in the same round trip
-            pass
-        return await cursor.fetchone()
+async def _execute(server: PGconn, sql: str) -> PGresult | None:
+    """Return the result of the last statement. This drives libpq itself, which costs a fraction of a cursor in a task of its own."""
+    server.send_query(sql.encode())
+    while server.flush():
+        await _wait_for_socket(server.socket, is_reading=False)
+    last = None
+    while (result := await _next_result(server)) is not None:
+        if result.status == pq.ExecStatus.FATAL_ERROR:
+            with contextlib.suppress(psycopg.OperationalError):  # the server may close the connection after its error
+                await _next_result(server)
+            raise error_from_result(result)
+        last = result
+    return last
+
+
+async def _next_result(server: PGconn) -> PGresult | None:
+    while server.is_busy():
+        await _wait_for_socket(server.socket, is_reading=True)
+        server.consume_input()
+    return server.get_result()
+
+
+def bounded_sql(sql: str, timeout_s: float) -> str:
+    """Prefix `sql` with a statement_timeout, so that no backend keeps running after the client has gone.
+
+    The limit ends with the query's transaction, because a pooler may pass the session on to another client.
+    """
+    return f"SET LOCAL statement_timeout = {max(1, round(timeout_s * 1000))}; {sql}"
 
 
 # ------------------------------------------------------------------ failure classification
@@ -349,68 +380,21 @@ async def accepts_new_connections(connection: Connection, target: Target) -> boo
     return kind == b"R" and body[:4] != _AUTHENTICATION_OK
 
 
-# ------------------------------------------------------------------ probing another member
-
-
-@dataclass(frozen=True, slots=True)
-class Writable:
-    """The result of a write probe from this node. None means unknown: the failure is local, or the server has no free connection."""
-
-    writable: bool | None
-    reason: Reason | None
-    """Why the server does not accept writes or the result is unknown. None if it accepts writes."""
-    sentence: str
-    latency_s: float = 0.0
-
-
-_IN_RECOVERY = "SELECT pg_is_in_recovery()"
-
-
-async def is_writable(target: Target, timeout_s: float) -> Writable:
-    """Test on a new connection whether a server accepts writes.
-
-    This ends within about `timeout_s`, and raises only on cancellation.
-
-    The result is False if the server is in recovery, and also if there is no usable response (refused, timed out, no route, starting up,
-    invalid), because the server cannot be written to from here. It is None (unknown) if the server has no free connections, because it may
-    still accept writes from other clients. If the host name no longer resolves, the last known address is probed. A writable server at that
-    address also gives None, because it may be a different server.
-    """
-    progress = Progress(RunLog())
-    resolver = LastKnownResolver()
+async def requests_password(connection: Connection, target: Target) -> bool:
+    """Like `accepts_new_connections`, but a server that uses TLS must also complete the handshake and request the password."""
+    if not connection.pgconn.ssl_in_use or not connection.pgconn.used_password:
+        return await accepts_new_connections(connection, target)
+    conninfo = make_conninfo(target.conninfo, hostaddr=connection.info.hostaddr, password="", passfile=_NO_FILE)
+    server = pq.PGconn.connect_start(conninfo.encode())
     try:
-        async with asyncio.timeout(timeout_s):
-            in_recovery = await _is_in_recovery(target, timeout_s, progress, resolver)
-    except ProbeFailed as error:
-        return _failed_probe(error.failure, progress)
-    except TimeoutError:
-        return _failed_probe(timeout_failure(target.name, timeout_s, progress), progress)
-    if in_recovery:
-        return _failed_probe(Failure(Reason.READ_ONLY, f"{target.name} is in recovery and does not accept writes"), progress)
-    writable, sentence = resolver.qualify(f"{target.name} accepts writes")
-    return Writable(writable, None if writable else Reason.UNRESOLVED, sentence, progress.elapsed_s)
-
-
-async def _is_in_recovery(target: Target, timeout_s: float, progress: Progress, resolver: LastKnownResolver) -> bool:
-    connection = await connect(target, progress, resolver)
-    try:
-        progress.enter("querying the recovery status")
-        return bool(await query_value(connection, bounded_sql(_IN_RECOVERY, timeout_s), target.name))
+        with contextlib.suppress(psycopg.OperationalError):
+            await _finish_login(server, Progress(RunLog()))
+        return server.needs_password
     finally:
-        await connection.close()
+        server.finish()
 
 
-def bounded_sql(sql: str, timeout_s: float) -> str:
-    """Prefix `sql` with a statement_timeout, so that no backend keeps running after the client has gone.
-
-    The limit ends with the query's transaction, because a pooler may pass the session on to another client.
-    """
-    return f"SET LOCAL statement_timeout = {max(1, round(timeout_s * 1000))}; {sql}"
-
-
-def _failed_probe(failure: Failure, progress: Progress) -> Writable:
-    writable = None if failure.reason in MAY_STILL_SERVE else False
-    return Writable(writable, failure.reason, failure.sentence, progress.elapsed_s)
+# ------------------------------------------------------------------ logging in
 
 
 async def log_in(conninfo: str, progress: Progress) -> psycopg.AsyncConnection[tuple[Any, ...]]:

@@ -9,20 +9,30 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import lru_cache
-from typing import TypeVar
+from typing import Annotated, TypeVar
 
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
-from pydantic import TypeAdapter, ValidationError
+from pydantic import AfterValidator, TypeAdapter, ValidationError
 
 from checks.base import Facts
 from checks.network import ProbeFailed, Reason
-from checks.postgres.client import Connection, bounded_sql, query_value
+from checks.postgres.client import Connection, query_value
 
 STREAMING = "streaming"
 F = TypeVar("F")
+
+
+@lru_cache(16)
+def without_password(conninfo: str) -> str:
+    """Return the connection string without its passwords, or "" if it cannot be parsed."""
+    try:
+        parameters = {key: value for key, value in conninfo_to_dict(conninfo).items() if key not in {"password", "sslpassword"}}
+    except psycopg.Error:
+        return ""
+    return make_conninfo("", **parameters)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +95,7 @@ class PostgresFacts(Facts):
     """The age of the last replayed commit, or None on a primary and before the first commit."""
     receiver: ReceiverFacts | None
     replicas: tuple[ReplicaFacts, ...]
-    primary_conninfo: str | None
+    primary_conninfo: Annotated[str, AfterValidator(without_password)] | None
     """The setting without its password. It is empty if it is not set, and None if this role may not see it."""
     synchronous_standby_names: str
     default_read_only: bool
@@ -129,7 +139,7 @@ _LSN = """CASE WHEN server.in_recovery
 
 # in_recovery is read once and every branch depends on it. A promotion during the statement cannot mix two roles, because a server never
 # goes back into recovery, and a standby's functions also work on a primary.
-_FACTS_SQL = f"""
+FACTS_SQL = f"""
 SELECT json_build_object(
   'server_version', current_setting('server_version_num')::int,
   'system_identifier', system.system_identifier::text,
@@ -196,15 +206,12 @@ _FACTS_TYPE = TypeAdapter(PostgresFacts)
 _SETTINGS_TYPE = TypeAdapter(dict[str, str])
 
 
-async def read_facts(connection: Connection, timeout_s: float, name: str = "Postgres", *, bounded: bool = False) -> PostgresFacts:
+async def read_facts(connection: Connection, timeout_s: float) -> PostgresFacts:
     """Read the facts that a failover needs, in one round trip on an open connection in autocommit mode.
 
-    With `bounded`, the server also cancels the query after `timeout_s`. Raises ProbeFailed, also on a timeout. After a timeout or a
-    cancellation the connection is unusable and must be closed.
+    Raises ProbeFailed, also on a timeout. After a timeout or a cancellation the connection is closed.
     """
-    text = await _query_with_timeout(connection, bounded_sql(_FACTS_SQL, timeout_s) if bounded else _FACTS_SQL, timeout_s, name)
-    facts = _parse(_FACTS_TYPE, text, name)
-    return replace(facts, primary_conninfo=None if facts.primary_conninfo is None else without_password(facts.primary_conninfo))
+    return await query_json(connection, FACTS_SQL, timeout_s, "Postgres", _FACTS_TYPE)
 
 
 async def read_integer_settings(connection: Connection, settings: tuple[str, ...], timeout_s: float) -> Mapping[str, int]:
@@ -221,15 +228,12 @@ async def read_settings(connection: Connection, settings: tuple[str, ...], timeo
 
 async def query_json(connection: Connection, sql: str, timeout_s: float, name: str, adapter: TypeAdapter[F]) -> F:
     """Run `sql`, which returns one JSON value, and parse the result. Raises as `read_facts` does."""
-    return _parse(adapter, await _query_with_timeout(connection, sql, timeout_s, name), name)
-
-
-async def _query_with_timeout(connection: Connection, sql: str, timeout_s: float, name: str) -> str:
     try:
         async with asyncio.timeout(timeout_s):
-            return str(await query_value(connection, sql, name))
+            text = await query_value(connection, sql, name)
     except TimeoutError:
         raise ProbeFailed(Reason.TIMEOUT, f"{name} did not respond within {timeout_s:g} s") from None
+    return _parse(adapter, str(text), name)
 
 
 def _parse(adapter: TypeAdapter[F], text: str, name: str) -> F:
@@ -244,13 +248,3 @@ def _host_and_port_of(conninfo: str) -> tuple[str, int]:
     """Return the host and port in a connection string. This is cached, because it is needed several times a second."""
     parameters = conninfo_to_dict(conninfo)
     return str(parameters.get("host") or ""), int(parameters.get("port") or 5432)
-
-
-@lru_cache(16)
-def without_password(conninfo: str) -> str:
-    """Return the connection string without its passwords, or "" if it cannot be parsed."""
-    try:
-        parameters = {key: value for key, value in conninfo_to_dict(conninfo).items() if key not in {"password", "sslpassword"}}
-    except psycopg.Error:
-        return ""
-    return make_conninfo("", **parameters)

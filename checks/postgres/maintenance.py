@@ -49,7 +49,7 @@ class MaintenanceFacts:
     """The number of connections that are available to ordinary roles. `connections` is the number in use."""
 
 
-_MAINTENANCE_SQL = f"""
+MAINTENANCE_SQL = f"""
 SELECT json_build_object(
   'archive_fails', current_setting('archive_mode') <> 'off' AND EXISTS (
     SELECT FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')),
@@ -70,9 +70,9 @@ SELECT json_build_object(
 _TYPE = TypeAdapter(MaintenanceFacts)
 
 
-async def read_maintenance_facts(connection: Connection, timeout_s: float, name: str = "Postgres") -> MaintenanceFacts:
+async def read_maintenance_facts(connection: Connection, timeout_s: float) -> MaintenanceFacts:
     """Read the facts that change slowly, in one round trip. Raises ProbeFailed; after a timeout the connection must be closed."""
-    return await query_json(connection, bounded_sql(_MAINTENANCE_SQL, timeout_s), timeout_s, name, _TYPE)
+    return await query_json(connection, bounded_sql(MAINTENANCE_SQL, timeout_s), timeout_s, "Postgres", _TYPE)
 
 
 def maintenance_warnings(facts: MaintenanceFacts) -> Iterator[str]:

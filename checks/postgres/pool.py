@@ -1,4 +1,4 @@
-"""The connection pool of the PostgreSQL checks. A SCRAM login costs both sides many times as much as a query.
+"""The connection pool of the PostgreSQL checks and write probes. A SCRAM login costs both sides many times as much as a query.
 
 All checks with the same server and user share a pool, so fifty checks hold two connections, not fifty. A pooled connection proves nothing
 about new ones, so: (1) a run that reuses one may first test that the server accepts a new connection up to the login; (2) each check logs
@@ -14,8 +14,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from checks.network import ProbeFailed, Progress, Reason
-from checks.postgres.client import Connection, Target, accepts_new_connections, connect
+from checks.network import RESOLVER, ProbeFailed, Progress, Reason, Resolver
+from checks.postgres.client import Connection, Target, connect
 
 RENEW_AFTER_RUNS = 24
 """Two minutes of runs at the usual interval, which makes the cost of logins negligible."""
@@ -23,6 +23,7 @@ IDLE_LIMIT = 2
 """The number of idle connections kept for one server and user. It is two because two checks may run at the same time."""
 T = TypeVar("T")
 Query = Callable[[Connection], Awaitable[T]]
+NewConnectionTest = Callable[[Connection, Target], Awaitable[bool]]
 _BROKEN = frozenset({Reason.CLOSED, Reason.STOPPING})
 _Key = tuple[int, Target]
 
@@ -77,15 +78,15 @@ _POOL = _ConnectionPool()
 class PooledConnection:
     """One check's handle on the connection pool. Only one run may use it at a time."""
 
-    def __init__(self, *, tests_new_connections: bool) -> None:
-        self._tests_new_connections = tests_new_connections
-        """Whether a run that reuses a connection first tests that the server accepts new ones."""
+    def __init__(self, new_connection_test: NewConnectionTest | None) -> None:
+        self._new_connection_test = new_connection_test
+        """How a run that reuses a connection first tests that the server accepts new ones, or None if it does not."""
         self._runs_since_login = RENEW_AFTER_RUNS
         """The number of runs since this check last logged in. A failure makes the next login due."""
         self._target: Target | None = None
         self._closed = False
 
-    async def run(self, target: Target, progress: Progress, query: Query[T]) -> T:
+    async def run(self, target: Target, progress: Progress, query: Query[T], resolver: Resolver = RESOLVER) -> T:
         """Run `query` on a pooled or a new connection, and return its result. Raises ProbeFailed; the caller enforces the deadline."""
         runs = self._runs_since_login
         self._runs_since_login = RENEW_AFTER_RUNS
@@ -104,9 +105,13 @@ class PooledConnection:
             else:
                 self._runs_since_login = runs + 1
                 return result
-        result = await self._run_on(await connect(target, progress), target, query)
+        result = await self._run_on(await connect(target, progress, resolver), target, query)
         self._runs_since_login = 0
         return result
+
+    def log_in_again(self) -> None:
+        """Make the next run use a new connection."""
+        self._runs_since_login = RENEW_AFTER_RUNS
 
     async def close(self) -> None:
         """Close the idle connections, unless another check still uses them. Later runs still work, but keep no connection."""
@@ -120,11 +125,11 @@ class PooledConnection:
         normally and sees the error.
         """
         pooled = _POOL.take(target)
-        if pooled is None or not self._tests_new_connections:
+        if pooled is None or self._new_connection_test is None:
             return pooled
         progress.enter("testing a new connection")
         try:
-            is_accepting = await accepts_new_connections(pooled, target)
+            is_accepting = await self._new_connection_test(pooled, target)
         except BaseException:
             await pooled.close()
             raise

@@ -15,8 +15,8 @@ from pydantic import TypeAdapter
 from checks.base import Measurement, Unit
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, bounded_sql
-from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, query_json
-from checks.postgres.maintenance import MAX_TRANSACTION_AGE, MaintenanceFacts
+from checks.postgres.facts import FACTS_SQL, USABLE_CONNECTIONS_SQL, PostgresFacts, query_json
+from checks.postgres.maintenance import MAINTENANCE_SQL, MAX_TRANSACTION_AGE, MaintenanceFacts
 
 T = TypeVar("T")
 OPTIONAL_SHARE = 0.25
@@ -115,6 +115,8 @@ SELECT json_build_object(
 )::text
 FROM pg_stat_activity WHERE backend_type = 'client backend'
 """  # noqa: S608 (made of constants)
+_STATUS = f"SELECT concat('[', ({FACTS_SQL}), ',', ({_ACTIVITY}), ',', ({MAINTENANCE_SQL}), ']')"
+_Status = tuple[PostgresFacts, ActivityFacts, MaintenanceFacts]
 _DATABASES = "(SELECT oid, datname FROM pg_database WHERE datallowconn AND NOT datistemplate ORDER BY oid LIMIT 100) AS listed"
 _STATISTICS = f"""
 SELECT json_build_object(
@@ -153,10 +155,10 @@ def _adapter(kind: type[T]) -> TypeAdapter[T]:
     return TypeAdapter(kind)
 
 
-async def read_activity(connection: Connection, name: str, progress: Progress) -> ActivityFacts:
-    """Read the sessions from pg_stat_activity. Raises ProbeFailed."""
-    progress.enter("reading pg_stat_activity")
-    return await query_json(connection, bounded_sql(_ACTIVITY, progress.timeout_s), progress.timeout_s, name, _adapter(ActivityFacts))
+async def read_status(connection: Connection, name: str, progress: Progress) -> _Status:
+    """Read everything that decides the check's status, in one round trip. Raises ProbeFailed."""
+    progress.enter("reading the status of replication, sessions, archiving, slots and transaction IDs")
+    return await query_json(connection, bounded_sql(_STATUS, progress.timeout_s), progress.timeout_s, name, _adapter(_Status))
 
 
 async def read_statistics(connection: Connection, name: str, progress: Progress) -> Statistics | None:

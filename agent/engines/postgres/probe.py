@@ -11,7 +11,8 @@ from agent.configuration.engine_section import postgres_of
 from agent.configuration.instances import Login
 from agent.configuration.model import Configuration
 from agent.configuration.secrets import read_login
-from checks.postgres.client import Target, is_writable, parse_target
+from checks.postgres.client import Target, parse_target
+from checks.postgres.write_probe import WriteProbe
 
 
 class PostgresProbe:
@@ -21,6 +22,7 @@ class PostgresProbe:
         section = configuration.groups[group]
         self._group = group
         self._targets: dict[str, tuple[Target, Login]] = {}
+        self._probes = {name: WriteProbe() for name in section.members}
         for name in section.members:
             instance = postgres_of(section, name)
             user, _ = read_login(instance.monitor)
@@ -37,8 +39,12 @@ class PostgresProbe:
         """
         if node not in self._targets:
             return None, f"{node} is not a member of group {self._group} in this node's configuration"
-        result = await is_writable(self.target(node), timeout_s)
+        result = await self._probes[node].run(self.target(node), timeout_s)
         return result.writable, result.sentence
+
+    async def close(self) -> None:
+        for probe in self._probes.values():
+            await probe.close()
 
     def target(self, node: str) -> Target:
         """Return the member's connection target with the current password, which may have been rotated."""

@@ -16,7 +16,7 @@ from typing import Any
 
 from pydantic import TypeAdapter
 
-from agent.monitoring.facts import MAX_TEXT, FlatFacts, flatten
+from agent.monitoring.facts import MAX_TEXT, ReceivedFacts, as_json
 from agent.monitoring.probing import Bug, Outcome
 from checks.base import Facts, Result, Status
 from checks.measuring import Description, Measured, Sample
@@ -66,8 +66,8 @@ class Pool:
 
 
 @dataclass(frozen=True, slots=True)
-class FlatCloudspace(FlatFacts):
-    """Flattened facts that also satisfy the `Cloudspace` protocol."""
+class ReceivedCloudspace(ReceivedFacts):
+    """Facts that also satisfy the `Cloudspace` protocol."""
 
     name: str
     region: str
@@ -101,8 +101,8 @@ class Reply:
     sentence: str
     latency_s: float = 0.0
     log: tuple[str, ...] = ()
-    facts: FlatFacts | None = None
-    cloudspace: FlatCloudspace | None = None
+    facts: ReceivedFacts | None = None
+    cloudspace: ReceivedCloudspace | None = None
     """Replaces `facts` if they describe a cloudspace."""
     bug: Bug | None = None
     part: str = ""
@@ -151,15 +151,15 @@ def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
     """Convert an outcome to bounded plain values. Calls the properties of a plugin's facts, and raises what they raise."""
     result = outcome.result
     bug = outcome.bug
-    facts = None if result.facts is None else _flat_facts(result.facts)
+    facts = None if result.facts is None else _transferable_facts(result.facts)
     return Reply(
         check_id,
         Status(result.status),
         _bounded_text(result.sentence, MAX_SENTENCE),
         _finite_float(result.latency_s) or 0.0,
         tuple(_bounded_text(line) for line in islice(result.log, MAX_LOG_LINES)),
-        None if isinstance(facts, FlatCloudspace) else facts,
-        facts if isinstance(facts, FlatCloudspace) else None,
+        None if isinstance(facts, ReceivedCloudspace) else facts,
+        facts if isinstance(facts, ReceivedCloudspace) else None,
         None if bug is None else Bug(_bounded_text(bug.origin), _bounded_text(bug.traceback, MAX_SENTENCE)),
         _bounded_text(part),
         result.causes,
@@ -170,16 +170,18 @@ def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
     )
 
 
-def _flat_facts(facts: Facts) -> FlatFacts:
-    values = flatten(facts)
+def _transferable_facts(facts: Facts) -> ReceivedFacts:
+    json_text = as_json(facts)
     parts: Mapping[str, Status] = {_bounded_text(name): Status(status) for name, status in islice(facts.parts.items(), MAX_PARTS)}
     if not all(hasattr(facts, name) for name in ("pools", "name", "region")):
-        return FlatFacts(values, parts)
+        return ReceivedFacts(json_text, parts)
     cloudspace: Any = facts
     pools = tuple(_pool(pool) for pool in islice(cloudspace.pools, MAX_PARTS))
     available = _optional_int(getattr(facts, "available_nodes", None))
     ends_wall_s = _finite_float(getattr(facts, "access_ends_wall_s", None))
-    return FlatCloudspace(values, parts, _bounded_text(cloudspace.name), _bounded_text(cloudspace.region), pools, available, ends_wall_s)
+    return ReceivedCloudspace(
+        json_text, parts, _bounded_text(cloudspace.name), _bounded_text(cloudspace.region), pools, available, ends_wall_s
+    )
 
 
 def _pool(pool: Any) -> Pool:

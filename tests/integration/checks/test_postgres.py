@@ -20,8 +20,9 @@ from pydantic import SecretStr
 from checks.base import Level, Result, RunLog, Status
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.check import PostgresCheck, PostgresOptions
-from checks.postgres.client import Connection, Writable, bounded_sql, connect, is_writable, parse_target, query_value
+from checks.postgres.client import Connection, Target, bounded_sql, connect, parse_target, query_value
 from checks.postgres.facts import PostgresFacts, read_facts
+from checks.postgres.write_probe import Writable, WriteProbe
 from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
 from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster, initdb_with_tls, oldest_and_newest
 
@@ -54,6 +55,12 @@ async def probe(server: PostgresServer, level: Level = Level.LIVENESS, timeout_s
         return await check.probe(timeout_s, RunLog())
     finally:
         await check.close()
+
+
+async def is_writable(target: Target, timeout_s: float) -> Writable:
+    probe = WriteProbe()
+    await probe.close()  # so that it keeps no connection
+    return await probe.run(target, timeout_s)
 
 
 async def probe_writable(

@@ -8,7 +8,8 @@ from pydantic import SecretStr
 
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
-from checks.postgres.client import Writable, connect, explain_text, is_writable, parse_target
+from checks.postgres.client import Target, connect, explain_text, parse_target
+from checks.postgres.write_probe import Writable, WriteProbe
 from tests.servers.fake_resolver import NameService
 from tests.servers.misbehaving import answering
 
@@ -57,6 +58,12 @@ def test_libpq_error_messages_are_mapped_to_reasons(text: str, reason: Reason) -
 
 def test_message_in_another_language_is_not_classified() -> None:
     assert explain_text(PREFIX + "FATAL:  das Datenbanksystem startet", "x") is None
+
+
+async def is_writable(target: Target, timeout_s: float) -> Writable:
+    probe = WriteProbe()
+    await probe.close()  # so that it keeps no connection
+    return await probe.run(target, timeout_s)
 
 
 def error_response(code: bytes, message: bytes) -> bytes:
@@ -155,7 +162,7 @@ async def test_primary_at_the_last_known_address_of_an_unresolvable_name_is_unkn
     resolver = NameService(monkeypatch)
     target = parse_target("host=db.example.test user=u")
     monkeypatch.setattr("checks.postgres.client._connect_once", AsyncMock())
-    monkeypatch.setattr("checks.postgres.client.query_value", AsyncMock(return_value=in_recovery))
+    monkeypatch.setattr("checks.postgres.write_probe.query_value", AsyncMock(return_value=in_recovery))
     before = await is_writable(target, 5.0)
     resolver.is_away = True
     after = await is_writable(target, 5.0)
@@ -168,7 +175,7 @@ async def test_unreachable_leader_is_not_writable(monkeypatch: pytest.MonkeyPatc
     async def connect(*_: object) -> None:
         raise ProbeFailed(reason, "words")
 
-    monkeypatch.setattr("checks.postgres.client.connect", connect)
+    monkeypatch.setattr("checks.postgres.pool.connect", connect)
     assert (await is_writable(parse_target("host=192.0.2.1 user=u"), 5.0)).writable is writable
 
 

@@ -17,7 +17,7 @@ async def must_not_run(_: Connection) -> int:
 
 
 async def test_failed_connection_is_not_pooled_and_close_is_idempotent() -> None:
-    connection = PooledConnection(tests_new_connections=True)
+    connection = PooledConnection(new_connection_test=None)
     with refused() as port:
         target = parse_target(f"host=127.0.0.1 port={port} user=quorate", SecretStr("x"))
         with pytest.raises(ProbeFailed, match="refuses connections"):

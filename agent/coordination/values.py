@@ -6,7 +6,7 @@ An unreadable value is treated as absent, and never causes an action.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import lru_cache
 from typing import ClassVar, TypeVar, cast
 
@@ -34,7 +34,10 @@ class VipValue:
 
 @dataclass(frozen=True, slots=True)
 class MemberValue:
-    """A node's heartbeat, which describes its own service. `beat` increases with every write. `MemberView` documents the fields."""
+    """A node's heartbeat, which describes its own service. `beat` increases with every write. `MemberView` documents the fields.
+
+    A default must never change, because a heartbeat omits the fields that have their default value.
+    """
 
     may_grow: ClassVar[bool] = True
     beat: int
@@ -109,8 +112,9 @@ class ConsentValue:
 
 
 def heartbeat_operation(group: str, node: str, value: MemberValue) -> Operation:
-    """Build the operation that publishes a node's heartbeat."""
-    return Operation(Verb.SET, member_key(group, node), value=encode(value))
+    """Build the operation that publishes a node's heartbeat. Fields with their default value are omitted, which halves its size."""
+    changed = {field.name: item for field in fields(value) if (item := getattr(value, field.name)) != field.default}
+    return Operation(Verb.SET, member_key(group, node), value=encode(changed))
 
 
 def encode(value: object) -> bytes:

@@ -36,6 +36,11 @@ def has_changes(previous: GroupReading | None, current: GroupReading, silence_s:
     )
 
 
+def is_renewal(previous: GroupReading | None, current: GroupReading | None) -> bool:
+    """Return whether the lease was written between two readings. If they have no other changes, that write was a routine renewal."""
+    return previous is not None and current is not None and previous.lease.entry != current.lease.entry
+
+
 def _votes_and_requests(reading: GroupReading) -> tuple[object, ...]:
     return reading.votes, reading.confirmations, reading.intents, reading.receipts, reading.orders
 

@@ -18,27 +18,27 @@ import structlog
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.values import heartbeat_operation
 from agent.decision import shutdown
-from agent.decision.command import CommandResult, FenceService, FollowLeader, RejoinService, RenewLease, RunHooks, StartService
+from agent.decision.command import CommandResult, FenceService, RejoinService, RenewLease, StartService
 from agent.decision.decide import Decision
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.failsafe import guaranteed_fields, restored_attempts, restored_lease
-from agent.decision.group import FenceLayer, GroupSpec
+from agent.decision.group import GroupSpec
 from agent.decision.lease import HeldLease, LeaseState, group_prefix
 from agent.decision.memory import Memory
 from agent.decision.operator import order_rules
 from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
-from agent.engines.contract import HasCrashIndicator, LeaderProbe, Service, SupportsReplicaNames
+from agent.engines.contract import HasCrashIndicator, KeepsConnections, LeaderProbe, Service, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
 from agent.group import standby_site
-from agent.group.changes import decision_inputs
+from agent.group.changes import decision_inputs, is_renewal
 from agent.group.commands.executor import Executor
 from agent.group.commands.failsafe import announce_recovery
 from agent.group.commands.lease import arm_fences
 from agent.group.commands.orders import adopt_recovered_store
 from agent.group.context import ExecutorContext
 from agent.group.failsafe_voter import clear_lost_mark_if_safe, save_settled_vote, store_promise_in_advance
+from agent.group.fences.state import armed_fences, should_release_watchdog
 from agent.group.last_error import after_command
-from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s, remaining_s
@@ -50,6 +50,10 @@ log = structlog.get_logger()
 
 DEBOUNCE_S = 0.002
 """The minimum delay between iterations, so that changes that arrive together lead to one decision."""
+HEARTBEAT_WINDOW_PERIODS = 0.05
+"""The time after a renewal in which all nodes write their heartbeats, in renewal periods."""
+QUIET_SESSION_CHECK_PERIODS = 10
+"""The interval of session checks while the group is quiet, in renewal periods."""
 
 
 @dataclass(slots=True)
@@ -81,6 +85,8 @@ class GroupLoop:
         self._check_session_now = asyncio.Event()
         self._session_confirmed_at: Instant | None = None
         """When the session was last known to be alive, or None if it must be checked now."""
+        self._is_quiet = False
+        """Whether all reads since the last session check have succeeded, and have shown only routine progress."""
         self._last_decision_inputs: tuple[object, ...] = ()
         self._reading_lock = asyncio.Lock()
         self._reading_count = 0
@@ -160,6 +166,8 @@ class GroupLoop:
             await self.context.kernel.disconnect()
         if self.context.service is not None:
             await self.context.service.close()
+        if isinstance(self._probe, KeepsConnections):
+            await self._probe.close()
 
     def begin_shutdown(self) -> None:
         """Leave the group. A start or a base backup is cancelled, because it may take hours."""
@@ -250,16 +258,28 @@ class GroupLoop:
             try:
                 if self._runtime_state.session is None:
                     await self._ensure_session()
+                previous = self._runtime_state.reading
                 await self._read(wait=True)
                 warning.clear()
                 self._runtime_state.note_request("read")
                 for node, sentence in self._runtime_state.duplicate_names(self._clock.now()).items():
                     duplicate_warning.warn(f"{node}: {sentence}")
+                if not self._runtime_state.has_changes and is_renewal(previous, self._runtime_state.reading):
+                    await self._exchange_heartbeats()
             except (QuorateError, TimeoutError) as error:
+                self._is_quiet = False
                 warning.warn(str(error))
                 self._runtime_state.note_request("read", str(error))
                 self.wake()
                 await asyncio.sleep(min(0.2, self._runtime_state.group.renew_s))
+
+    async def _exchange_heartbeats(self) -> None:
+        """Write the heartbeat and wait briefly, as every node does after a routine renewal. The next read then returns all heartbeats.
+
+        Each read returns all keys of the group, so a read after each heartbeat would cost several times as much.
+        """
+        self._publish_now.set()
+        await asyncio.sleep(HEARTBEAT_WINDOW_PERIODS * self._runtime_state.group.renew_s)
 
     async def _session_loop(self) -> None:
         """Check that the session is alive. This has its own task, because Consul may take seconds to answer just after an election."""
@@ -282,18 +302,18 @@ class GroupLoop:
     async def _ensure_session(self) -> None:
         """Open a session unless a live one exists.
 
-        An existing one is checked once per renewal period, or at once after a failed command.
+        An existing one is checked at once after a failed command, and otherwise once per renewal period. In a quiet group it is checked
+        less often, because an outage or a replacement of the coordinator would show in the reads.
         """
         session = self._runtime_state.session
         started_at = self._clock.now()
         renew_s = self._runtime_state.group.renew_s
-        if (
-            session is not None
-            and self._session_confirmed_at is not None
-            and observer_elapsed_s(self._session_confirmed_at, started_at) < renew_s
-        ):
+        interval_s = QUIET_SESSION_CHECK_PERIODS * renew_s if self._is_quiet else renew_s
+        confirmed_at = self._session_confirmed_at
+        if session is not None and confirmed_at is not None and observer_elapsed_s(confirmed_at, started_at) < interval_s:
             return
         self._session_confirmed_at = None
+        self._is_quiet = True
         async with asyncio.timeout(2 * renew_s + 1):
             if session is None or not await self._coordinator.session_is_alive(session):
                 name = f"quorate-{self._runtime_state.group.name}-{self._runtime_state.node}"
@@ -338,6 +358,7 @@ class GroupLoop:
             if is_outdated or not runtime_state.apply_snapshot(snapshot, min_index, self._clock.now()):
                 return
             self._reading_count += 1
+            self._is_quiet = self._is_quiet and not runtime_state.has_changes
             await self._after_reading(previous_lease)
         was_untrusted = self.view is None or self.view.coordination.is_read_stale or self.view.coordination.went_back
         if self.view is not None and self.view.coordination.went_back != runtime_state.went_back:
@@ -581,10 +602,10 @@ class GroupLoop:
     # ------------------------------------------------------------------ publishing
 
     async def _publish_loop(self) -> None:
-        """Write this node's heartbeat in every renewal period, and immediately after an important change."""
+        """Write this node's heartbeat after each routine renewal and each important change, and at least once per renewal period."""
         warning = RepeatedWarning("heartbeat.failed", self._runtime_state.group.name, self._clock)
         while True:
-            await wait_for_event(self._publish_now, self._runtime_state.group.renew_s)
+            await wait_for_event(self._publish_now, (1 + HEARTBEAT_WINDOW_PERIODS) * self._runtime_state.group.renew_s)
             self._publish_now.clear()
             try:
                 await self._publish()
@@ -644,45 +665,3 @@ class GroupLoop:
         self._runtime_state.fences = FenceView(frozenset(), suspended=was_suspended, watchdog_restarted_at=self._clock.now())
         await self._adopt_fences()
         self.wake()
-
-
-# ------------------------------------------------------------------ fencing state
-#
-# Reports which fencing layers are active on this host, and whether the watchdog must stay armed. Read-only.
-
-LONG_RUNNING_COMMANDS = (StartService, FollowLeader, RejoinService, RunHooks)
-"""Commands that may outlast a lease, and never make this node the leader."""
-
-
-def armed_fences(context: ExecutorContext) -> FenceView:
-    """Return the current state of the fences. It is the same object as before if nothing has changed."""
-    runtime_state = context.runtime_state
-    watchdog = context.watchdog
-    kernel = context.kernel
-    is_watchdog_alive = watchdog is not None and watchdog.alive
-    layers: set[FenceLayer] = set()
-    if is_watchdog_alive or context.service is None:
-        layers.add(FenceLayer.WATCHDOG)
-    if runtime_state.service.state is not ServiceState.PRIMARY or runtime_state.service.sealed:
-        layers.add(FenceLayer.SEAL)
-    if kernel is not None and kernel.is_working:
-        layers.add(FenceLayer.KERNEL)
-    epoch = None if kernel is None else kernel.epoch
-    problem = context.kernel_unavailable_reason if kernel is None else kernel.problem
-    fences = runtime_state.fences
-    armed = frozenset(layers)
-    if (fences.available, fences.watchdog_alive, fences.kernel_epoch, fences.kernel_problem) == (armed, is_watchdog_alive, epoch, problem):
-        return fences
-    return replace(fences, available=armed, watchdog_alive=is_watchdog_alive, kernel_epoch=epoch, kernel_problem=problem)
-
-
-def should_release_watchdog(runtime_state: GroupRuntimeState) -> bool:
-    """Return whether to disarm the watchdog, because it still has a deadline although this node has no lease.
-
-    At that deadline it would kill the service, which is now a standby. This can happen if the last renewal arms it after the service was
-    stopped for another leader. The watchdog itself verifies that the service does not accept writes before it disarms.
-    """
-    if runtime_state.held_lease is not None or runtime_state.reading is None or runtime_state.fences.armed_epoch is None:
-        return False
-    is_not_writable = runtime_state.service.state in (ServiceState.DOWN, ServiceState.STARTING, ServiceState.STANDBY)
-    return is_not_writable and all(isinstance(in_flight.command, LONG_RUNNING_COMMANDS) for in_flight in runtime_state.in_flight.values())

@@ -9,7 +9,7 @@ from agent.decision.command import Command, FollowLeader, HookRole, RejoinMode, 
 from agent.decision.group import FenceLayer
 from agent.decision.lease import Position
 from agent.decision.view import InFlight, ServiceState
-from agent.group.loop import armed_fences
+from agent.group.fences.state import armed_fences
 from tests.unit.agent.loop_harness import LoopHarness, loop_harness
 
 

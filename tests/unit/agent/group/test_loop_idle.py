@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
 
 from agent.decision.command import CommandResult, FenceService, RenewLease
-from agent.decision.lease import Position
+from agent.decision.lease import Position, Terms
 from agent.decision.view import Replica, ServiceState
 from agent.toolkit.errors import CoordinationError
-from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.polling import eventually_async
 from tests.unit.agent.loop_harness import LoopHarness, loop_harness
 from tests.unit.agent.node_harness import SPEC, first_record
 
 LAGGING_REPLICA = Replica("pg2", streaming=True, flushed_lsn=90, is_sync=True, sender_pid=1, reply_stamp="once", has_unflushed_wal=True)
 """A standby that has not yet flushed everything that its primary has."""
+
+
+class RecordingEvent(asyncio.Event):
+    count = 0
+
+    def set(self) -> None:
+        self.count += 1
+        super().set()
 
 
 @pytest.fixture
@@ -25,26 +34,43 @@ async def group() -> AsyncIterator[LoopHarness]:
         yield running_group
 
 
-async def test_session_is_checked_once_per_renewal_period_and_after_a_failed_command(group: LoopHarness) -> None:
-    """It is not checked with each read, because every heartbeat of every member causes one."""
+async def test_session_is_checked_seldom_unless_something_has_happened(group: LoopHarness) -> None:
     session_checks = group.node.coordinator.session_checks
     clock = group.node.clock
-    spec = group.node.runtime_state.group = replace(SPEC, renew_s=WAIT_LIMIT_S)  # only the test lets a period pass
+
+    async def count_checks_after(periods: float) -> int:
+        clock.shift_s += periods * SPEC.renew_s
+        await group.loop._ensure_session()
+        return len(session_checks)
+
     await group.loop._ensure_session()
-    await group.loop._ensure_session()
-    assert len(session_checks) == 0, "it was opened just now"
-    clock.shift_s += spec.renew_s
-    await group.loop._ensure_session()
-    await group.loop._ensure_session()
-    assert len(session_checks) == 1
+    assert [await count_checks_after(periods) for periods in (0, 1.5, 8, 1, 1.5)] == [0, 0, 0, 1, 1]
+    await group.write_lease(first_record(holder="pg2"))
+    await group.loop.refresh_reading()
+    assert [await count_checks_after(periods) for periods in (0, 1.5)] == [2, 2]
     group.loop._on_command_finished(CommandResult(RenewLease(1, "x", first_record()), ok=False, sentence="invalid session", duration_s=0.1))
     await group.loop._ensure_session()
-    assert len(session_checks) == 2
+    assert len(session_checks) == 3
     group.node.coordinator.session_error = CoordinationError("no answer")
-    clock.shift_s += spec.renew_s
+    clock.shift_s += 11 * SPEC.renew_s
     for _ in range(2):
         with pytest.raises(CoordinationError):
             await group.loop._ensure_session()
+
+
+async def test_heartbeat_follows_each_routine_renewal() -> None:
+    spec = replace(SPEC, renew_s=10.0, terms=Terms(60.0, 0.3))
+    async with loop_harness(spec, is_member=False) as witness:
+        runtime_state = witness.node.runtime_state
+        await witness.write_lease(first_record(holder="pg2", terms=spec.terms))
+        await witness.loop.start()
+        await eventually_async(witness.heartbeat)
+        runtime_state.reads_since = witness.node.clock.now().after(-2 * spec.terms.ttl_s)  # it no longer waits for the other nodes
+        witness.loop._publish_now = published = RecordingEvent()
+        for sequence in (2, 3):
+            await eventually_async(lambda: runtime_state.reading.members and not runtime_state.has_changes)
+            await witness.write_lease(first_record(holder="pg2", terms=spec.terms, sequence=sequence, nonce=f"n{sequence}"))
+            await eventually_async(lambda sequence=sequence: published.count == sequence - 1)
 
 
 async def test_renewal_does_not_trigger_an_extra_heartbeat(group: LoopHarness) -> None:

@@ -1,10 +1,10 @@
 """The connection pool of the PostgreSQL checks and write probes. A SCRAM login costs both sides many times as much as a query.
 
 All checks with the same server and user share a pool, so fifty checks hold two connections, not fifty. A pooled connection proves nothing
-about new ones, so: (1) a run that reuses one may first test that the server accepts a new connection up to the login; (2) each check logs
-in again after RENEW_AFTER_RUNS runs, which also follows a name or address that has moved; (3) any failure, timeout or cancellation closes
-the connection, and the check logs in again until it succeeds; (4) a connection that broke between runs (after a server restart) is not a
-failure: the same run reconnects and reports what it finds.
+about new ones, so: (1) a run that reuses one may first test that the server accepts a new connection up to the login; (2) a check logs in
+again after RENEW_AFTER_RUNS runs, unless another has done so meanwhile, which also follows a name or address that has moved; (3) any
+failure, timeout or cancellation closes the connection, and the check logs in again until it succeeds; (4) a connection that broke between
+runs (after a server restart) is not a failure: the same run reconnects and reports what it finds.
 """
 
 from __future__ import annotations
@@ -54,6 +54,12 @@ class _ConnectionPool:
         while len(entry.idle) > IDLE_LIMIT:
             await entry.idle.pop(0).close()
 
+    def note_login(self, target: Target) -> None:
+        """Postpone the periodic login of every check of this target."""
+        entry = self._by_target.get(_key(target))
+        for user in () if entry is None else entry.users:
+            user.runs_since_login = 0
+
     async def release(self, user: PooledConnection, keep: Target | None = None) -> None:
         """Unregister `user` from every target except `keep`. A target's idle connections are closed when its last user leaves."""
         kept_key = None if keep is None else _key(keep)
@@ -81,20 +87,21 @@ class PooledConnection:
     def __init__(self, new_connection_test: NewConnectionTest | None) -> None:
         self._new_connection_test = new_connection_test
         """How a run that reuses a connection first tests that the server accepts new ones, or None if it does not."""
-        self._runs_since_login = RENEW_AFTER_RUNS
-        """The number of runs since this check last logged in. A failure makes the next login due."""
+        self.runs_since_login = 0
+        """The number of runs since any check of this target has logged in."""
+        self._must_log_in = True
+        """Whether this check is new, or its last run failed."""
         self._target: Target | None = None
         self._closed = False
 
     async def run(self, target: Target, progress: Progress, query: Query[T], resolver: Resolver = RESOLVER) -> T:
         """Run `query` on a pooled or a new connection, and return its result. Raises ProbeFailed; the caller enforces the deadline."""
-        runs = self._runs_since_login
-        self._runs_since_login = RENEW_AFTER_RUNS
+        must_log_in = self._must_log_in or target != self._target or self.runs_since_login >= RENEW_AFTER_RUNS
+        self._must_log_in = True
         if target != self._target:
             await _POOL.release(self, keep=target)
-            runs = RENEW_AFTER_RUNS
             self._target = target
-        pooled = None if runs >= RENEW_AFTER_RUNS else await self._take_reusable(target, progress)
+        pooled = None if must_log_in else await self._take_reusable(target, progress)
         if pooled is not None:
             try:
                 result = await self._run_on(pooled, target, query)
@@ -103,15 +110,17 @@ class PooledConnection:
                     raise
                 progress.log.add("the pooled connection is broken; reconnecting")
             else:
-                self._runs_since_login = runs + 1
+                self.runs_since_login += 1
+                self._must_log_in = False
                 return result
         result = await self._run_on(await connect(target, progress, resolver), target, query)
-        self._runs_since_login = 0
+        _POOL.note_login(target)
+        self._must_log_in = False
         return result
 
     def log_in_again(self) -> None:
         """Make the next run use a new connection."""
-        self._runs_since_login = RENEW_AFTER_RUNS
+        self._must_log_in = True
 
     async def close(self) -> None:
         """Close the idle connections, unless another check still uses them. Later runs still work, but keep no connection."""

@@ -47,13 +47,13 @@ async def test_run_reuses_the_session_of_the_previous_run(postgres: PostgresServ
     eventually(lambda: session_pids(postgres) == [])
 
 
-async def test_connection_is_renewed_after_several_runs(postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_one_check_renews_the_connection_for_all(postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(postgres_kept, "RENEW_AFTER_RUNS", 2)
-    check = make_check(postgres)
-    check._pooled._runs_since_login = 2
-    results = [await run(check) for _ in range(4)]
-    await check.close()
-    assert [any("connecting" in line for line in result.log) for result in results] == [True, False, False, True]
+    checks = [make_check(postgres) for _ in range(2)]
+    logins = [[any("connecting" in line for line in (await run(check)).log) for check in checks] for _ in range(4)]
+    for check in checks:
+        await check.close()
+    assert logins == [[True, True], [False, False], [False, False], [True, False]]
 
 
 async def test_checks_of_one_server_share_connections_until_the_last_closes(postgres: PostgresServer) -> None:

@@ -210,12 +210,15 @@ class ConsulClient:
     async def _exchange(self, session: aiohttp.ClientSession, url: str, request: Request[T], attempt: _Attempt) -> ConsulResponse:
         token = self._access.token()
         headers = {"Content-Type": "application/json"} | ({} if token is None else {"X-Consul-Token": token})
+        if request.method == "GET":
+            headers["Accept-Encoding"] = "gzip"  # a group's heartbeats resemble one another
         async with session.request(
             request.method,
             URL(url + request.path, encoded=True),
             data=request.body or None,
             headers=headers,
             allow_redirects=False,
+            auto_decompress=True,
             trace_request_ctx=attempt,
         ) as response:
             body = await read_body(response, MAX_RESPONSE_BYTES + 1)

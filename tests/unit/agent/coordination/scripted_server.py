@@ -19,11 +19,11 @@ class Reply:
     """One HTTP response."""
 
     status: int = 200
-    body: str = "[]"
+    body: str | bytes = "[]"
     headers: tuple[str, ...] = ("X-Consul-Index: 7",)
 
     def encoded(self) -> bytes:
-        body = self.body.encode()
+        body = self.body.encode() if isinstance(self.body, str) else self.body
         lines = (f"HTTP/1.1 {self.status} Said", f"Content-Length: {len(body)}", "Connection: keep-alive", *self.headers)
         return "\r\n".join(lines).encode() + b"\r\n\r\n" + body
 

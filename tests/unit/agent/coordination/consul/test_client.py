@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import gzip
 import socket
 import threading
 from collections.abc import AsyncIterator, Callable
@@ -313,9 +314,12 @@ async def test_malformed_response_is_an_error(make_client: MakeClient, reply: Re
             await make_client(server).send(READ, 1.0)
 
 
-async def test_oversized_response_is_an_error(make_client: MakeClient, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    "reply", [Reply(body="[" + " " * 2000 + "]"), Reply(body=gzip.compress(b" " * 2000, mtime=0), headers=("Content-Encoding: gzip",))]
+)
+async def test_oversized_response_is_an_error(make_client: MakeClient, monkeypatch: pytest.MonkeyPatch, reply: Reply) -> None:
     monkeypatch.setattr(consul_client, "MAX_RESPONSE_BYTES", 1000)
-    async with scripted_server(Reply(body="[" + " " * 2000 + "]")) as server:
+    async with scripted_server(reply) as server:
         with pytest.raises(CoordinationError, match="larger than 1000 B"):
             await make_client(server).send(READ, 1.0)
 

@@ -37,6 +37,7 @@ from agent.decision.election.succession import (
 )
 from agent.decision.engine_contract import RejoinStep
 from agent.decision.group import FenceLayer
+from agent.decision.lease import LeaseState
 from agent.decision.replication.divergence import keeps_failing_to_start
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
@@ -56,6 +57,8 @@ Usually the leader has just failed, and a member that is busy with that command 
 """
 REPLICA_POSITION_WAIT_PERIODS = 1.5
 """The number of renewal periods for which a leader waits for the replicas' next heartbeats before it restarts a crashed Redis."""
+PROMOTION_WAIT_S = 1.0
+"""The longest time for which a fenced primary delays its restart for the promotion of another member."""
 WATCHDOG_RESTART_INTERVAL_S = 60.0
 """A leader does not wait for a watchdog that dies again within this time, because it may be in a crash loop."""
 FOLLOW_RETRY_S = 2.0
@@ -630,7 +633,26 @@ def may_start(ctx: Context) -> bool:
     """Return whether a member that does not hold the lease may start its stopped service read-only."""
     is_down = ctx.is_member and ctx.state is ServiceState.DOWN and ctx.view.service.initialised and ctx.held_lease is None
     is_allowed = not is_paused(ctx) and not ctx.view.coordination.went_back and not ctx.debts_to_confirm
-    return is_down and is_allowed and not ctx.view.service.is_waiting_for_disk and ctx.may_try(StartService)
+    is_possible = not ctx.view.service.is_waiting_for_disk and ctx.may_try(StartService)
+    return is_down and is_allowed and is_possible and not _waits_for_a_promotion(ctx)
+
+
+def _waits_for_a_promotion(ctx: Context) -> bool:
+    """Return whether a primary that was just fenced delays its crash recovery, which would slow down a promotion on shared hardware.
+
+    In strict mode it does not wait, because the new primary's commits may need it.
+    """
+    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
+    if last_fence is None or observer_elapsed_s(last_fence.ended_at, ctx.now) >= PROMOTION_WAIT_S:
+        return False
+    if ctx.record is None or ctx.group.is_strict or not ctx.engine.survives_a_crash:
+        return False
+    if ctx.view.coordination.is_read_stale:  # it has just released the lease
+        return True
+    if ctx.record.state is LeaseState.VACATED:
+        return any(name != ctx.view.node for name in ctx.ranking.eligible_soon)
+    leader = ctx.leader if ctx.is_led_by_other else None
+    return leader is not None and (leader.state is not ServiceState.PRIMARY or not all(vip.present for vip in leader.vips))
 
 
 def must_follow(ctx: Context) -> bool:

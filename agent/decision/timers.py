@@ -13,6 +13,7 @@ from agent.decision.command import FenceRemotely, FenceService
 from agent.decision.conditions import (
     FOLLOW_RETRY_S,
     NOT_STREAMING_GRACE_S,
+    PROMOTION_WAIT_S,
     REMOTE_FENCE_AFTER_PERIODS,
     REMOTE_FENCE_RETRY_S,
     REPLICA_POSITION_WAIT_PERIODS,
@@ -154,10 +155,12 @@ def _freshness_limits(ctx: Context) -> list[TimeLimit]:
 
 def _service_limits(ctx: Context) -> list[TimeLimit]:
     last_follow = ctx.view.outcomes.get("FollowLeader")
+    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
     since = ctx.view.service.since
     memory = ctx.memory
     return [
         (None if last_follow is None else last_follow.ended_at, FOLLOW_RETRY_S),
+        (None if last_fence is None else last_fence.ended_at, PROMOTION_WAIT_S),
         (memory.not_streaming_since, NOT_STREAMING_GRACE_S),
         (ctx.view.shutdown_since, CANDIDATE_WAIT_S),
         (ctx.view.shutdown_since, SYNC_SET_WAIT_S),

@@ -18,7 +18,7 @@ import structlog
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.values import heartbeat_operation
 from agent.decision import shutdown
-from agent.decision.command import CommandResult, FenceService, RejoinService, RenewLease, StartService
+from agent.decision.command import AssignVips, CommandResult, FenceService, ProbeVips, RejoinService, RemoveVips, RenewLease, StartService
 from agent.decision.decide import Decision
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.failsafe import guaranteed_fields, restored_attempts, restored_lease
@@ -54,6 +54,8 @@ HEARTBEAT_WINDOW_PERIODS = 0.05
 """The time after a renewal in which all nodes write their heartbeats, in renewal periods."""
 QUIET_SESSION_CHECK_PERIODS = 10
 """The interval of session checks while the group is quiet, in renewal periods."""
+UNREPORTED_COMMANDS = (RenewLease, AssignVips, RemoveVips, ProbeVips)
+"""Commands whose success needs no extra heartbeat. A change of a VIP is published in any case."""
 
 
 @dataclass(slots=True)
@@ -244,7 +246,7 @@ class GroupLoop:
         if not finished.ok:
             self._session_confirmed_at = None
             self._check_session_now.set()
-        if not finished.ok or not isinstance(finished.command, RenewLease):  # a successful renewal does not change the heartbeat
+        if not finished.ok or not isinstance(finished.command, UNREPORTED_COMMANDS):
             self._publish_soon()
         self.wake()
 

@@ -1,12 +1,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from agent.decision import conditions as c
 from agent.decision.context import Context
+from agent.decision.view import VipView
 from tests.scenarios.building import context
 from tests.scenarios.values import merge
 
@@ -19,6 +21,8 @@ HOLDER: Mapping[str, Any] = {"node": "pg1"}
 STANDBY: Mapping[str, Any] = {**HOLDER, "service": {"state": "standby"}}
 DOWN: Mapping[str, Any] = {**HOLDER, "service": {"state": "down", "since": "1s ago"}, "outcomes": {"FenceService": {}}}
 ALONE: Mapping[str, Any] = {**DOWN, "members": {"pg2": "none", "pg3": "none"}}
+FENCED: Mapping[str, Any] = {"service": {"state": "down"}, "outcomes": {"FenceService": {}}}
+PROMOTING: Mapping[str, Any] = {"members": {"pg1": {"state": "standby"}}}
 ALL_CONFIRMED: Mapping[str, Any] = {
     "lease": "none",
     "service": {"state": "standby"},
@@ -208,6 +212,13 @@ SWITCHOVER = {**HOLDER, "intents": [{"kind": "switchover"}]}
         (c.may_start, {}, {"service": {"state": "down", "initialised": False}}, False),
         (c.may_start, {}, {"service": {"state": "down"}, **failed("StartService")}, False),
         (c.may_start, DOWN, {}, False),
+        (c.may_start, FENCED, {}, True),
+        (c.may_start, FENCED, PROMOTING, False),
+        (c.may_start, FENCED, {"lags": True}, False),
+        (c.may_start, FENCED, {**PROMOTING, "outcomes": {"FenceService": {"ended": "1.1s ago"}}}, True),
+        (c.may_start, FENCED, {**PROMOTING, **REDIS}, True),
+        (c.may_start, FENCED, {"lease": {"state": "vacated"}}, False),
+        (c.may_start, FENCED, {"lease": {"state": "vacated"}, "members": {"pg1": "none", "pg3": "none"}}, True),
         (c.must_follow, {}, {}, False),
         (c.must_follow, {}, {"service": {"upstream": "pg3"}}, True),
         (c.must_follow, {}, {"service": {"receiving": False}}, True),
@@ -277,3 +288,10 @@ def test_standby_waits_before_following_again_after_its_stream_ends() -> None:
 @pytest.mark.parametrize(("given", "epoch"), [(HOLDER, 7), ({}, 7), ({"lease": "none"}, 0)])
 def test_command_epoch_is_that_of_the_lease_or_zero(given: Mapping[str, Any], epoch: int) -> None:
     assert c.current_epoch(context(given)) == epoch
+
+
+def test_fenced_primary_waits_for_the_vip_of_its_successor_except_in_strict_mode() -> None:
+    ctx = context(FENCED)
+    members = {**ctx.view.members, "pg1": replace(ctx.view.members["pg1"], vips=(VipView("vip", present=False),))}
+    views = [replace(ctx.view, members=members, group=replace(ctx.group, is_strict=is_strict)) for is_strict in (False, True)]
+    assert [c.may_start(Context(view, ctx.memory, ctx.engine, ctx.now)) for view in views] == [False, True]

@@ -15,6 +15,7 @@ from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, directed, dire
 from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.host import Host
 from agent.simulation.losses import NO_SILENT_LOSS as SILENT_LOSS
+from agent.simulation.network import MAX_RETRANSMIT_AGE_S, RETRANSMIT_DELAY_S
 from agent.simulation.plan import CONSUL_NAMES, Plan, base_spec
 from agent.simulation.site_faults import EAST, WEST, WEST_CONSUL, hosts_in, in_three_sites, in_two_sites, links_of
 
@@ -63,7 +64,8 @@ def _sync_site(scenario: Scenario) -> str | None:
 def isolate_then_lose_site(scenario: Scenario) -> Script:
     """Cut the leader's site off for less than failover_delay, and later power it off."""
     yield from scenario.wait_until_stable()
-    yield from scenario.wait_until(lambda: scenario.world.plan.spec.durability is Durability.ASYNC or _sync_site(scenario) == WEST)
+    if scenario.world.plan.spec.durability is Durability.SYNC:  # the local standby may have been the first to stream
+        yield from scenario.wait_until(lambda: _sync_site(scenario) == WEST, STABLE_STREAMING_S + 5)
     _cut_off(scenario, EAST)
     yield FAILOVER_DELAY_S - 8
     _reconnect(scenario)
@@ -213,7 +215,7 @@ def site_isolated(scenario: Scenario) -> Script:
     return isolate_then_lose_site(scenario)
 
 
-@directed("site-isolated-sync", family="sites", plan=_three_site_plan(85.0, SYNC, OTHER_SITE))
+@directed("site-isolated-sync", family="sites", plan=_three_site_plan(115.0, SYNC, OTHER_SITE))
 def site_isolated_sync(scenario: Scenario) -> Script:
     """The leader's site is cut off and later lost, with the synchronous standby in the other site."""
     return isolate_then_lose_site(scenario)
@@ -457,7 +459,7 @@ def partitioned_site_is_assumed_down(scenario: Scenario) -> Script:
     scenario.expect(scenario.world.situation_of(old_primary.name) == "diverged", SILENT_LOSS, "the old primary is not held")
 
 
-@directed("stale-site-returns", family="sites", plan=_two_site_plan(113.0))
+@directed("stale-site-returns", family="sites", plan=_two_site_plan(128.0))
 def stale_site_returns(scenario: Scenario) -> Script:
     """A site that was recovered by mistake returns much later.
 
@@ -470,7 +472,7 @@ def stale_site_returns(scenario: Scenario) -> Script:
     _set_power(scenario, WEST, on=False)
     scenario.world.invariants.tolerates_split_brain = False
     scenario.world.needs_operator = True
-    yield 3.0  # no announcement of the recovery is in flight any more
+    yield MAX_RETRANSMIT_AGE_S + max(RETRANSMIT_DELAY_S)  # no announcement of the recovery is in flight any more
     _reconnect(scenario)
     yield 5.0
     _set_power(scenario, WEST, on=True)

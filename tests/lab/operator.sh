@@ -123,12 +123,18 @@ start_with_release() {
 }
 released() { (cd / && PYTHONPATH=$LAB/released "$@"); }
 
-# runs_version this|released: whether this host's agent is that version. No release reports `is_reachable` for a member.
+# api ROUTE EXPRESSION: print a Python expression about the response of this host's agent to /api/v1/ROUTE.
+api() {
+    local document
+    document=$(curl -sf "http://192.0.2.1${QUORATE_NODE#h}:8480/api/v1/$1" -H "Authorization: Bearer $(< "$QUORATE_TOKEN_FILE")") || return
+    json "$2" <<< "$document"
+}
+
+# runs_version this|released: whether this host's agent is that version.
 runs_version() {
-    local document version=released
-    document=$(curl -sf "http://192.0.2.1${QUORATE_NODE#h}:8480/api/v1/groups/main" -H "Authorization: Bearer $(< "$QUORATE_TOKEN_FILE")") || return
-    prints False json "'is_reachable' in members[0]" <<< "$document" || version=this
-    test "$version" = "$1"
+    local directory=$LAB/released
+    test "$1" = released || directory=$PYTHONPATH
+    prints "$(grep -Po '__version__ = "\K[^"]+' "$directory/agent/__init__.py")" api status version
 }
 
 # install_version this|released: upgrade or downgrade this host, as docs/upgrade.md says. The agent must keep its saved state.

@@ -125,11 +125,14 @@ def test_scenario_with_sites_meets_its_expectations(name: str) -> None:
 
 
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
-@pytest.mark.parametrize(("name", "release"), [("versions_mixed", "a0dbccb"), ("upgrade_during_a_job", "f9181e5")])
+@pytest.mark.parametrize(
+    ("name", "release"), [("versions_mixed", "a0dbccb"), ("upgrade_during_a_job", "f9181e5"), ("upgrade_from_the_last_release", "f9181e5")]
+)
 def test_an_upgrade_from_a_release_keeps_the_data_and_the_state(name: str, release: str) -> None:
     find_release = ["git", "cat-file", "-e", release]
     if subprocess.run(find_release, check=False, capture_output=True, cwd=ROOT, timeout=WAIT_LIMIT_S).returncode:
         left_out("an earlier release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
+    require_part("Traefik")
     run(name)
 
 

@@ -40,10 +40,11 @@ lab: install  ## inject failures on three hosts with real Consul and report medi
 	@$(if $(SCENARIOS),true,$(VENV)/python -m tests.lab fences)
 	@$(if $(SCENARIOS),true,QUORATE_TIMED=1 $(VENV)/python -m pytest -q -m timed tests/integration)
 
-bench: install  ## benchmark the simulator, and quorate against other tools; needs root and an hour; updates the README and docs/measurements.md
+bench: install  ## benchmark the simulator, and quorate against other tools; needs root and two hours; updates the README and docs/measurements.md
 	@$(VENV)/python -m tests.bench.simulator
 	@$(VENV)/python -m tests.bench run --publish $(ARGS)
-	@$(VENV)/python -m tests.bench.resource_usage
+	@$(VENV)/python -m tests.bench.busy --publish
+	@$(VENV)/python -m tests.bench.resource_usage --peers
 
 check: install  ## run ruff and mypy, compare the configuration schema and print code statistics
 	@$(VENV)/ruff check .

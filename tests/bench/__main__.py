@@ -4,7 +4,7 @@
     python -m tests.bench table [--folder DIR] [--publish]      # the saved results, without measuring
 
 Each run is saved in DIR at once, so an interrupted benchmark resumes; use a new DIR to start again. `--publish` stores a complete set of
-runs in the repository, and generates the README's table and chart and the tables of docs/measurements.md from it.
+runs in the repository, and generates the comparison in docs/measurements.md from it.
 
 The exit code is 0 for success, 1 if a cell lacks runs, 64 for invalid usage, 70 if this machine cannot run it, and 130 if interrupted.
 """
@@ -24,7 +24,7 @@ from agent.toolkit.codec import dumps
 from tests.bench import machine, parts, results, table
 from tests.bench.contenders import CONTENDERS, Contender
 from tests.bench.drivers import create_driver
-from tests.bench.faults import Fault
+from tests.bench.faults import COMPARED_FAULTS, Fault
 from tests.bench.results import Run
 from tests.bench.run import run
 from tests.bench.services import SERVICES
@@ -72,7 +72,7 @@ def main() -> int:
     if arguments.publish:
         results.publish(results.Published(machine.describe(), tuple(runs)))
         generate.main()
-        print_progress("updated README.md, its chart and docs/measurements.md")
+        print_progress("updated docs/measurements.md and its chart")
     return 0
 
 
@@ -87,11 +87,11 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("command", choices=("run", "table"))
     parser.add_argument("--runs", type=_positive, default=3, help="runs per cell (default 3)")
     parser.add_argument("--only", type=_names(CONTENDERS), default=list(CONTENDERS), help=f"some of {', '.join(CONTENDERS)}")
-    faults = [fault.value for fault in Fault]
+    faults = [fault.value for fault in COMPARED_FAULTS]
     parser.add_argument("--faults", type=_names(faults), default=faults, help=f"some of {', '.join(faults)}")
     parser.add_argument("--side-by-side", type=_positive, default=4, help="concurrent runs of the cells that mostly wait (default 4)")
     parser.add_argument("--folder", type=Path, default=cache_bin().parent / "bench-runs", help="where the runs are saved")
-    parser.add_argument("--publish", action="store_true", help="update the README and docs/measurements.md, if no cell lacks runs")
+    parser.add_argument("--publish", action="store_true", help="update docs/measurements.md, if no cell lacks runs")
     parser.add_argument("--output", choices=("table", "json"), default="table")
     try:
         return parser.parse_args()

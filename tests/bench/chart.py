@@ -1,4 +1,4 @@
-"""Draws the README's chart as SVG: the median write downtime of Postgres under each tool. Pure.
+"""Draws the comparison's chart as SVG: the median write downtime of Postgres under each tool. Pure.
 
 The chart has its own background, so it is legible even where the page's theme differs from the colour scheme that the browser reports.
 """

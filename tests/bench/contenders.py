@@ -10,7 +10,7 @@ import enum
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from tests.bench.faults import Fault
+from tests.bench.faults import COMPARED_FAULTS, Fault
 from tests.bench.services import POSTGRES, PROXY_PAIR, REDIS, Service
 
 
@@ -188,7 +188,7 @@ class Contender:
 
     @property
     def faults(self) -> tuple[Fault, ...]:
-        return tuple(fault for fault in Fault if self.uses_consul or fault is not Fault.HOST_DEAD_CONSUL_LEADER)
+        return tuple(fault for fault in COMPARED_FAULTS if self.uses_consul or fault is not Fault.HOST_DEAD_CONSUL_LEADER)
 
     def runs_alone(self, fault: Fault) -> bool:
         """Return whether this contender must run alone for this fault, because concurrent runs would distort its short timings."""
@@ -220,6 +220,8 @@ _ALL = (
     Contender(Product.KEEPALIVED, PROXY_PAIR, KeepalivedSettings(0.1), is_tuned=True),
 )
 CONTENDERS: Mapping[str, Contender] = {contender.name: contender for contender in _ALL}
+BUSY_CONTENDERS = tuple(CONTENDERS[name] for name in ("quorate-postgres-defaults-sync", "patroni-defaults-sync", "patroni-tuned-sync"))
+"""The columns of the comparison with a busy database, in which all have the recommended settings for Consul."""
 
 
 def contenders_of(service: Service) -> list[Contender]:

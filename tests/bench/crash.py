@@ -1,7 +1,7 @@
-"""Profiles the failover after Postgres is killed: `python -m tests.bench.crash [--runs 7]`. It needs root and an idle machine.
+"""Profiles the failover after Postgres is killed: `python -m tests.bench.crash [--runs 7] [--beside COMMIT]`.
 
 Each run is the lab's scenario `service_killed`. The client's longest outage is divided at the events in the agents' logs, and /proc/stat
-shows how busy the machine was during that outage.
+shows how busy the machine was during that outage. With `--beside`, the runs of both versions alternate. It needs root and an idle machine.
 """
 
 from __future__ import annotations
@@ -9,18 +9,24 @@ from __future__ import annotations
 import argparse
 import itertools
 import json
+import shlex
 import statistics
 import subprocess
 import sys
 import tempfile
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
+import yaml
+
+from tests.bench.release import THIS_CHECKOUT
 from tests.bench.table import markdown
 from tests.lab.measurement.measures import read_ledger
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import ROOT
 
+SCENARIO = ROOT / "tests/lab/scenarios/service_killed.yaml"
 STEPS = {
     "service.fenced": "detect the crash and fence",
     "lease.vacated": "remove the VIP and release the lease",
@@ -38,9 +44,17 @@ Ticks = dict[float, tuple[int, int]]
 """The machine's idle and total clock ticks, by seconds since boot."""
 
 
-def run(logs: Path) -> Ticks:
+def write_scenario(version: str, file: Path) -> None:
+    scenario = yaml.safe_load(SCENARIO.read_text(encoding="utf-8"))
+    if version != THIS_CHECKOUT:
+        scenario["before"] = [{"host": "h1", "shell": shlex.join(["start_with_release", version])}]
+    file.write_text(yaml.safe_dump(scenario), encoding="utf-8")
+
+
+def run(version: str, logs: Path) -> Ticks:
     """Run the scenario once, and return the CPU samples. A slow run fails the scenario's expectations, but still counts here."""
-    command = [sys.executable, "-m", "tests.lab", "run", "tests/lab/scenarios/service_killed.yaml", "--logs", str(logs)]
+    write_scenario(version, logs / SCENARIO.name)
+    command = [sys.executable, "-m", "tests.lab", "run", str(logs / SCENARIO.name), "--logs", str(logs)]
     ticks = {}
     with ThreadPoolExecutor(1) as thread:
         lab = thread.submit(subprocess.run, command, cwd=ROOT, capture_output=True, text=True, timeout=RUN_TIMEOUT_S)
@@ -66,22 +80,29 @@ def profile(logs: Path, ticks: Ticks) -> dict[str, float]:
         last_s = at_s
     first, *_, last = (counts for at_s, counts in ticks.items() if began_s <= at_s <= ended_s)
     return figures | {
+        "until the VIP is assigned, ms": 1000 * (last_s - began_s),
         "the client reconnects and commits, ms": 1000 * (ended_s - last_s),
         "write downtime, ms": 1000 * (ended_s - began_s),
         "CPU in use meanwhile, % of all cores": 100 * (1 - (last[0] - first[0]) / (last[1] - first[1])),
     }
 
 
+def summary(values: Sequence[float]) -> str:
+    return f"{statistics.median(values):.0f} ({min(values):.0f}-{max(values):.0f})"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.crash", description=__doc__)
     parser.add_argument("--runs", type=int, default=7)
-    results: dict[str, list[float]] = {}
-    for _ in range(parser.parse_args().runs):
-        with tempfile.TemporaryDirectory(prefix="q-crash-") as name:
-            for label, value in profile(Path(name), run(Path(name))).items():
-                results.setdefault(label, []).append(value)
-    rows = ([label, *(f"{statistic(values):.0f}" for statistic in (statistics.median, min, max))] for label, values in results.items())
-    sys.stdout.write(markdown(["", "median", "minimum", "maximum"], rows))
+    parser.add_argument("--beside", metavar="COMMIT", action="append", default=[])
+    options = parser.parse_args()
+    profiles: dict[str, list[dict[str, float]]] = {version: [] for version in (THIS_CHECKOUT, *options.beside)}
+    for _ in range(options.runs):
+        for version, runs in profiles.items():
+            with tempfile.TemporaryDirectory(prefix="q-crash-") as name:
+                runs.append(profile(Path(name), run(version, Path(name))))
+    rows = ([label, *(summary([figures[label] for figures in runs]) for runs in profiles.values())] for label in profiles[THIS_CHECKOUT][0])
+    sys.stdout.write(markdown(["median (range)", *profiles], rows))
 
 
 if __name__ == "__main__":

@@ -13,6 +13,8 @@ class Fault(enum.Enum):
     HOST_DEAD_CONSUL_LEADER = "host_dead_consul_leader"
     CUT_FROM_MEMBERS = "cut_from_members"
     AGENT_KILLED = "agent_killed"
+    DISK_HANGS = "disk_hangs"
+    SWITCHOVER = "switchover"
 
     @property
     def heading(self) -> str:
@@ -31,3 +33,12 @@ HEADINGS = {
     Fault.CUT_FROM_MEMBERS: "partition",
     Fault.AGENT_KILLED: "agent killed",
 }
+COMPARED_FAULTS = tuple(HEADINGS)
+"""The faults of the comparison with a small database."""
+BUSY_FAULTS = {
+    Fault.SERVICE_KILLED: "Postgres on the primary is killed",
+    Fault.HOST_DEAD: "the primary's host dies",
+    Fault.DISK_HANGS: "its data disk hangs",
+    Fault.SWITCHOVER: "switchover",
+}
+"""The faults of the comparison with a busy database, and their descriptions."""

@@ -1,4 +1,4 @@
-"""Measures the resource usage of a fleet of agents, and its load on Consul: `python -m tests.bench.fleet [AGENTS ...] [--duration-s 30]`.
+"""Measures the resource usage of a fleet of agents, and its load on Consul: `python -m tests.bench.fleet [AGENTS ...] [--beside COMMIT]`.
 
 For each size (5 and 50 by default), the agents share one configuration and one Consul server, in groups of five with the default lease.
 Everything runs in a new network namespace, so the bytes on its loopback interface are the fleet's traffic, including TCP/IP headers.
@@ -16,7 +16,6 @@ import contextlib
 import json
 import os
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -27,8 +26,10 @@ from pathlib import Path
 from agent.coordination.values import MemberValue, decode, decode_lease
 from agent.decision.lease import LeaseRecord
 from agent.toolkit.processes import cpu_time_s, stat_fields
+from tests.bench import release
 from tests.bench.resource_usage import pss_mb
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents
+from tests.bench.traffic import enter_namespace, loopback_bytes
 from tests.integration.agent.test_resource_usage import proc_status
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan
 from tests.plugins.left_out import require_part
@@ -40,7 +41,6 @@ RENEW_S = 1.0
 FIRST_PORT = 20_000
 WARM_UP_S = 10
 MIN_CADENCE = 0.9
-OUTER_NAMESPACE = "QUORATE_BENCH_OUTER_NAMESPACE"
 
 
 class FleetConsul(ServerPlan):
@@ -83,11 +83,10 @@ class Totals:
 def read_totals(consul: ConsulServer, pids: Sequence[int] = ()) -> Totals:
     entries = json.loads(consul.request("/v1/kv/?recurse", timeout_s=WAIT_LIMIT_S))
     values = {entry["Key"]: base64.b64decode(entry["Value"] or "") for entry in entries}
-    (loopback,) = (line for line in Path("/proc/net/dev").read_text(encoding="ascii").splitlines() if line.strip().startswith("lo:"))
     return Totals(
         time.monotonic(),
         {pid: cpu_time_s(stat_fields(pid)) for pid in pids},
-        int(loopback.partition(":")[2].split()[0]),
+        loopback_bytes(),
         int(json.loads(consul.request("/v1/agent/self", timeout_s=WAIT_LIMIT_S))["Stats"]["raft"]["last_log_index"]),
         {key: member for key, value in values.items() if "/members/" in key and (member := decode(MemberValue, value))},
         {key: lease for key, value in values.items() if key.endswith("/lease") and (lease := decode_lease(value))},
@@ -113,11 +112,11 @@ async def start_fleet(agents: ServiceAgents, consul: ConsulServer, names: Sequen
     await eventually_async(lambda: len(read_totals(consul).heartbeats) == len(names), WAIT_LIMIT_S, "every agent has written a heartbeat")
 
 
-async def measure(size: int, duration_s: float) -> dict[str, str]:
+async def measure(size: int, version: str, duration_s: float) -> dict[str, str]:
     """Measure the resource usage of `size` agents, and return the formatted figures by their row label."""
     names = [f"n{number}" for number in range(size)]
-    with running_consul() as consul:
-        async with service_agents() as agents:
+    with running_consul() as consul, release.environment_of(version) as environment:
+        async with service_agents(environment) as agents:
             await start_fleet(agents, consul, names)
             await asyncio.sleep(WARM_UP_S)
             pids = [agents.pid(name) for name in names]
@@ -130,7 +129,7 @@ async def measure(size: int, duration_s: float) -> dict[str, str]:
                 "an agent's CPU, % of one core: median (maximum)": summary([cpu[pid] for pid in pids], 1),
                 "an agent's RSS, MB": summary([proc_status(pid)["VmRSS"] / 1024 for pid in pids], 0),
                 "an agent's PSS, MB": summary([pss_mb(pid) for pid in pids], 0),
-                "traffic per agent, kB/s": f"{(after.traffic_bytes - before.traffic_bytes) / elapsed_s / size / 1000:.0f}",
+                "traffic per agent, kB/s": f"{(after.traffic_bytes - before.traffic_bytes) / elapsed_s / size / 1000:.1f}",
                 "connections to Consul per agent": f"{count_connections(consul.plan.http_port) / size:.1f}",
                 "Consul's writes a second": f"{(after.raft_index - before.raft_index) / elapsed_s:.1f}",
                 "Consul's CPU, % of one core": f"{cpu[consul.pid]:.0f}",
@@ -157,24 +156,17 @@ def summary(values: Sequence[float], digits: int) -> str:
     return f"{statistics.median(values):.{digits}f} ({max(values):.{digits}f})"
 
 
-def enter_namespace() -> None:
-    """Run this command again in a new network namespace, unless it already is in one."""
-    namespace = str(Path("/proc/self/ns/net").readlink())
-    if os.environ.setdefault(OUTER_NAMESPACE, namespace) == namespace:
-        as_root = () if os.geteuid() == 0 else ("--map-root-user",)
-        os.execvp("unshare", ("unshare", "--net", *as_root, *sys.orig_argv))  # noqa: S606, S607 - util-linux
-    subprocess.run((require_part("iproute2"), "link", "set", "lo", "up"), check=True, timeout=WAIT_LIMIT_S)
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.fleet", description=__doc__)
     parser.add_argument("agents", type=int, nargs="*", default=[5, 50])
     parser.add_argument("--duration-s", type=int, default=30)
+    parser.add_argument("--beside", metavar="COMMIT", action="append", default=[])
     options = parser.parse_args()
     enter_namespace()
-    columns = [asyncio.run(measure(size, options.duration_s)) for size in options.agents]
+    fleets = [(size, version) for size in options.agents for version in (release.THIS_CHECKOUT, *options.beside)]
+    columns = [asyncio.run(measure(size, version, options.duration_s)) for size, version in fleets]
     rows = [
-        ("", *(f"{size} agents" for size in options.agents)),
+        ("", *(f"{size} agents, {version}" for size, version in fleets)),
         ("---",) * (1 + len(columns)),
         *((title, *(column[title] for column in columns)) for title in columns[0]),
     ]

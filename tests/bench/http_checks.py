@@ -11,65 +11,28 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import itertools
 import operator
 import os
 import statistics
 import sys
-import time
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-import aiohttp
-import yaml
-
 from agent.demo import client
-from agent.demo.supervisor import Program
 from agent.demo.throwaway_postgres import free_port
-from agent.monitoring.worker.handle import PARALLEL
-from agent.toolkit.http_session import open_session
 from agent.toolkit.processes import cpu_time_s, stat_fields
+from tests.bench import exporters
+from tests.bench.http_target import Target, running_target
 from tests.bench.resource_usage import workers_of
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents
-from tests.install import debian, needs
-from tests.install.parts import Part, find_program
+from tests.install import needs
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
 
-PACKAGE = "prometheus-blackbox-exporter"
-BLACKBOX = Part(
-    name="blackbox_exporter",
-    purpose="compare the cost of HTTP checks",
-    hint=f"put {PACKAGE} on PATH",
-    find=lambda: find_program(PACKAGE),
-    obtain=lambda _: debian.unpack((PACKAGE,), (f"usr/bin/{PACKAGE}",)),
-    cost=f"unpacking {PACKAGE} into the cache (a few seconds)",
-)
 WARM_UP_S = 10
-RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
-
-
-class Target:
-    """An HTTP server that offers keep-alive. It counts by the first segment of the path, which names the contender."""
-
-    def __init__(self) -> None:
-        self.url = ""
-        self.requests: Counter[str] = Counter()
-        self.connections: Counter[str] = Counter()
-
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        try:
-            for number in itertools.count():
-                name = (await reader.readuntil(b"\r\n\r\n")).split(b"/", 2)[1].decode()
-                self.requests[name] += 1
-                self.connections[name] += number == 0
-                writer.write(RESPONSE)
-        except (asyncio.IncompleteReadError, ConnectionError):
-            writer.close()
 
 
 class Round(NamedTuple):
@@ -117,30 +80,11 @@ class Bench:
         return Contender(name, title, address, is_quorate=True)
 
     def start_blackbox(self, name: str, title: str) -> Contender:
-        address = f"127.0.0.1:{free_port()}"
-        config = self.agents.directory / f"{name}.yaml"
-        module = {"prober": "http", "http": {"preferred_ip_protocol": "ip4", "follow_redirects": False}}
-        config.write_text(yaml.safe_dump({"modules": {"http_2xx": module}}), encoding="utf-8")
-        command = [str(BLACKBOX.find()), f"--config.file={config}", f"--web.listen-address={address}"]
-        self.agents.supervisor.start(Program(name, command, self.agents.directory / f"{name}.log"))
-        return Contender(name, title, address, is_quorate=False)
+        return Contender(name, title, exporters.start_blackbox(self.agents.supervisor, self.agents.directory, name), is_quorate=False)
 
     async def scrape(self, contender: Contender, *, in_batches: bool) -> None:
-        """Request each probe once per interval until cancelled.
-
-        With `in_batches`, requests start on whole seconds, as in quorate. Otherwise they are evenly spaced, as in Prometheus.
-        """
-
-        async def repeat(url: str, offset_s: float) -> None:
-            for due_s in itertools.count(began_s + (int(offset_s) if in_batches else offset_s), self.every_s):
-                await asyncio.sleep(due_s - time.monotonic())
-                async with session.get(f"http://{contender.address}/probe", params={"target": url}) as response:
-                    assert b"\nprobe_success 1\n" in await response.read(), f"{contender.title}: a probe failed"
-
-        began_s = time.monotonic()
-        async with open_session(max_connections=PARALLEL) as session, asyncio.TaskGroup() as tasks:
-            for number, url in enumerate(self.urls(contender.name)):
-                tasks.create_task(repeat(url, self.every_s * number / self.checks))
+        urls = [exporters.probe_url(contender.address, "http_2xx", url) for url in self.urls(contender.name)]
+        await exporters.scrape(urls, self.every_s, in_batches=in_batches)
 
     def pids(self, contender: Contender) -> tuple[int, ...]:
         pid = self.agents.pid(contender.name)
@@ -163,11 +107,7 @@ async def is_ready(contender: Contender) -> bool:
     if contender.is_quorate:
         status = await client.fetch_status(contender.address)
         return status is not None and all(check.status == "healthy" for check in status.checks)
-    try:
-        async with open_session() as session, session.get(f"http://{contender.address}/-/healthy") as response:
-            return response.ok
-    except aiohttp.ClientError:
-        return False
+    return await exporters.is_listening(contender.address)
 
 
 async def compare(bench: Bench, rounds: int, round_s: float) -> None:
@@ -230,12 +170,10 @@ async def main() -> None:
     for option, default in (("--checks", 500), ("--every-s", 5), ("--rounds", 3), ("--round-s", 20)):
         parser.add_argument(option, type=int, default=default)
     options = parser.parse_args()
-    if needs.prepare_part(BLACKBOX, print_line) is not None:
+    if needs.prepare_part(exporters.BLACKBOX, print_line) is not None:
         raise SystemExit(1)
-    target = Target()
     with loopback_cluster(require_part("Consul"), servers=1) as consul:
-        async with await asyncio.start_server(target.serve, "127.0.0.1", 0, backlog=1024) as server, service_agents() as agents:
-            target.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        async with running_target() as target, service_agents() as agents:
             await compare(Bench(agents, target, consul.urls, options.checks, options.every_s), options.rounds, options.round_s)
 
 

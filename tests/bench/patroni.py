@@ -7,7 +7,9 @@ watchdog device, because this machine has none and Patroni does not require one 
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 from tests.bench.contenders import PatroniSettings
 from tests.bench.driver import START_TIMEOUT_S
@@ -20,9 +22,9 @@ API_PORT = 8008
 HEALTHY_STATES = {"running", "streaming"}
 
 
-def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir: Path, *, is_sync: bool) -> dict[str, object]:
+def configuration(name: str, address: str, settings: PatroniSettings, data_dir: Path, bin_dir: Path, *, is_sync: bool) -> dict[str, Any]:
     """Return Patroni's configuration for this host. The dynamic part takes effect only on the host that bootstraps."""
-    parameters = {name: value for name, value in POSTGRES_SETTINGS.items() if name != "listen_addresses"}
+    parameters = {key: value for key, value in POSTGRES_SETTINGS.items() if key != "listen_addresses"}
     dynamic = {
         "ttl": settings.ttl_s,
         "loop_wait": settings.loop_wait_s,
@@ -33,16 +35,16 @@ def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir
     }
     return {
         "scope": "main",
-        "name": host.name,
-        "restapi": {"listen": f"{host.address}:{API_PORT}", "connect_address": f"{host.address}:{API_PORT}"},
-        "consul": {"host": f"{host.address}:8500", "checks": list(settings.session_checks)},
+        "name": name,
+        "restapi": {"listen": f"{address}:{API_PORT}", "connect_address": f"{address}:{API_PORT}"},
+        "consul": {"host": f"{address}:8500", "checks": list(settings.session_checks)},
         "bootstrap": {"dcs": dynamic, "initdb": [{"encoding": "UTF8"}, "data-checksums"]},
         "postgresql": {
-            "listen": f"{host.address}:{PORT}",
-            "connect_address": f"{host.address}:{PORT}",
+            "listen": f"{address}:{PORT}",
+            "connect_address": f"{address}:{PORT}",
             "data_dir": str(data_dir),
             "bin_dir": str(bin_dir),
-            "pgpass": str(data_dir.parent / "pgpass"),
+            "pgpass": str(data_dir.with_suffix(".pgpass")),
             "authentication": {
                 "superuser": {"username": "postgres", "password": "postgres-pw"},
                 "replication": {"username": "replicator", "password": "replicator-pw"},
@@ -50,6 +52,13 @@ def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir
             "pg_hba": list(HBA),
         },
     }
+
+
+def is_healthy(members: Sequence[Mapping[str, str]], count: int, *, is_sync: bool) -> bool:
+    """Return whether these members, from Patroni's route /cluster, are a leader and its working standbys."""
+    roles = {member["role"] for member in members}
+    has_roles = "leader" in roles and ("sync_standby" in roles or not is_sync)
+    return has_roles and len(members) == count and all(member["state"] in HEALTHY_STATES for member in members)
 
 
 class Patroni(PostgresPeerDriver):
@@ -78,17 +87,11 @@ class Patroni(PostgresPeerDriver):
         directory = self.testbed.directory / host.name
         directory.mkdir()
         file = directory / "patroni.yml"
-        config = configuration(host, self._settings, directory / "data", self.testbed.bin_dir, is_sync=self._is_sync)
+        config = configuration(host.name, host.address, self._settings, directory / "data", self.testbed.bin_dir, is_sync=self._is_sync)
         file.write_text(json.dumps(config), encoding="utf-8")
         host.start_unit("patroni", [*as_postgres(), str(self._program), str(file)], directory / "patroni.log")
 
     def _is_healthy(self) -> bool:
         host = self.testbed.hosts[LEADER]
         result = host.run(["curl", "-sf", "--max-time", "2", f"http://{host.address}:{API_PORT}/cluster"])
-        if result.returncode != 0:
-            return False
-        members = json.loads(result.stdout)["members"]
-        has_leader = any(member["name"] == LEADER and member["role"] == "leader" for member in members)
-        if self._is_sync and not any(member["role"] == "sync_standby" for member in members):
-            return False
-        return has_leader and len(members) == len(self.testbed.hosts) and all(member["state"] in HEALTHY_STATES for member in members)
+        return result.returncode == 0 and is_healthy(json.loads(result.stdout)["members"], len(self.testbed.hosts), is_sync=self._is_sync)

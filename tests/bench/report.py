@@ -4,61 +4,70 @@ from __future__ import annotations
 
 import statistics
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import PurePosixPath
 
 from tests.bench import chart, table
-from tests.bench.contenders import CONTENDERS, Product, contenders_of
-from tests.bench.faults import Fault
-from tests.bench.results import MAX_BLIND_S, Cells, Published, by_cell
+from tests.bench.contenders import BUSY_CONTENDERS, CONTENDERS, Product, contenders_of
+from tests.bench.faults import BUSY_FAULTS
+from tests.bench.results import MAX_BLIND_S, Cells, Published, Run, by_cell
 from tests.bench.services import SERVICES
 
-CHART = "docs/images/failover-times.svg"
+CHART = PurePosixPath("docs/images/failover-times.svg")
 LINE_CHARACTERS = 140
-HEADLINE = {
-    Fault.SERVICE_KILLED: "Postgres on the primary is killed",
-    Fault.HOST_DEAD: "the primary's host dies",
-    Fault.HOST_DEAD_CONSUL_LEADER: "the same, and that host was also the Consul leader",
-}
-
-
-def sections(results: Published) -> dict[str, dict[str, str]]:
-    """Return the generated text, by page and by marker name."""
-    return {"README.md": {"failover-times": headline(results)}, "docs/measurements.md": {"comparison": comparison(results)}}
 
 
 def images(results: Published) -> dict[str, str]:
-    return {CHART: chart.draw(by_cell(results.runs))}
+    return {str(CHART): chart.draw(by_cell(results.runs))}
 
 
 def headline(results: Published) -> str:
+    """Return the README's section, from the runs with a busy database."""
     cells = by_cell(results.runs)
-    default = CONTENDERS["quorate-postgres-defaults-sync"]
-    tuned = CONTENDERS["quorate-postgres-tuned-sync"]
-    headings = [f"default lease (`ttl` {default.settings.timeout_s:g} s)", f"tuned lease (`ttl` {tuned.settings.timeout_s:g} s)"]
-    rows = [
-        [text, *(table.outage_cell(cells[contender.name, fault], " s") for contender in (default, tuned))]
-        for fault, text in HEADLINE.items()
-    ]
-    runs = [run for contender in (default, tuned) for fault in Fault for run in cells[contender.name, fault]]
+    own, *peers = ([run for fault in BUSY_FAULTS for run in cells[contender.name, fault]] for contender in BUSY_CONTENDERS)
+    others = [run for runs in peers for run in runs]
     return "\n".join(
         (
-            _paragraph("The write downtime that a client saw on three hosts with Postgres 15 and `durability: sync`, as median (min-max):"),
-            table.markdown(["failure", *headings], rows),
             _paragraph(
-                f"Each cell has {_runs_per_cell(cells)} on {results.machine.cores} cores. The client tries each member's address; a crash "
-                "can take [longer with a VIP](docs/measurements.md#profile-of-a-failover-after-a-crash). "
-                "The default lease ran with Consul's defaults, "
-                "and the tuned lease with its [recommended settings](docs/install.md#consul), which shorten its election. "
-                f"In {len(runs)} runs, which include partitions and killed agents, the longest split brain was {table.overlap_cell(runs)} "
-                f"and the most acknowledged writes lost were {table.loss_cell(runs)}."
+                "Three hosts run Postgres with 1 GB of data, `fsync`, synchronous replication and 100 pgbench clients. quorate has the "
+                "settings that `init` writes. Each cell has the write downtime that a client saw, and below it the time until all "
+                f"members were back, as median (min-max) of {_runs_per_cell(cells)} on {results.machine.cores} shared cores."
             ),
-            f'<img src="{CHART}" width="{chart.WIDTH_PX}" alt="Bar chart of the write downtime under quorate, Patroni and repmgrd">\n',
+            busy_table(cells),
             _paragraph(
-                "`make bench` repeats the measurement. The [comparison](docs/measurements.md#comparison-with-other-tools) lists each "
-                "tool's settings, adds Sentinel and keepalived, and marks where another tool wins."
+                f"Under quorate, the longest split brain was {table.overlap_cell(own)}, and {table.loss_cell(own)} acknowledged writes "
+                f"were lost; under Patroni, {table.overlap_cell(others)} and {table.loss_cell(others)}. "
+                f"The versions were {_versions(results, ('quorate', 'Patroni', 'Postgres'))}. "
+                "[tests/bench](tests/bench/README.md#a-busy-database) has the method."
             ),
         )
     )
+
+
+def busy_table(cells: Cells) -> str:
+    own, *peers = BUSY_CONTENDERS
+    rows = []
+    for fault, description in BUSY_FAULTS.items():
+        own_runs = cells.get((own.name, fault), ())
+        rows.append([description, _busy_cell(own_runs, ()), *(_busy_cell(cells.get((peer.name, fault), ()), own_runs) for peer in peers)])
+    return table.markdown(["", "quorate", "Patroni, default timeouts", "Patroni, shortest timeouts"], rows)
+
+
+def _busy_cell(runs: Sequence[Run], quorate: Sequence[Run]) -> str:
+    """Format both times, and mark each whose median is below quorate's."""
+    downtime = table.outage_cell(runs, " s")
+    rejoin = table.rejoin_cell(runs)
+    if runs and not any(run.failed_over or run.recovered for run in runs):
+        return f"{downtime}<br>no failover"
+    if runs and quorate and table.median_s(runs) < table.median_s(quorate):
+        downtime += ", **faster**"
+    if runs and quorate and table.median_rejoin_s(runs) < table.median_rejoin_s(quorate):
+        rejoin += ", **faster**"
+    return f"{downtime}<br>{rejoin}"
+
+
+def _versions(results: Published, names: Iterable[str]) -> str:
+    return ", ".join(f"{name} {results.machine.versions[name]}" for name in names)
 
 
 def comparison(results: Published) -> str:
@@ -66,13 +75,14 @@ def comparison(results: Published) -> str:
     tables = (f"### {service.title}\n\n{table.comparison(service, cells)}" for service in SERVICES)
     settings = table.markdown(["tool", "defaults", "tuned"], _settings())
     sync = _paragraph("*Sync* adds `durability: sync` for quorate, and `synchronous_mode` for Patroni. The other rows are asynchronous.")
-    return "\n".join((_paragraph(" ".join(_describe_conditions(results))), *tables, f"### Settings\n\n{settings}", sync))
+    image = f'<img src="images/{CHART.name}" width="{chart.WIDTH_PX}" alt="Bar chart of the write downtime under each tool">\n'
+    return "\n".join((_paragraph(" ".join(_describe_conditions(results))), image, *tables, f"### Settings\n\n{settings}", sync))
 
 
 def _describe_conditions(results: Published) -> Iterator[str]:
     machine = results.machine
     days = sorted({run.at[:10] for run in results.runs})
-    versions = ", ".join(f"{name} {version}" for name, version in machine.versions.items())
+    versions = _versions(results, machine.versions)
     period = f"on {days[0]}" if len(days) == 1 else f"from {days[0]} to {days[-1]}"
     yield f"Measured {period} with {machine.cores} cores, {machine.memory_gib} GiB and Linux {machine.kernel}: {versions}."
     load = statistics.median(run.load for run in results.runs if CONTENDERS[run.contender].runs_alone(run.fault))

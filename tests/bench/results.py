@@ -16,6 +16,8 @@ from tests.bench.faults import Fault
 
 FILE = "runs.jsonl"
 PUBLISHED = Path(__file__).with_name("published.json")
+PUBLISHED_BUSY = Path(__file__).with_name("published_busy.json")
+MAX_REJOIN_S = 180.0
 MAX_BLIND_S = 1.0
 """A run whose sampler was late by more than this in total does not count."""
 
@@ -38,6 +40,8 @@ class Run:
     blind_s: float
     load: float
     at: str
+    rejoin_s: float | None = None
+    """With a busy database: the time until all members were back, or None if that took more than MAX_REJOIN_S."""
 
     @property
     def is_valid(self) -> bool:

@@ -78,12 +78,12 @@ def run(contender: Contender, fault: Fault, create_driver: DriverFactory) -> Run
     """Perform one run. Raise LabFailed, ConsulNotReady or AssertionError if the environment does not start."""
     with create_driver(contender, fault) as driver:
         driver.start()
-        _wait(WRITES_BEFORE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
+        sleep(WRITES_BEFORE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
         _wait_until_healthy(driver)
         fault_ns = now_ns()
         driver.inject(fault)
         while not is_decided(observation := observe(driver), fault, fault_ns, contender.settings.timeout_s):
-            _wait(POLL_INTERVAL_S)
+            sleep(POLL_INTERVAL_S)
         return build_result(driver, contender, fault, fault_ns, observation)
 
 
@@ -146,6 +146,6 @@ def build_result(driver: Driver, contender: Contender, fault: Fault, fault_ns: i
     )
 
 
-def _wait(seconds: float) -> None:
+def sleep(seconds: float) -> None:
     """Sleep. Unlike the tests, the benchmark has to let real time pass."""
     _never_set.wait(seconds)

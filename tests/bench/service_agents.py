@@ -25,6 +25,7 @@ class ServiceAgents:
 
     directory: Path
     supervisor: Supervisor
+    environment: Mapping[str, str]
 
     def start(self, node: str, configuration: Mapping[str, object]) -> None:
         """Start the agent, and its watchdog if there are groups."""
@@ -35,8 +36,9 @@ class ServiceAgents:
         file.write_text(yaml.safe_dump({"state_dir": str(state.parent), **configuration}), encoding="utf-8")
         if "groups" in configuration:
             watchdog = [*quorate, "watchdog", "--state-dir", str(state)]
-            self.supervisor.start(Program(f"watchdog {node}", watchdog, self.directory / f"{node}.watchdog.log"))
-        self.supervisor.start(Program(node, [*quorate, "agent", "--config", str(file), "--node", node], self.directory / f"{node}.log"))
+            self.supervisor.start(Program(f"watchdog {node}", watchdog, self.directory / f"{node}.watchdog.log", self.environment))
+        agent = [*quorate, "agent", "--config", str(file), "--node", node]
+        self.supervisor.start(Program(node, agent, self.directory / f"{node}.log", self.environment))
 
     def pid(self, name: str) -> int:
         """Return the pid of a program, and assert that it has never restarted."""
@@ -47,10 +49,10 @@ class ServiceAgents:
 
 
 @contextlib.asynccontextmanager
-async def service_agents() -> AsyncIterator[ServiceAgents]:
+async def service_agents(environment: Mapping[str, str] | None = None) -> AsyncIterator[ServiceAgents]:
     """Yield an empty set of agents, and stop all programs afterwards."""
     with tempfile.TemporaryDirectory(prefix="q-bench-") as name:
-        agents = ServiceAgents(Path(name), Supervisor())
+        agents = ServiceAgents(Path(name), Supervisor(), environment or {})
         try:
             yield agents
         finally:

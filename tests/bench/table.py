@@ -7,8 +7,8 @@ import statistics
 from collections.abc import Iterable, Sequence
 
 from tests.bench.contenders import Contender, Product, contenders_of, matching_quorate
-from tests.bench.faults import Fault
-from tests.bench.results import Cells, Run
+from tests.bench.faults import COMPARED_FAULTS, Fault
+from tests.bench.results import MAX_REJOIN_S, Cells, Run
 from tests.bench.services import Service
 
 BOUND_S = 60.0
@@ -38,6 +38,26 @@ def outage_cell(runs: Sequence[Run], unit: str = "") -> str:
     shortest = format_seconds(min(downtimes_s(runs)))
     longest = format_seconds(max(downtimes_s(runs)))
     return f"{format_seconds(median_s(runs))}{unit}" + (f" ({shortest}-{longest})" if shortest != longest else "")
+
+
+def rejoin_times_s(runs: Iterable[Run]) -> list[float]:
+    return sorted(math.inf if run.rejoin_s is None else run.rejoin_s for run in runs)
+
+
+def median_rejoin_s(runs: Iterable[Run]) -> float:
+    """Return the median time until all members were back, rounded as the table shows it."""
+    return round(statistics.median(rejoin_times_s(runs)), 0)
+
+
+def rejoin_cell(runs: Sequence[Run]) -> str:
+    """Format the time until all members were back as `median (min-max)`, in whole seconds."""
+    if not runs:
+        return NOT_MEASURED
+    times_s = rejoin_times_s(runs)
+    median, shortest, longest = (
+        f"> {MAX_REJOIN_S:.0f}" if value == math.inf else f"{value:.0f}" for value in (median_rejoin_s(runs), times_s[0], times_s[-1])
+    )
+    return f"{median} s" + (f" ({shortest}-{longest})" if shortest != longest else "")
 
 
 def overlap_cell(runs: Sequence[Run]) -> str:
@@ -103,12 +123,12 @@ def _cell(contender: Contender, fault: Fault, cells: Cells) -> str:
 def comparison(service: Service, cells: Cells) -> str:
     """Return the service's table, with a row for each contender that has a run."""
     damage = "duplicate VIP" if service.behind_vip else "split brain, rows"
-    headings = [f"{fault.heading}: {damage if fault.is_about_safety else 'downtime in s'}" for fault in Fault]
+    headings = [f"{fault.heading}: {damage if fault.is_about_safety else 'downtime in s'}" for fault in COMPARED_FAULTS]
     rows = []
     for contender in contenders_of(service):
-        if any((contender.name, fault) in cells for fault in Fault):
-            others = [run for fault in Fault if not fault.is_about_safety for run in cells.get((contender.name, fault), ())]
-            results = [*(_cell(contender, fault, cells) for fault in Fault), safety_cell(others, service)]
+        if any((contender.name, fault) in cells for fault in COMPARED_FAULTS):
+            others = [run for fault in COMPARED_FAULTS if not fault.is_about_safety for run in cells.get((contender.name, fault), ())]
+            results = [*(_cell(contender, fault, cells) for fault in COMPARED_FAULTS), safety_cell(others, service)]
             rows.append([contender.category, contender.product.value, *results])
     return markdown(["settings", "tool", *headings, f"the first three faults: {damage}"], rows)
 

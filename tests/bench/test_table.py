@@ -9,8 +9,8 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from tests.bench import chart, report, results, table
-from tests.bench.contenders import CONTENDERS
-from tests.bench.faults import Fault
+from tests.bench.contenders import BUSY_CONTENDERS, CONTENDERS
+from tests.bench.faults import BUSY_FAULTS, Fault
 from tests.bench.results import Machine, Published, Run, by_cell
 from tests.bench.services import POSTGRES, PROXY_PAIR, REDIS
 from tests.tidy import generate
@@ -37,6 +37,14 @@ COMPLETE = Published(
         replace(RUN, contender=name, fault=fault, outage_s=contender.settings.timeout_s + 0.25)
         for name, contender in CONTENDERS.items()
         for fault in contender.faults
+    ),
+)
+BUSY = Published(
+    Machine(2, 24, "6.1.0", {"quorate": "0.1.0", "Patroni": "4.1", "Postgres": "15.1"}),
+    tuple(
+        replace(RUN, contender=entry.name, fault=fault, outage_s=entry.settings.timeout_s + 0.25, rejoin_s=30 - entry.settings.timeout_s)
+        for entry in BUSY_CONTENDERS
+        for fault in BUSY_FAULTS
     ),
 )
 
@@ -125,11 +133,12 @@ def test_split_brain_and_loss_are_shown_for_downtime_faults_too() -> None:
     assert row(text, "tuned | quorate")[-1] == "2.0 s, 4 lost"
 
 
-def test_readme_table_shows_both_leases_and_any_lost_write() -> None:
-    lossy = replace(RUN, contender="quorate-postgres-tuned-sync", fault=Fault.AGENT_KILLED, lost=2)
-    text = report.headline(replace(COMPLETE, runs=(*COMPLETE.runs, lossy)))
-    assert row(text, "the primary's host dies")[1:] == ["5.25 s", "2.25 s"]
-    assert "writes lost were 2." in " ".join(text.split())
+def test_readme_table_shows_both_times_where_a_peer_wins_and_any_lost_write() -> None:
+    lossy = replace(RUN, contender="quorate-postgres-defaults-sync", fault=Fault.SWITCHOVER, lost=2)
+    text = report.headline(replace(BUSY, runs=(*BUSY.runs, lossy)))
+    assert row(text, "the primary's host dies")[1:] == ["5.25 s<br>25 s", "30.2 s<br>0 s, **faster**", "20.2 s<br>10 s, **faster**"]
+    assert row(text, "switchover")[1] == "4.12 s (3.00-5.25)<br>> 180 s (25-> 180)"
+    assert "and 2 acknowledged writes were lost; under Patroni, 0 s and 0." in " ".join(text.split())
 
 
 def test_an_overloaded_machine_is_reported() -> None:
@@ -148,8 +157,8 @@ def test_readme_and_measurements_page_are_generated_from_the_published_results(t
     results.publish(COMPLETE, tmp_path / "published.json")
     stored = results.published(tmp_path / "published.json")
     assert stored == COMPLETE
-    monkeypatch.setattr(results, "published", lambda: stored)
+    monkeypatch.setattr(results, "published", lambda file=None: BUSY if file == results.PUBLISHED_BUSY else stored)
     files = generate.files()
-    assert report.headline(COMPLETE) in files["README.md"]
+    assert report.headline(BUSY) in files["README.md"]
     assert report.comparison(COMPLETE) in files["docs/measurements.md"]
-    assert files[report.CHART].startswith("<svg")
+    assert files[str(report.CHART)].startswith("<svg")

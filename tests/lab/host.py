@@ -255,7 +255,7 @@ class LabHost:
         assert self.throttled_disks is not None
         self.throttled_disks.stall(disk_path(self.directory, disk) for disk in stalled)
 
-    def _resume_disks(self) -> None:
+    def resume_disks(self) -> None:
         if self.throttled_disks is not None:
             self.throttled_disks.resume()
 
@@ -278,26 +278,29 @@ class LabHost:
         self.frozen_units.clear()
         self.dead_units.clear()
         self.disarm_crash()
-        self._resume_disks()  # a process that waits for a disk cannot be killed
+        self.resume_disks()  # a process that waits for a disk cannot be killed
         self.host.crash()
         self.faults.on_crash()
 
     def boot(self) -> None:
         """Boot the host with a new boot ID, and start all its units."""
-        self.host.boot()
-        self.faults.on_boot()
-        if self.throttled_disks is not None:
-            self.throttled_disks.add_host(self.host.namespaces.pid)
-        self.start_consul()
+        self.boot_without_quorate()
         self.start_quorate()
         for member in self.other_groups:
             if member.vip is not None:
                 member.start_vip_sampler(member.vip)
 
+    def boot_without_quorate(self) -> None:
+        self.host.boot()
+        self.faults.on_boot()
+        if self.throttled_disks is not None:
+            self.throttled_disks.add_host(self.host.namespaces.pid)
+        self.start_consul()
+
     def heal(self) -> None:
         """Undo all faults on this host that can be undone."""
         self.disarm_crash()
-        self._resume_disks()
+        self.resume_disks()
         for disk in Disk:
             disks.remove_filler(disk_path(self.directory, disk))
         if self.clock is not None:

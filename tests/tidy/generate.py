@@ -131,8 +131,10 @@ def files() -> Mapping[str, str]:
     }
     images: dict[str, str] = {}
     if (published := results.published()) is not None:
-        parts = parts | report.sections(published)
+        parts["docs/measurements.md"] = {"comparison": report.comparison(published)}
         images = report.images(published)
+    if (published := results.published(results.PUBLISHED_BUSY)) is not None:
+        parts["README.md"] = {"failover-times": report.headline(published)}
     texts = {path: (ROOT / path).read_text(encoding="utf-8") for path in parts}
     for path, sections in parts.items():
         for name, part in sections.items():

@@ -39,6 +39,8 @@ MIN_READ_TIMEOUT_S = 1.0
 """The minimum timeout of the read that ends a wait. While Consul is down, a wait can overrun by up to twice this time."""
 IDENTITY_KEY = "_identity"
 """Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
+WAIT_JITTER = 1 / 16
+"""Consul extends the wait time of a blocking query by up to this fraction."""
 ELECTION_S_PER_MULTIPLIER = 3.0
 """The measured time from the death of Consul's leader to the next write, per unit of raft_multiplier (1: 3 s, 5: 14 s)."""
 
@@ -156,14 +158,16 @@ class ConsulCoordinator:
         await self._client.send(get_key(self._config.prefix, key_prefix), timeout_s)
 
     async def wait(self, key_prefix: str, index: int, timeout_s: float) -> Snapshot:
-        """Wait for a change with a blocking query. Consul extends `timeout_s` by up to a sixteenth.
+        """Wait for a change with a blocking query.
 
         If Consul reports no change, its response shows the state from when the query began, so the prefix is read again.
         """
         deadline = self._clock.now().after(timeout_s)
-        request = list_keys(self._config.prefix, key_prefix, index, timeout_s)
+        grace_s = min(MIN_READ_TIMEOUT_S, timeout_s / 2)
+        wait_s = min(timeout_s, (timeout_s + grace_s / 2) / (1 + WAIT_JITTER))  # the jitter may use half of the grace period
+        request = list_keys(self._config.prefix, key_prefix, index, wait_s)
         try:
-            snapshot = await self._client.send_blocking(request, timeout_s + min(MIN_READ_TIMEOUT_S, timeout_s / 2))
+            snapshot = await self._client.send_blocking(request, timeout_s + grace_s)
         except CoordinationRefused:
             raise
         except CoordinationError:

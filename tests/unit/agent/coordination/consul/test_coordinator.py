@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import subprocess
 import urllib.request
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -155,6 +156,18 @@ async def test_wait_that_sees_a_change_needs_no_second_request(connect: Connect)
     async with scripted_server(ONE_KEY) as server:
         assert (await connect(server.url).wait("pg/", 3, 0.2)).index == 7
         assert len(server.requests) == 1
+
+
+@pytest.mark.parametrize(("timeout_s", "at_least_s", "deadline_s"), [(0.4, 0.4, 0.6), (1, 1, 1.5), (30, 28, 31), (60, 56, 61)])
+async def test_blocking_query_ends_before_its_deadline_although_consul_extends_it(
+    connect: Connect, timeout_s: float, at_least_s: float, deadline_s: float
+) -> None:
+    """A late response would make a healthy server count as unresponsive. A short wait must last until the next renewal."""
+    async with scripted_server(ONE_KEY) as server:
+        await connect(server.url).wait("pg/", 3, timeout_s)
+        wait_s = int(re.search(r"wait=(\d+)ms", server.requests[0])[1]) / 1000
+    assert wait_s >= at_least_s
+    assert wait_s * 17 / 16 < deadline_s
 
 
 async def test_wait_at_a_hanging_address_is_served_by_another(connect: Connect) -> None:

@@ -26,7 +26,7 @@ from tests.bench.contenders import CONTENDERS, Contender
 from tests.bench.drivers import create_driver
 from tests.bench.faults import COMPARED_FAULTS, Fault
 from tests.bench.results import Run
-from tests.bench.run import run
+from tests.bench.run import print_progress, run
 from tests.bench.services import SERVICES
 from tests.install.parts import CannotObtain, cache_bin
 from tests.lab.network import LabFailed, unsupported_reason
@@ -74,12 +74,6 @@ def main() -> int:
         generate.main()
         print_progress("updated docs/measurements.md and its chart")
     return 0
-
-
-def print_progress(line: str) -> None:
-    """Print a progress message to standard error."""
-    sys.stderr.write(f"bench: {line}\n")
-    sys.stderr.flush()
 
 
 def _arguments() -> argparse.Namespace:

@@ -21,7 +21,7 @@ from tests.bench.busy_drivers import BusyDriver, create_driver
 from tests.bench.contenders import BUSY_CONTENDERS, Contender
 from tests.bench.faults import BUSY_FAULTS, Fault
 from tests.bench.results import MAX_REJOIN_S, Run
-from tests.bench.run import sleep
+from tests.bench.run import print_progress, sleep
 from tests.bench.table import BOUND_S
 from tests.install.parts import cache_bin
 from tests.lab.host import LabHost
@@ -37,10 +37,6 @@ SETTLE_S = 3.0
 POLL_S = 0.25
 SPARE_LABS = 3
 """How many labs of each contender may fail, or have a late sampler."""
-
-
-def print_progress(line: str) -> None:
-    sys.stderr.write(f"bench: {line}\n")
 
 
 def wait_until(condition: Callable[[], object], timeout_s: float) -> bool:

@@ -10,18 +10,16 @@ import argparse
 import itertools
 import json
 import shlex
-import statistics
 import subprocess
 import sys
 import tempfile
-from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import yaml
 
 from tests.bench.release import THIS_CHECKOUT
-from tests.bench.table import markdown
+from tests.bench.table import markdown, median_and_range
 from tests.lab.measurement.measures import read_ledger
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import ROOT
@@ -87,10 +85,6 @@ def profile(logs: Path, ticks: Ticks) -> dict[str, float]:
     }
 
 
-def summary(values: Sequence[float]) -> str:
-    return f"{statistics.median(values):.0f} ({min(values):.0f}-{max(values):.0f})"
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.crash", description=__doc__)
     parser.add_argument("--runs", type=int, default=7)
@@ -101,7 +95,10 @@ def main() -> None:
         for version, runs in profiles.items():
             with tempfile.TemporaryDirectory(prefix="q-crash-") as name:
                 runs.append(profile(Path(name), run(version, Path(name))))
-    rows = ([label, *(summary([figures[label] for figures in runs]) for runs in profiles.values())] for label in profiles[THIS_CHECKOUT][0])
+    rows = (
+        [label, *(median_and_range([figures[label] for figures in runs], 0) for runs in profiles.values())]
+        for label in profiles[THIS_CHECKOUT][0]
+    )
     sys.stdout.write(markdown(["median (range)", *profiles], rows))
 
 

@@ -13,7 +13,6 @@ import argparse
 import asyncio
 import operator
 import os
-import statistics
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -27,6 +26,7 @@ from tests.bench import exporters
 from tests.bench.http_target import Target, running_target
 from tests.bench.resource_usage import workers_of
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents
+from tests.bench.table import median_and_range
 from tests.install import needs
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
@@ -151,14 +151,10 @@ def print_table(rows: Mapping[str, Sequence[Round]], peers: Sequence[Sequence[Ro
             title,
             f"{checks / (len(row) * round_s):.0f}",
             f"{sum(sample.connections for sample in row) / checks:.2f}",
-            summary([sample.rate for sample in row], 0),
-            *(summary([sample.rate / other.rate for sample, other in zip(row, peer, strict=True)], 2) for peer in peers),
+            median_and_range([sample.rate for sample in row], 0),
+            *(median_and_range([sample.rate / other.rate for sample, other in zip(row, peer, strict=True)], 2) for peer in peers),
         )
         print_line(f"| {' | '.join(cells)} |")
-
-
-def summary(values: Sequence[float], digits: int) -> str:
-    return f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f}-{max(values):.{digits}f})"
 
 
 def print_line(line: str) -> None:

@@ -9,6 +9,7 @@ import datetime as dt
 import itertools
 import os
 import random
+import sys
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -144,6 +145,12 @@ def build_result(driver: Driver, contender: Contender, fault: Fault, fault_ns: i
         load=round(os.getloadavg()[0], 1),
         at=dt.datetime.now(tz=dt.UTC).isoformat(timespec="seconds"),
     )
+
+
+def print_progress(line: str) -> None:
+    """Print a progress message to standard error."""
+    sys.stderr.write(f"bench: {line}\n")
+    sys.stderr.flush()
 
 
 def sleep(seconds: float) -> None:

@@ -133,5 +133,9 @@ def comparison(service: Service, cells: Cells) -> str:
     return markdown(["settings", "tool", *headings, f"the first three faults: {damage}"], rows)
 
 
+def median_and_range(values: Sequence[float], digits: int) -> str:
+    return f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f}-{max(values):.{digits}f})"
+
+
 def markdown(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "".join(f"| {' | '.join(cells)} |\n" for cells in (headings, ["---"] * len(headings), *rows))

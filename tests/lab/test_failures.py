@@ -132,7 +132,8 @@ def test_an_upgrade_from_a_release_keeps_the_data_and_the_state(name: str, relea
     find_release = ["git", "cat-file", "-e", release]
     if subprocess.run(find_release, check=False, capture_output=True, cwd=ROOT, timeout=WAIT_LIMIT_S).returncode:
         left_out("an earlier release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
-    require_part("Traefik")
+    if name == "upgrade_from_the_last_release":
+        require_part("Traefik")
     run(name)
 
 

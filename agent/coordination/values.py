@@ -112,7 +112,7 @@ class ConsentValue:
 
 
 def heartbeat_operation(group: str, node: str, value: MemberValue) -> Operation:
-    """Build the operation that publishes a node's heartbeat. Fields with their default value are omitted, which halves its size."""
+    """Build the operation that publishes a node's heartbeat. Fields with their default value are omitted."""
     changed = {field.name: item for field in fields(value) if (item := getattr(value, field.name)) != field.default}
     return Operation(Verb.SET, member_key(group, node), value=encode(changed))
 

@@ -604,7 +604,7 @@ class GroupLoop:
     # ------------------------------------------------------------------ publishing
 
     async def _publish_loop(self) -> None:
-        """Write this node's heartbeat after each routine renewal and each important change, and at least once per renewal period."""
+        """Write this node's heartbeat after each routine renewal and each important change, and otherwise about once per renewal period."""
         warning = RepeatedWarning("heartbeat.failed", self._runtime_state.group.name, self._clock)
         while True:
             await wait_for_event(self._publish_now, (1 + HEARTBEAT_WINDOW_PERIODS) * self._runtime_state.group.renew_s)

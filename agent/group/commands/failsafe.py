@@ -37,6 +37,8 @@ async def request_promises(context: ExecutorContext, command: RequestPromises) -
     await _arm_if_extended(context, held_lease)  # a single voter needs no other acknowledgement
     refusals = await _request_from_all(context, request, failsafe.voters_to_contact(held_lease), sent_at)
     current = context.runtime_state.held_lease
+    if not refusals and current is not None and current.epoch == held_lease.epoch and current.acquired_at != held_lease.acquired_at:
+        return "the lease was adopted from the coordinator in the meantime"
     if current is None or current.epoch != held_lease.epoch or current.extended_at is None or current.extended_at == held_lease.extended_at:
         raise CoordinationRefused(f"too few failsafe acknowledgements ({'; '.join(refusals) or 'the lease ended in the meantime'})")
     received, required = failsafe.promise_count(current)

@@ -206,3 +206,16 @@ async def test_renewal_that_commits_during_a_round_keeps_its_later_deadline(harn
     late.set()
     await task
     assert (held_lease(harness).deadline, held_lease(harness).is_extended_by_promises) == (renewed.after(2.0), False)
+
+
+async def test_round_is_not_a_failure_if_a_restarted_agent_adopts_its_lease_meanwhile(harness: NodeHarness, peers: FakePeers) -> None:
+    peers.replies["pg2"] = late = asyncio.Event()
+    task = asyncio.create_task(request_promises(harness.context, COMMAND))
+    await eventually_async(lambda: held_lease(harness).is_extended_by_promises)
+    restored = held_lease(harness)
+    harness.runtime_state.held_lease = HeldLease(
+        restored.record, 7, "s", confirmed_sent_at=None, adopted_deadline=restored.deadline, acquired_at=harness.clock.now()
+    )
+    late.set()
+    await task
+    assert held_lease(harness).deadline == restored.deadline

@@ -54,6 +54,12 @@ class _ConnectionPool:
         while len(entry.idle) > IDLE_LIMIT:
             await entry.idle.pop(0).close()
 
+    async def close_previous(self, target: Target) -> None:
+        """Close the oldest idle connection, unless it is the only one."""
+        entry = self._by_target.get(_key(target))
+        if entry is not None and len(entry.idle) > 1:
+            await entry.idle.pop(0).close()
+
     def note_login(self, target: Target) -> None:
         """Postpone the periodic login of every check of this target."""
         entry = self._by_target.get(_key(target))
@@ -115,6 +121,8 @@ class PooledConnection:
                 return result
         result = await self._run_on(await connect(target, progress, resolver), target, query)
         _POOL.note_login(target)
+        if must_log_in:
+            await _POOL.close_previous(target)
         self._must_log_in = False
         return result
 

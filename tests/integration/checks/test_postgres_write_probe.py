@@ -15,6 +15,7 @@ from pydantic import SecretStr
 
 from checks.network import Reason
 from checks.postgres.client import parse_target
+from checks.postgres.pool import RENEW_AFTER_RUNS
 from checks.postgres.write_probe import WriteProbe
 from tests.polling import eventually
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster, initdb_with_tls
@@ -61,6 +62,14 @@ async def test_probes_share_one_session_and_leave_no_entry_in_the_server_log(ser
     assert server.log() == log
     await probe.close()
     eventually(lambda: not session_pids(server))
+
+
+async def test_periodic_login_replaces_the_session(server: PostgresServer, probe: WriteProbe) -> None:
+    (first_pid,) = session_pids(server)
+    for _ in range(RENEW_AFTER_RUNS + 1):
+        assert await run(probe, server) == WRITABLE
+    eventually(lambda: first_pid not in session_pids(server))
+    assert len(session_pids(server)) == 1
 
 
 async def test_frozen_postmaster_is_detected_although_the_session_still_works(server: PostgresServer, probe: WriteProbe) -> None:

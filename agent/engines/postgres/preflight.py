@@ -12,12 +12,11 @@ from collections.abc import Collection, Iterable, Iterator
 from actions.base import ActionError
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream
 from agent.configuration.document import dotted_path
-from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings, SettingsRefused
 from agent.engines.postgres.logins import FORBIDDEN_SETTINGS, RISKY_SETTINGS, LoginTarget, login_rejection, standby_logins, unsafe_settings
 from agent.engines.postgres.managed_settings import validate_parameters, wanted_settings
-from agent.engines.postgres.probe import PostgresProbe
+from agent.engines.postgres.probe import monitor_logins
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
 from agent.engines.postgres.settings import instance_and_upstreams
@@ -66,12 +65,9 @@ def _login_targets(
     configuration: Configuration, group: str, node: str, instance: PostgresInstance, upstreams: dict[str, Upstream]
 ) -> Iterator[LoginTarget]:
     """Yield a network login for every role on every member, including this node's own server."""
-    section = configuration.groups[group]
-    probe = PostgresProbe(configuration, group)
     local = Upstream(node, configuration.nodes[node].address, instance.port)
     yield from standby_logins(instance, {node: local, **upstreams})
-    for name in section.members:
-        yield LoginTarget(name, postgres_of(section, name).monitor.user, "monitor", probe.target(name))
+    yield from monitor_logins(configuration, group, configuration.groups[group].members)
 
 
 async def _try_login(login: LoginTarget) -> tuple[LoginTarget, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from psycopg.conninfo import make_conninfo
@@ -11,6 +12,7 @@ from agent.configuration.engine_section import postgres_of
 from agent.configuration.instances import Login
 from agent.configuration.model import Configuration
 from agent.configuration.secrets import read_login
+from agent.engines.postgres.logins import LoginTarget
 from checks.postgres.client import Target, parse_target
 from checks.postgres.write_probe import WriteProbe
 
@@ -51,3 +53,10 @@ class PostgresProbe:
         target, login = self._targets[node]
         _, password = read_login(login)
         return replace(target, password=None if password is None else SecretStr(password))
+
+
+def monitor_logins(configuration: Configuration, group: str, members: Iterable[str]) -> Iterator[LoginTarget]:
+    """Yield the login with which each of `members` is probed."""
+    probe = PostgresProbe(configuration, group)
+    for name in members:
+        yield LoginTarget(name, postgres_of(configuration.groups[group], name).monitor.user, "monitor", probe.target(name))

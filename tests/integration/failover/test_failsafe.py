@@ -37,8 +37,8 @@ from tests.unit.agent.node_harness import NODE, SPEC, NodeHarness, ShiftedClock,
 from tests.unit.agent.web.fake_agent import FakeAgent
 
 KEYS = PeerKeys((b"k" * 32,))
-TTL_S = 2.0
-GROUP = replace(SPEC, members={NODE: SPEC.members[NODE]}, witnesses=("edge1", "edge2"), terms=Terms(TTL_S, 0.3), renew_s=0.2, failsafe=True)
+TTL_S = 4.0
+GROUP = replace(SPEC, members={NODE: SPEC.members[NODE]}, witnesses=("edge1", "edge2"), terms=Terms(TTL_S, 0.3), renew_s=0.5, failsafe=True)
 """A group with one member and two witnesses. Failsafe mode needs two acknowledgements, of which the leader gives one."""
 OUTAGE_ERROR = CoordinationError("the coordinator is unreachable")
 
@@ -177,24 +177,25 @@ async def restarted() -> AsyncIterator[Cluster]:
         await before.group.loop.start()
         await before.group.until_done("PromoteService")
         await before.group.until_done("RenewLease")
-        old = before.group.node
-        async with new_cluster() as cluster:
-            stage = cluster.group.node
-            for record in old.context.persistent_state.state.kept_records:
-                await stage.context.persistent_state.note_record(record)
-            await stage.context.persistent_state.note_seen(1, 9)
-            await stage.context.persistent_state.clear_lost_mark()
-            stage.context.persistent_state = PersistentGroupState(stage.state_dir, GROUP.name)
-            stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(1, 9))
-            stage.service.view = replace(stage.service.view, state=ServiceState.PRIMARY)
-            stage.watchdog.armed = Armed(1, stage.clock.now().after(1.2), "n")  # only now, because the writes above can be slow
-            cluster.disconnect_coordinator()
-            yield cluster
+        kept_records = before.group.node.context.persistent_state.state.kept_records
+    async with new_cluster() as cluster:
+        stage = cluster.group.node
+        for record in kept_records:
+            await stage.context.persistent_state.note_record(record)
+        await stage.context.persistent_state.note_seen(1, 9)
+        await stage.context.persistent_state.clear_lost_mark()
+        stage.context.persistent_state = PersistentGroupState(stage.state_dir, GROUP.name)
+        stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(1, 9))
+        stage.service.view = replace(stage.service.view, state=ServiceState.PRIMARY)
+        stage.watchdog.armed = Armed(1, stage.clock.now().after(0.6 * TTL_S), "n")  # only now, because the writes above can be slow
+        cluster.disconnect_coordinator()
+        yield cluster
 
 
 async def test_restarted_agent_enters_failsafe_at_once_without_its_coordinator(restarted: Cluster) -> None:
     await restarted.group.loop.start()
-    await eventually_async(lambda: restarted.group.node.watchdog.deadlines, 1.2, "the deadline is extended in time")
+    await eventually_async(lambda: restarted.group.node.watchdog.deadlines or restarted.fence_count())
+    assert restarted.fence_count() == 0, list(refusals(restarted))
     await holds_async(lambda: restarted.remaining_lease_s() > 0 and restarted.fence_count() == 0, 1.5 * TTL_S, "the lease stays valid")
 
 

@@ -10,7 +10,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+import structlog
 from hypothesis import HealthCheck, settings
+from structlog.dev import ConsoleRenderer, plain_traceback
 
 from tests.install import needs
 from tests.servers.docker import DockerServer
@@ -23,6 +25,15 @@ needs.use_cache()  # before test modules are imported: some are parametrized by 
 settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 """The duration of an example depends on the machine's load, so Hypothesis must not check it."""
 settings.load_profile("busy")
+
+structlog.configure(
+    processors=[
+        structlog.processors.add_log_level,
+        structlog.processors.TimeStamper("iso"),
+        ConsoleRenderer(colors=False, exception_formatter=plain_traceback),
+    ]
+)
+"""By default, structlog formats each traceback with Rich, which blocks the event loop for a second."""
 
 
 def pytest_configure() -> None:

@@ -73,15 +73,16 @@ class Tier:
 
 FAST = (
     Tier("tidy", min(CORES, 2), extra_dirs=("scenarios", "snapshots")),
-    Tier("unit", min(CORES, 4)),
+    Tier("unit", 4),
     Tier("contract", min(CORES + 3, 6)),
     Tier("simulation", CORES, in_background=True),
 )
-_WITH_SERVERS = (*FAST, Tier("integration", 4, extra_dirs=("forecasts",)), Tier("lab", 2))
-DEFAULT = tuple(replace(tier, markers="not extended") for tier in _WITH_SERVERS)
+DEFAULT = tuple(replace(tier, markers="not extended") for tier in (*FAST, Tier("integration", 5, extra_dirs=("lab", "forecasts"))))
 ALL = (
-    *_WITH_SERVERS,
-    Tier("unit", min(CORES, 4), label=f"unit, {needs.NEWEST_PYTHON}", python=f"Python {needs.NEWEST_PYTHON}"),
+    *FAST,
+    Tier("integration", 4, extra_dirs=("forecasts",)),
+    Tier("lab", 2),
+    Tier("unit", 4, label=f"unit, {needs.NEWEST_PYTHON}", python=f"Python {needs.NEWEST_PYTHON}"),
     Tier("bench", 1),
     Tier("lab", 1, markers="walk", label="walks"),
 )

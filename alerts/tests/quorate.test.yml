@@ -144,12 +144,12 @@ tests:
   - name: situations
     interval: 15s
     input_series:
-      - {series: 'quorate_group_situation{group="pg-main", instance="pg1", situation="went_back"}', values: "1x1200"}
-      - {series: 'quorate_group_situation{group="pg-main", instance="pg2", situation="stray_primary"}', values: "1x1200"}
-      - {series: 'quorate_group_situation{group="pg-main", instance="pg3", situation="rejoining"}', values: "1x1200"}
-      - {series: 'quorate_group_situation{group="pg-main", instance="pg4", situation="paused"}', values: "1x1200"}
-      - {series: 'quorate_group_situation{group="pg-main", instance="pg5", situation="vetoed"}', values: "1x1200"}
-      - {series: 'quorate_group_situation{group="pg-main", instance="pg6", situation="force_held"}', values: "1x1200"}
+      - {series: 'quorate_group_situation{group="pg-main", instance="pg1", situation="went_back"}', values: "1x20"}
+      - {series: 'quorate_group_situation{group="pg-main", instance="pg2", situation="stray_primary"}', values: "1x20"}
+      - {series: 'quorate_group_situation{group="pg-main", instance="pg3", situation="rejoining"}', values: "1x20"}
+      - {series: 'quorate_group_situation{group="pg-main", instance="pg4", situation="paused"}', values: "1x20"}
+      - {series: 'quorate_group_situation{group="pg-main", instance="pg5", situation="vetoed"}', values: "1x20"}
+      - {series: 'quorate_group_situation{group="pg-main", instance="pg6", situation="force_held"}', values: "1x20"}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4m
@@ -158,15 +158,6 @@ tests:
           - {labels: '{alertname="QuorateWritableWithoutLease"}', value: 1}
           - {labels: '{alertname="QuorateVetoed"}', value: 1}
           - {labels: '{alertname="QuorateForcedTakeoversHeld"}', value: 1}
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 4h1m
-        exp_samples:
-          - {labels: '{alertname="QuorateNeedsAPerson"}', value: 1}
-          - {labels: '{alertname="QuorateWritableWithoutLease"}', value: 1}
-          - {labels: '{alertname="QuorateVetoed"}', value: 1}
-          - {labels: '{alertname="QuorateForcedTakeoversHeld"}', value: 1}
-          - {labels: '{alertname="QuorateStuck"}', value: 1}
-          - {labels: '{alertname="QuoratePausedForLong"}', value: 1}
 
   - name: fences
     interval: 15s

@@ -8,7 +8,6 @@ import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from functools import cache
 from itertools import takewhile
 from pathlib import Path
 
@@ -62,11 +61,13 @@ def documented_commands(page: str) -> Iterator[str]:
 COMMANDS = sorted({command for page in PAGES for command in documented_commands(page) if command.startswith("quorate ")})
 
 
-@cache
-def help_of(*command_names: str) -> str:
-    return subprocess.run(
-        [sys.executable, "-m", "agent", *command_names, "--help"], cwd=ROOT, check=True, capture_output=True, text=True
-    ).stdout
+def help_of(quorate: Run, command_names: list[str]) -> str:
+    if command_names == ["watchdog"]:  # it replaces the process that runs it
+        command = [sys.executable, "-m", "agent", "watchdog", "--help"]
+        return subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
+    result = quorate(*command_names, "--help")
+    assert result.code == 0, result.err
+    return result.out
 
 
 @pytest.fixture
@@ -96,8 +97,9 @@ def test_documented_command_works(command: str, quorate: Run, path_substitutions
     command_names = list(takewhile(str.islower, args[:2])) if args[0] in COMMAND_GROUPS else args[:1]
     options = {arg for arg in args if arg.startswith("--")}
     if args[0] in HELP_ONLY_COMMANDS or "--site" in args or {*args} == {*command_names, *options}:  # or the manual only mentions it
-        assert not {option for option in options if option not in help_of(*command_names)}
-        assert "usage" in help_of(*command_names).lower()
+        help_text = help_of(quorate, command_names)
+        assert not {option for option in options if option not in help_text}
+        assert "usage" in help_text.lower()
         return
     result = quorate(*(path_substitutions.get(arg, SUBSTITUTIONS.get(arg, arg)) for arg in args))
     assert result.code in (0, 1, 2), result.err

@@ -1,6 +1,7 @@
 import inspect
 import json
 import re
+from functools import cache
 from pathlib import Path
 from typing import Any, get_args, get_origin
 
@@ -60,6 +61,7 @@ def test_configuration_is_immutable(configuration: Configuration) -> None:
 FILE = Path(__file__).parents[4] / "config/quorate.yaml"
 
 
+@cache
 def uncommented() -> Document:
     return read_document(re.sub(r"^( *)#(?=[a-z]|- [a-z])", r"\1", FILE.read_text(encoding="utf-8"), flags=re.MULTILINE), {})
 

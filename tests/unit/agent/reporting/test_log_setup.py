@@ -34,8 +34,9 @@ class Pipe:
 def pipe() -> Iterator[Pipe]:
     created = Pipe()
     before = logging.root.handlers[:], logging.root.level
+    configuration = structlog.get_config()
     yield created
-    structlog.reset_defaults()
+    structlog.configure(**configuration)
     logging.root.handlers[:], logging.root.level = before
     for descriptor in (created.read_fd, created.write_fd):
         os.close(descriptor)

@@ -22,6 +22,7 @@ from pydantic import JsonValue
 from agent.group.crash_points import ENVIRONMENT_VARIABLE, FILE_PREFIX
 from agent.group.disk.state_directory import GroupState
 from agent.toolkit.codec import CodecError, loads
+from agent.toolkit.files import is_locked
 from tests.lab.engines.base import LabEngine
 from tests.lab.faults import disks, host_faults
 from tests.lab.faults.throttled_disks import ThrottledDisks
@@ -30,6 +31,7 @@ from tests.lab.network import ROOT, Host, LabFailed, tail
 from tests.lab.scenario import GROUP, Busy
 from tests.lab.servers.consul.consul import ServerPlan
 from tests.lab.steps import Disk
+from tests.polling import eventually
 from tests.servers.postgres import PASSWORDS, PostgresServer
 
 PORT = 5432
@@ -142,10 +144,11 @@ class LabHost:
             member.engine.start_companions(member, self._environment)
 
     def stop_quorate(self) -> None:
-        """Stop the agent and the watchdog as systemd would. They are not restarted."""
-        for unit in ("agent", "watchdog"):
-            self.dead_units.add(unit)
-            self.host.stop_unit(unit, signal.SIGTERM)
+        """Stop the agent and the watchdog as systemd would, one after the other. They are not restarted."""
+        self.dead_units.update(("agent", "watchdog"))
+        self.host.stop_unit("agent", signal.SIGTERM)
+        eventually(lambda: not is_locked(self.state_dir / self.name / "agent.lock"), what="the agent stops")
+        self.host.stop_unit("watchdog", signal.SIGTERM)
 
     def start_unit(self, unit: str) -> None:
         """Start the watchdog, the agent or the backend, and restart it whenever it exits."""

@@ -84,7 +84,7 @@ steps:
       pkill -HUP -f '[a]gent agent --config'
       sleep 4
   - {at: 1s, fault: quorate_down, host: h3}
-  - {at: 1s, host: h3, shell: "sleep 1; quorate leave main; $AS_POSTGRES pg_ctl -D $DATA -m fast -w stop > /dev/null; rm -r $DATA"}
+  - {at: 1s, host: h3, shell: "quorate leave main; $AS_POSTGRES pg_ctl -D $DATA -m fast -w stop > /dev/null; rm -r $DATA"}
   - after: whole
     phase: a member comes
     host: [h1, h2]
@@ -98,7 +98,7 @@ steps:
   - {at: 1s, host: h1, shell: "quorate resume main --reason upgraded"}
   - {after: whole, phase: quorate leaves, host: h1, shell: "quorate status; quorate pause main --reason bye --yes"}
   - {at: 1s, fault: quorate_down, host: [h1, h2, h3]}
-  - {at: 1s, host: [h1, h2, h3], shell: "sleep 1; quorate leave main; test -z \"$(psql -XAtc 'SHOW synchronous_standby_names')\""}
+  - {at: 1s, host: [h1, h2, h3], shell: "quorate leave main; test -z \"$(psql -XAtc 'SHOW synchronous_standby_names')\""}
   - {after: whole, host: h3, shell: "! grep removed $LAB/archive.log; ls $LAB/archive | tail -1"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -19,6 +20,9 @@ func main() {
 		log.Fatal("this program runs only on the lab's client")
 	}
 	options := redis.FailoverOptions{MasterName: os.Args[3], Password: os.Getenv("REDIS_PASSWORD")}
+	// The manual's settings. Without them, the client keeps asking a Sentinel on a dead host for two minutes.
+	options.Dialer = (&net.Dialer{Timeout: 250 * time.Millisecond}).DialContext
+	options.DialerRetries = 1
 	for _, host := range strings.Split(os.Args[2], ",") {
 		options.SentinelAddrs = append(options.SentinelAddrs, host+":26379")
 	}

@@ -31,6 +31,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
     "Docker, Kubernetes, systemd, Prometheus and Alertmanager": (
         "contract/test_service.py::*[service in a container",
         "forecasts/test_scenarios.py",
+        "forecasts/test_model.py::test_prometheus_and_the_python_model",
         "integration/monitoring/test_alerts.py",
         "integration/checks/test_cloudspace.py",
         "integration/checks/test_cloudspace_spot.py",
@@ -77,6 +78,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/setup/test_init.py::test_master_and_sentinel_are_detected",
         "integration/postgres/test_member_start.py::test_standby_follows_even_if_restore_command_outlasts_the_retry_interval",
         "integration/postgres/test_wal_backlog.py",
+        "contract/test_postgres_actions.py::test_cancelled_action_ends_promptly",
         "integration/postgres/test_catch_up.py",
         "integration/postgres/test_failover_under_load.py::*[18",
         "integration/postgres/test_interrupted_timeline.py",
@@ -110,7 +112,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/backups/test_stanza_owner.py",
         "integration/backups/test_staging_accidents.py",
     ),
-    "Redis backups: refusals, faults, TLS, Valkey and new hosts": ("integration/backups/test_redis_cases.py",),
+    "Redis backups": ("integration/backups/test_redis.py", "integration/backups/test_redis_cases.py"),
     "the slower cases with faulty check plugins": (
         "integration/checks/test_workers.py::test_only_the_faulty_check_is_blamed[segfault",
         "integration/checks/test_workers.py::test_only_the_faulty_check_is_blamed[exit",
@@ -125,6 +127,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/routing/test_cloudspace_example.py",
         "integration/jobs/test_drill_schedules.py",
         "integration/agent/test_restart.py",
+        "integration/monitoring/test_silences_and_heartbeats.py",
         "integration/failover/test_kernel_fence.py::test_port_reopens",
         "integration/failover/test_kernel_fence.py::test_clients_keep_writing_without",
         "integration/failover/test_operator_commands.py::test_reload_applies",
@@ -185,12 +188,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "unit/actions/weights/test_traefik.py",
         "unit/agent/policies/test_rollout.py::test_simulated",
     ),
-    "groups in two sites": (
-        "integration/sites/test_drill.py",
-        "integration/sites/test_jobs.py",
-        "integration/sites/test_switchover_and_recovery.py::test_the_standby_site_is_recovered",
-        "integration/sites/test_switchover_and_recovery.py::test_switchover_works_between_sites_that_share_one_consul",
-    ),
+    "groups in two sites": ("integration/sites/",),
     "backups with failovers, S3, schedules and faults": (
         "integration/backups/test_postgres.py",
         "integration/backups/test_postgres_faults.py",

@@ -170,7 +170,7 @@ def _summary(result: Run) -> str:
         "failover" if result.failed_over else "no failover",
         f"split brain {table.overlap_cell([result])}",
         *([] if result.lost is None else [f"lost {result.lost} of {result.acknowledged}"]),
-        f"load {result.load}",
+        *([] if result.cpu_share is None else [f"CPU {result.cpu_share:.0%}"]),
         *([] if result.is_valid else [f"discarded because the sampler was {result.blind_s:.1f} s late"]),
     )
     return ", ".join(figures)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import datetime as dt
-import os
 import random
 import subprocess
 import sys
@@ -113,7 +112,6 @@ def run(driver: BusyDriver, contender: Contender, fault: Fault) -> Run:
         acknowledged=len(ledger) - earlier_rows,
         lost=None if present_ids is None else len(measures.lost_rows(ledger, present_ids)),
         blind_s=round(measures.blind_s(samples) - measures.blind_s(samples_before), 3),
-        load=round(os.getloadavg()[0], 1),
         at=dt.datetime.now(tz=dt.UTC).isoformat(timespec="seconds"),
         rejoin_s=rejoin_s,
     )

@@ -192,9 +192,11 @@ class Contender:
 
     def runs_alone(self, fault: Fault) -> bool:
         """Return whether this contender must run alone for this fault, because concurrent runs would distort its short timings."""
+        if self.product is Product.QUORATE:
+            return True
         if fault.is_about_safety:
             return self.settings.timeout_s < 1
-        return self.product is Product.QUORATE or self.settings.timeout_s < 5 or (self.is_tuned and fault is Fault.SERVICE_KILLED)
+        return self.settings.timeout_s < 5 or (self.is_tuned and fault is Fault.SERVICE_KILLED)
 
 
 _SHORT_LEASE = QuorateSettings(2000, 400, 300)

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import yaml
 
+from tests.bench.machine import cpu_ticks
 from tests.bench.release import THIS_CHECKOUT
 from tests.bench.table import markdown, median_and_range
 from tests.lab.measurement.measures import read_ledger
@@ -57,8 +58,7 @@ def run(version: str, logs: Path) -> Ticks:
     with ThreadPoolExecutor(1) as thread:
         lab = thread.submit(subprocess.run, command, cwd=ROOT, capture_output=True, text=True, timeout=RUN_TIMEOUT_S)
         while wait([lab], SAMPLE_INTERVAL_S).not_done:
-            counts = [int(value) for value in Path("/proc/stat").read_text(encoding="ascii").split()[1:9]]
-            ticks[now_ns() / 1e9] = counts[3] + counts[4], sum(counts)
+            ticks[now_ns() / 1e9] = cpu_ticks()
     if lab.result().returncode not in (0, 1):
         sys.exit(lab.result().stderr)
     return ticks

@@ -6,6 +6,7 @@ import os
 import platform
 import re
 import subprocess
+from pathlib import Path
 
 from agent import __version__
 from tests.bench.parts import POSTGRES_BIN
@@ -29,3 +30,9 @@ def _version(*command: str) -> str:
     result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=240)
     match = re.search(r"\d+\.\d+(\.\d+)?", result.stdout + result.stderr)
     return match.group() if match else "of unknown version"
+
+
+def cpu_ticks() -> tuple[int, int]:
+    """Return the idle and the total clock ticks of all CPUs since boot."""
+    counts = [int(value) for value in Path("/proc/stat").read_text(encoding="ascii").split()[1:9]]
+    return counts[3] + counts[4], sum(counts)

@@ -13,6 +13,7 @@ from tests.bench.faults import BUSY_FAULTS
 from tests.bench.results import MAX_BLIND_S, Cells, Published, Run, by_cell
 from tests.bench.services import SERVICES
 
+OVERLOADED_CPU_SHARE = 0.9
 CHART = PurePosixPath("docs/images/failover-times.svg")
 LINE_CHARACTERS = 140
 
@@ -85,9 +86,12 @@ def _describe_conditions(results: Published) -> Iterator[str]:
     versions = _versions(results, machine.versions)
     period = f"on {days[0]}" if len(days) == 1 else f"from {days[0]} to {days[-1]}"
     yield f"Measured {period} with {machine.cores} cores, {machine.memory_gib} GiB and Linux {machine.kernel}: {versions}."
-    load = statistics.median(run.load for run in results.runs if CONTENDERS[run.contender].runs_alone(run.fault))
-    yield f"Each cell has {_runs_per_cell(by_cell(results.runs))}. The median load average in the runs that ran alone was {load:.1f}."
-    if load > machine.cores:
+    cpu_share = statistics.median(
+        run.cpu_share for run in results.runs if run.cpu_share is not None and CONTENDERS[run.contender].runs_alone(run.fault)
+    )
+    yield f"Each cell has {_runs_per_cell(by_cell(results.runs))}."
+    yield f"In the runs that ran alone, the cores were {100 * cpu_share:.0f} % busy before the fault, at the median."
+    if cpu_share > OVERLOADED_CPU_SHARE:
         yield "The cores were overloaded, so short times include waiting for a CPU."
     if late := sum(not run.is_valid for run in results.runs):
         yield f"Runs whose sampler was late by more than {MAX_BLIND_S:g} s were repeated ({late} of {len(results.runs)})."

@@ -38,8 +38,9 @@ class Run:
     lost: int | None
     """Acknowledged rows that the newest primary lacks; None if there was none to query."""
     blind_s: float
-    load: float
     at: str
+    cpu_share: float | None = None
+    """The share of the machine's CPU time that was in use before the fault, if it was measured."""
     rejoin_s: float | None = None
     """With a busy database: the time until all members were back, or None if that took more than MAX_REJOIN_S."""
 

@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import datetime as dt
 import itertools
-import os
 import random
 import sys
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from tests.bench.contenders import Contender
 from tests.bench.driver import START_TIMEOUT_S, Driver
 from tests.bench.faults import Fault
+from tests.bench.machine import cpu_ticks
 from tests.bench.results import Run
 from tests.bench.table import BOUND_S
 from tests.bench.testbed import LEADER
@@ -79,13 +79,16 @@ def run(contender: Contender, fault: Fault, create_driver: DriverFactory) -> Run
     """Perform one run. Raise LabFailed, ConsulNotReady or AssertionError if the environment does not start."""
     with create_driver(contender, fault) as driver:
         driver.start()
+        idle_before, total_before = cpu_ticks()
         sleep(WRITES_BEFORE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
         _wait_until_healthy(driver)
+        idle, total = cpu_ticks()
+        cpu_share = 1 - (idle - idle_before) / (total - total_before)
         fault_ns = now_ns()
         driver.inject(fault)
         while not is_decided(observation := observe(driver), fault, fault_ns, contender.settings.timeout_s):
             sleep(POLL_INTERVAL_S)
-        return build_result(driver, contender, fault, fault_ns, observation)
+        return replace(build_result(driver, contender, fault, fault_ns, observation), cpu_share=round(cpu_share, 2))
 
 
 def observe(driver: Driver) -> Observation:
@@ -142,7 +145,6 @@ def build_result(driver: Driver, contender: Contender, fault: Fault, fault_ns: i
         acknowledged=len(observation.ledger),
         lost=None if present_ids is None else len(measures.lost_rows(observation.ledger, present_ids)),
         blind_s=round(measures.blind_s(observation.samples), 3),
-        load=round(os.getloadavg()[0], 1),
         at=dt.datetime.now(tz=dt.UTC).isoformat(timespec="seconds"),
     )
 

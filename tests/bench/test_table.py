@@ -26,7 +26,7 @@ RUN = Run(
     acknowledged=400,
     lost=0,
     blind_s=0.0,
-    load=1.0,
+    cpu_share=0.5,
     at="2026-11-21T12:00:00+00:00",
 )
 ENDLESS = replace(RUN, outage_s=80.1, recovered=False)
@@ -143,7 +143,7 @@ def test_readme_table_shows_both_times_where_a_peer_wins_and_any_lost_write() ->
 
 def test_an_overloaded_machine_is_reported() -> None:
     assert "overloaded" not in report.comparison(COMPLETE)
-    assert "overloaded" in report.comparison(replace(COMPLETE, runs=tuple(replace(run, load=9.0) for run in COMPLETE.runs)))
+    assert "overloaded" in report.comparison(replace(COMPLETE, runs=tuple(replace(run, cpu_share=0.99) for run in COMPLETE.runs)))
 
 
 def test_the_bars_are_proportional_to_the_medians() -> None:

@@ -177,7 +177,6 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/jobs/test_rollout_clients.py",
         "integration/jobs/test_rollout_faults.py",
         "integration/jobs/test_rollouts.py::*[traefik",
-        "integration/jobs/test_rollouts.py::*[nginx",
         "integration/jobs/test_rollouts.py::test_a_bad_version*-refuses",
         "integration/jobs/test_rollouts.py::test_a_bad_version*-hangs",
         "integration/jobs/test_rollouts.py::test_good_version",

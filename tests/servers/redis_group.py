@@ -24,6 +24,7 @@ from actions.redis.process import recorded_process
 from actions.redis.session import connected
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
+from agent.watchdog.deadline_file import DeadlineFile
 from agent.watchdog.process import kill_tree, service_pids
 from tests.polling import eventually_async
 
@@ -194,7 +195,10 @@ class RedisGroup:
         last_leader = await self.leader()
         for name in NAMES:
             self.end_agent(name)
-        self._kill_watchdogs()  # otherwise a node whose lease is still valid would hand over because its service died
+        self._kill_watchdogs()
+        for name in NAMES:  # shared memory does not survive a power cut; with its deadline, the leader would keep its lease and hand over
+            status = (self.folder / "state" / name).stat()
+            Path(DeadlineFile((status.st_dev, status.st_ino)).path).unlink(missing_ok=True)
         for pid in servers:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
-from agent.coordination.local.file import create_if_absent
+from agent.coordination.local.file import FileGuard, create_if_absent
 from agent.coordination.local.store import Store
 from agent.coordination.transaction_limits import validate_transaction
 from agent.decision.transaction import Transaction
@@ -119,17 +119,22 @@ class LocalCoordinator:
         """Open the store at `path`, creating it with mode 0600 if it does not exist. Raises `CoordinationRefused`."""
         writer = Worker("quorate-local-write")
         reader = Worker("quorate-local-read")
+        opened = contextlib.ExitStack()
+
+        def open_store(resolved_path: Path, guard: FileGuard | None = None) -> Store:
+            return opened.enter_context(contextlib.closing(Store(resolved_path, DEFAULT_TIMEOUT_S, guard)))
 
         def open_stores(_: Ticket) -> tuple[Store, Store, Store]:
             resolved_path = path.parent.resolve() / path.name
             create_if_absent(resolved_path, clock.nonce() + clock.nonce(), clock.nonce())
-            first = Store(resolved_path, DEFAULT_TIMEOUT_S)
-            return first, Store(resolved_path, DEFAULT_TIMEOUT_S, first.guard), Store(resolved_path, DEFAULT_TIMEOUT_S, first.guard)
+            first = open_store(resolved_path)
+            return first, open_store(resolved_path, first.guard), open_store(resolved_path, first.guard)
 
         try:
             stores = await writer.run(open_stores, DEFAULT_TIMEOUT_S)
         except BaseException as error:
-            writer.stop()
+            writer.post(opened.close)  # queued behind `open_stores`, which may still be running
+            writer.post(writer.stop)
             if isinstance(error, JobTimeout):
                 raise CoordinationError(f"timed out after {DEFAULT_TIMEOUT_S:g} s opening {path}") from None
             raise

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import threading
 import time
 from collections.abc import AsyncIterator
 from contextlib import closing
@@ -15,6 +16,7 @@ from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.local import coordinator as local
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.local.file import create_if_absent
+from agent.coordination.local.store import Store
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
@@ -189,10 +191,25 @@ async def test_close_during_a_wait_stops_the_watcher_thread(coordinator: LocalCo
     assert not coordinator._watcher._thread.is_alive()
 
 
-async def test_timeout_while_opening_gives_a_clear_error(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(local, "DEFAULT_TIMEOUT_S", 0.0)
-    with pytest.raises(CoordinationError, match="timed out after 0 s opening"):
+async def test_timeout_while_opening_gives_a_clear_error_and_closes_late_connections(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    disk_recovered = threading.Event()
+    closed = []
+
+    class SlowStore(Store):
+        def __init__(self, *args) -> None:
+            disk_recovered.wait(60)
+            super().__init__(*args)
+
+        def close(self) -> None:
+            super().close()
+            closed.append(self)
+
+    monkeypatch.setattr(local, "Store", SlowStore)
+    monkeypatch.setattr(local, "DEFAULT_TIMEOUT_S", 1.0)
+    with pytest.raises(CoordinationError, match="timed out after 1 s opening"):
         await LocalCoordinator.open(path, SystemClock())
+    disk_recovered.set()
+    await eventually_async(lambda: len(closed) == 3, 10, "all three connections are closed")
 
 
 async def test_a_wait_wakes_when_another_process_writes(coordinator: LocalCoordinator, path: Path) -> None:

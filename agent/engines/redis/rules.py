@@ -138,9 +138,11 @@ class RedisEngine:
 def _held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:
     """Return whether the current lease holder also held the lease in `epoch`.
 
-    If so, it has reacquired its own lease, and was not elected for having the best position.
+    If so, it has reacquired its own lease, and was not elected for having the best position. An epoch is missing from the promotions if
+    the previous holder reacquired the lease while its server was down, so the last entry up to that epoch names its holder.
     """
-    return any((promotion.node, promotion.epoch) == (record.holder, epoch) for promotion in record.promotions)
+    holders = [promotion.node for promotion in record.promotions if epoch is not None and promotion.epoch <= epoch]
+    return holders[-1:] == [record.holder]
 
 
 def is_current_file(service: ServiceView, *, is_on_old_timeline: bool) -> bool:

@@ -46,6 +46,36 @@ def empty_redis_reacquires_lease(scenario: Scenario) -> Script:
     scenario.world.needs_operator = True
 
 
+@directed("retaken-while-down", family="loss", plan=_redis_with_one_candidate)
+def stopped_redis_reacquires_lease(scenario: Scenario) -> Script:
+    """A leader reacquires its lease while its Redis is down, and again after that has started empty.
+
+    It has lost its state directory. The first of the two epochs reserves no timeline, so the record's promotions do not list it.
+    """
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    first_epoch = scenario.world.highest_epoch
+
+    def has_reacquired() -> bool:
+        return scenario.world.highest_epoch > first_epoch
+
+    def delay_start(host: Host) -> None:
+        if host is holder and not has_reacquired():
+            raise ActionError("the schedule delays the start")
+
+    scenario.at_step("StartService", "start", delay_start)
+    holder.power_off()
+    scenario.inject_fault("lose_state", holder, 1.0)
+    yield 2.0
+    holder.power_on()
+    yield from scenario.wait_until(has_reacquired)
+    holder.power_off()
+    yield 1.0
+    holder.power_on()
+    yield 15.0
+    scenario.world.needs_operator = True
+
+
 @directed("back-with-older-data", family="loss", plan=_redis_that_saves)
 def redis_primary_returns_with_older_data(scenario: Scenario) -> Script:
     """The last Redis primary returns with less data.

@@ -6,7 +6,7 @@ from agent.decision import conditions
 from agent.decision.context import Context
 from agent.decision.election import candidate
 from agent.decision.election.quorum import is_fresh
-from agent.decision.lease import Position
+from agent.decision.lease import LeaseRecord, Position
 from agent.decision.replication import divergence
 from agent.decision.view import MemberView, ServiceState
 from agent.engines.redis import rules as redis
@@ -33,6 +33,16 @@ def treat_unknown_position_as_empty(*, is_reachable: bool) -> Patch:
 def redis_retake_is_an_election() -> Patch:
     """A Redis leader that has reacquired its own lease is treated as if it had been elected for having the most data."""
     return patch_everywhere(redis._held_the_lease, lambda _epoch, _record: False)
+
+
+@mutant("redis-unlisted-epoch-is-an-election", family="loss", violates="no-acknowledged-loss", schedule="retaken-while-down")
+def redis_unlisted_epoch_is_an_election() -> Patch:
+    """An epoch in which the Redis leader reserved no timeline is assumed to have been another member's."""
+
+    def held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:
+        return any((promotion.node, promotion.epoch) == (record.holder, epoch) for promotion in record.promotions)
+
+    return patch_everywhere(redis._held_the_lease, held_the_lease)
 
 
 @mutant("redis-file-says-master", family="seal", violates="single-writer", engine=EngineName.REDIS)

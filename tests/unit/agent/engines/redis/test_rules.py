@@ -96,6 +96,8 @@ MAYBE_LOST = EMPTY_MAYBE_LOST.replace("empty", "from its saved data")
         ({**RESTARTED, "position": "none", "state": "down"}, {}, PROMOTIONS, "Redis stopped, and pg3 has data that it may not have saved"),
         # A former leader that reacquires its own lease was not elected by its position.
         ({**RESTARTED, "position": [3, 4999], "stopped_for_epoch": 6, "own_timelines": [[7, 3]]}, {}, PROMOTIONS, DATA_LOST),
+        # It has lost its state directory, and reacquired the lease for epoch 6 while its server was down.
+        ({**EMPTY, "stopped_for_epoch": 6}, {}, [[3, "pg3", 2, 1, 1000], [5, "pg1", 3, 2, 3000]], DATA_LOST),
         # An unreachable member counts with its last known position.
         ({**RESTARTED, "position": [3, 4999]}, {"state": "unknown"}, PROMOTIONS, MAYBE_LOST),
         ({**RESTARTED, "position": [3, 5000]}, {"state": "unknown"}, PROMOTIONS, ""),

@@ -214,6 +214,7 @@ def two_members_cannot_promote(scenario: Scenario) -> Script:
             raise ActionError("the schedule makes this member's promotion fail")
 
     scenario.at_step("PromoteService", "promote", fail_promotion)
+    scenario.keep_frozen(third, 8.0)  # until the old primary has restarted, so that both of the others are candidates
     holder.kill_service("it crashed")
     yield from scenario.wait_until(lambda: third.database.is_serving, 40.0)
     if not third.database.is_serving:

@@ -274,10 +274,11 @@ def redis_reloads_only_once(scenario: Scenario) -> Script:
     scenario.expect(scenario.world.primary(), PROGRESS_AFTER_HEAL, "the leader restarts its service again and again")
 
 
-@directed("sync-standby-returns", family="sites", plan=_three_site_plan(62.0, SYNC))
+@directed("sync-standby-returns", family="sites", plan=_three_site_plan(95.0, SYNC))
 def sync_standby_returns(scenario: Scenario) -> Script:
     """The preferred synchronous standby restarts."""
     yield from scenario.wait_until_stable()
+    yield from scenario.wait_until(lambda: _sync_site(scenario) == EAST, STABLE_STREAMING_S + 2)  # the other may have connected first
     _, standby, _ = scenario.hosts_by_role()
     scenario.expect(standby.site == EAST, PROGRESS_AFTER_HEAL, "the synchronous standby is not in the leader's site")
     standby.power_off()

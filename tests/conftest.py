@@ -20,6 +20,9 @@ from tests.servers.postgres import PostgresServer, copy_new_cluster, find_bin_di
 
 pytest_plugins = ["tests.plugins.left_out", "tests.plugins.selection"]
 
+GC_AFTER_OBJECTS = 20_000
+"""With Python's default of 700, a test that builds large structures spends much of its time in the garbage collector."""
+
 needs.use_cache()  # before test modules are imported: some are parametrized by the Postgres versions that they find
 
 settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -52,6 +55,7 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(GC_AFTER_OBJECTS)
         gc.enable()
 
 

@@ -39,7 +39,10 @@ class TimedResult:
 
 @contextlib.contextmanager
 def quiet() -> Iterator[None]:
-    """Prepare the process for runs: turn off logging, warnings about abandoned coroutines, and automatic garbage collection."""
+    """Prepare the process for runs: turn off logging, warnings about abandoned coroutines, and automatic garbage collection.
+
+    Existing objects are excluded from garbage collection permanently, so that entering again does not scan them.
+    """
     log_config = structlog.get_config()
     hook = sys.unraisablehook
     was_gc_enabled = gc.isenabled()
@@ -52,7 +55,6 @@ def quiet() -> Iterator[None]:
         yield
     finally:
         gc.collect()
-        gc.unfreeze()
         if was_gc_enabled:
             gc.enable()
         sys.unraisablehook = hook

@@ -14,6 +14,7 @@ then:               # later steps; each `given` is merged into those of the earl
 from __future__ import annotations
 
 import dataclasses
+import functools
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
@@ -86,8 +87,9 @@ def _steps(first: Mapping[str, Any], later: list[Mapping[str, Any]]) -> Iterator
         yield Step(at_s, merged_given, expect)
 
 
-def load_all() -> list[Scenario]:
-    return [load(path) for path in sorted(CASES.glob("*.yaml"))]
+@functools.cache
+def load_all() -> tuple[Scenario, ...]:
+    return tuple(load(path) for path in sorted(CASES.glob("*.yaml")))
 
 
 def run_scenario(scenario: Scenario) -> Iterator[tuple[Step, Decision]]:

@@ -18,7 +18,7 @@ from tests.tidy.generate import check_types
 
 PAGES = tuple(path for path in code.files() if path.endswith(".md"))
 LINK = re.compile(r"\]\(([^()\s]+)\)|<img src=\"([^\"]+)\"")
-PAGE_NAME = re.compile(r"[\w./-]*\w\.md\b")
+PAGE_NAME = re.compile(r"(?<![\w./-])[\w./-]*\w\.md\b")
 ROUTE = re.compile(r'"(GET|POST)", "(/[^"]*)"')
 API = "docs/api.md"
 CONTENTS = "docs/README.md"

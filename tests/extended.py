@@ -30,6 +30,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
     ),
     "Docker, Kubernetes, systemd, Prometheus and Alertmanager": (
         "contract/test_service.py::*[service in a container",
+        "unit/agent/reporting/test_metrics.py::test_alert_rules_are_valid_and_pass_their_tests[slow",
         "forecasts/test_scenarios.py",
         "forecasts/test_model.py::test_prometheus_and_the_python_model",
         "integration/monitoring/test_alerts.py",
@@ -75,6 +76,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/postgres/test_sync_standby.py::test_commits_wait_sync_timeout_for_a_dead_standby",
         "integration/postgres/test_rejoin.py::test_old_data_is_deleted_to_make_space",
         "integration/setup/test_init.py::*[15",
+        "integration/setup/test_init.py::test_init_",
         "integration/setup/test_init.py::test_master_and_sentinel_are_detected",
         "integration/postgres/test_member_start.py::test_standby_follows_even_if_restore_command_outlasts_the_retry_interval",
         "integration/postgres/test_wal_backlog.py",

@@ -8,9 +8,9 @@ from agent.simulation import run
 from agent.simulation.engines import EngineName
 from tests.simulation.failure_report import failure_report
 
-SMOKE_RUNS = 10
+SMOKE_RUNS = 5
 RUNS = 50
-BATCH_SIZE = 20
+BATCH_SIZE = 15
 OTHER_ENGINES = (EngineName.REDIS, EngineName.SERVICE)
 BATCHES = tuple(range(first, first + BATCH_SIZE) for first in range(SMOKE_RUNS, RUNS, BATCH_SIZE))
 

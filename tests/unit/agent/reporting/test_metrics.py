@@ -250,9 +250,10 @@ def alert_names() -> list[str]:
 
 
 @pytest.mark.slow
-def test_alert_rules_are_valid_and_pass_their_tests() -> None:
+@pytest.mark.parametrize("path", sorted((ALERTS / "tests").glob("*.test.yml")), ids=lambda path: path.name)
+def test_alert_rules_are_valid_and_pass_their_tests(path: Path) -> None:
     run_promtool("check", "rules", ALERTS / "quorate.rules.yml")
-    run_promtool("test", "rules", *sorted((ALERTS / "tests").glob("*.test.yml")))
+    run_promtool("test", "rules", path)
 
 
 def test_every_alert_has_a_runbook_heading_and_a_test() -> None:

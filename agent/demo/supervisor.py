@@ -87,9 +87,11 @@ class Supervisor:
         await asyncio.gather(task, return_exceptions=True)
 
     async def close(self) -> None:
-        """Kill all programs at once with SIGKILL, so that none of them reacts to the others' exit."""
+        """Kill all programs with SIGKILL. They are frozen first, so that none of them reacts to another's exit."""
         for program in self.programs.values():
             program.should_run = False
+        for name in self._tasks:
+            self.send_signal(name, Signals.SIGSTOP)
         for name in self._tasks:
             self.send_signal(name, Signals.SIGKILL)
         for name in list(self._tasks):

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from signal import Signals
@@ -139,3 +140,28 @@ async def test_missing_executable_does_not_affect_other_programs(supervisor: Sup
     await pid_of(program)
     assert not supervisor.send_signal("none", Signals.SIGTERM)
     await supervisor.stop("none")
+
+
+async def test_no_program_reacts_to_anothers_exit_if_close_is_preempted(
+    supervisor: Supervisor, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An agent that outlives its watchdog starts a new one, which would be left running."""
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    watchdog = make_program(tmp_path, ("/bin/sh", "-c", 'exec sleep 60 > "$PIPE"'), "watchdog", PIPE=str(pipe))
+    agent = make_program(tmp_path, ("/bin/sh", "-c", 'exec < "$PIPE"; echo connected; read line; echo lost'), "agent", PIPE=str(pipe))
+    supervisor.start(watchdog)
+    supervisor.start(agent)
+    await pid_of(watchdog)
+    await pid_of(agent)
+    await eventually_async(agent.log.read_text, 5)
+    real_send_signal = supervisor.send_signal
+
+    def send_signal_and_pause(name: str, signum: Signals) -> bool:
+        was_running = real_send_signal(name, signum)
+        time.sleep(0.1)
+        return was_running
+
+    monkeypatch.setattr(supervisor, "send_signal", send_signal_and_pause)
+    await supervisor.close()
+    assert agent.log.read_text() == "connected\n"

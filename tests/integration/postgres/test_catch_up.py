@@ -10,6 +10,7 @@ import pytest
 
 from actions.postgres.instance import parse_lsn
 from actions.postgres.lifecycle import Start, Stop
+from actions.postgres.member_slots import create_member_slots
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving, final_position, query_upstream
@@ -130,6 +131,7 @@ async def test_partial_wal_record_does_not_count_as_divergence(version: str) -> 
         final = {node.instance.node: await final_position(node.instance, node.session, lambda: None) for node in (b, c)}
         assert received_lsn(c) > final["c"].lsn == parse_lsn(c.server.psql("SELECT pg_last_wal_replay_lsn()"))
         first, second = (b, c) if final["b"].lsn >= final["c"].lsn else (c, b)
+        await create_member_slots(first.session, [second.instance.node])  # as the agent does, or the next checkpoint removes the WAL
         await first.do(Promote(first.instance, first.session))
         await Rewind(second.instance, second.session, first.upstream).apply(second.guard)
         assert "rewind" not in second.steps, "no rewind should have been needed"

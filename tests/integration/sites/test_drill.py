@@ -56,7 +56,7 @@ async def test_all_groups_move_to_the_other_site_and_back_without_data_loss(post
             assert [job["subject"] for job in jobs] == ["main", "sessions"]
             for first in jobs:  # on a busy machine a guard can fail in the warm-up, which changes nothing
                 job = first if first["outcome"] != "refused" else await eventually_async(lambda: retry(first["subject"]), 3 * WAIT_LIMIT_S)  # noqa: B023
-                assert job["outcome"] == "succeeded", job
+                assert job["outcome"] == "succeeded", json.dumps(job)  # pytest would truncate a dict
                 results = job["results"]
                 visit = job["results"]["visit"]
                 assert (visit["home_site"], visit["site"], visit["leader"]) == ("east", "west", "pg3")

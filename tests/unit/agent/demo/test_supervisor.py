@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from signal import Signals
@@ -11,7 +10,7 @@ import pytest
 
 from agent.demo import supervisor as supervisor_module
 from agent.demo.supervisor import Program, Supervisor
-from tests.polling import eventually_async, holds_async
+from tests.polling import eventually, eventually_async, holds_async
 
 SLEEP = ("/bin/sleep", "60")
 IGNORES_SIGTERM = ("/bin/sh", "-c", "trap '' TERM; echo ready; while :; do sleep 1; done")
@@ -29,12 +28,16 @@ def make_program(directory: Path, command: tuple[str, ...], name: str = "p", **e
     return Program(name, command, directory / f"{name}.log", environment)
 
 
-def is_running(pid: int) -> bool:
-    """Return whether the process exists and is not a zombie."""
+def state_of(pid: int) -> str:
+    """Return the kernel's letter for the state of the process: T if it is frozen, Z for a zombie, and X if it is gone."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):
-        return False
+        return "X"
+
+
+def is_running(pid: int) -> bool:
+    return state_of(pid) not in "ZX"
 
 
 def process_exists(pid: int) -> bool:
@@ -153,13 +156,14 @@ async def test_no_program_reacts_to_anothers_exit_if_close_is_preempted(
     supervisor.start(watchdog)
     supervisor.start(agent)
     await pid_of(watchdog)
-    await pid_of(agent)
+    agent_pid = await pid_of(agent)
     await eventually_async(agent.log.read_text, 5)
     real_send_signal = supervisor.send_signal
 
     def send_signal_and_pause(name: str, signum: Signals) -> bool:
         was_running = real_send_signal(name, signum)
-        time.sleep(0.1)
+        if (name, signum) == ("watchdog", Signals.SIGKILL) and was_running:
+            eventually(lambda: state_of(agent_pid) in "TZX", 5)
         return was_running
 
     monkeypatch.setattr(supervisor, "send_signal", send_signal_and_pause)

@@ -31,6 +31,7 @@ from actions.program import credentials_of_user
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import has_passed
+from agent.toolkit.processes import stat_fields
 
 OS_USER: str | None = "nobody" if os.geteuid() == 0 else None
 """The system user that runs Postgres, or None for the current user."""
@@ -166,13 +167,9 @@ def processes_in(directory: Path) -> tuple[int, ...]:
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             with contextlib.suppress(OSError):
-                if (entry / "cwd").readlink() == directory and _state(int(entry.name)) != "Z":
+                if (entry / "cwd").readlink() == directory and stat_fields(entry.name)[0] != b"Z":
                     pids.append(int(entry.name))
     return tuple(sorted(pids))
-
-
-def _state(pid: int) -> str:
-    return Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[0]
 
 
 def wait_until(condition: Callable[[], object], description: str, timeout_s: float = 15.0) -> None:
@@ -317,7 +314,7 @@ class PostgresServer:
         """Return the postmaster's pid, or None if it is not running."""
         try:
             pid = self._recorded_pid()
-            is_alive = Path(f"/proc/{pid}/cwd").readlink() == self.data_dir and _state(pid) != "Z"
+            is_alive = Path(f"/proc/{pid}/cwd").readlink() == self.data_dir and stat_fields(pid)[0] != b"Z"
         except (OSError, ValueError, IndexError):
             return None
         return pid if is_alive else None

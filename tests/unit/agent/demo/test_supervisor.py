@@ -10,6 +10,7 @@ import pytest
 
 from agent.demo import supervisor as supervisor_module
 from agent.demo.supervisor import Program, Supervisor
+from agent.toolkit.processes import stat_fields
 from tests.polling import eventually, eventually_async, holds_async
 
 SLEEP = ("/bin/sleep", "60")
@@ -31,7 +32,7 @@ def make_program(directory: Path, command: tuple[str, ...], name: str = "p", **e
 def state_of(pid: int) -> str:
     """Return the kernel's letter for the state of the process: T if it is frozen, Z for a zombie, and X if it is gone."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+        return stat_fields(pid)[0].decode()
     except (FileNotFoundError, ProcessLookupError):
         return "X"
 

@@ -17,10 +17,11 @@ from agent.coordination.consul.client import Addresses, ConsulClient
 from agent.coordination.consul.requests import get_key, list_keys, transaction
 from agent.coordination.coordinator import Committed, Refused
 from agent.decision.transaction import Operation, Verb
-from agent.toolkit.clock import SystemClock
+from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.unit.agent.coordination.scripted_server import DISCONNECT, GARBAGE, HANG, Reply, ScriptedServer, scripted_server
+from tests.unit.agent.reporting.samples import ManualClock
 
 READ = list_keys("quorate", "pg/")
 WRITE = transaction("quorate", (Operation(Verb.SET, "pg/key", value=b"1"),), 1)
@@ -36,9 +37,9 @@ MakeClient = Callable[..., ConsulClient]
 async def make_client() -> AsyncIterator[MakeClient]:
     clients: list[ConsulClient] = []
 
-    def make(*servers: ScriptedServer | str, token: str | None = None) -> ConsulClient:
+    def make(*servers: ScriptedServer | str, token: str | None = None, clock: Clock | None = None) -> ConsulClient:
         urls = tuple(server if isinstance(server, str) else server.url for server in servers)
-        clients.append(ConsulClient(urls, Access(ConsulConfig(urls, token=token)), SystemClock()))
+        clients.append(ConsulClient(urls, Access(ConsulConfig(urls, token=token)), clock or SystemClock()))
         return clients[-1]
 
     yield make
@@ -239,7 +240,7 @@ async def test_last_error_is_raised_when_all_addresses_fail(make_client: MakeCli
 
 async def test_request_times_out_at_its_deadline(make_client: MakeClient) -> None:
     async with scripted_server(HANG) as hung:
-        client = make_client(hung)
+        client = make_client(hung, clock=ManualClock())  # the message gives the time that was left when the request was sent
         loop = asyncio.get_running_loop()
         started = loop.time()
         with pytest.raises(CoordinationError, match=r"no response within 0\.3 s"):

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final, cast
 
 from agent.decision import failsafe, sites
-from agent.decision.command import Command, FenceService, PromoteService, Resource
+from agent.decision.command import Command, FenceService, PromoteService, Resource, StopService
 from agent.decision.election import candidate, cooldown, quorum, recent_positions, veto
 from agent.decision.election.candidate import Ranking
 from agent.decision.election.cooldown import Cooldown
@@ -634,10 +634,17 @@ class Context:
         group = durability.with_delayed_as_nosync(
             candidate.with_only_candidate(self.group, self.target_awaiting_sync), self.view.members, not_running
         )
+        if self.is_handing_over:  # a standby in the preferred site would replace the successor in the sync set
+            group = replace(group, sites=None)
         shutting_down = {
             name for name, m in self.view.members.items() if m.is_shutting_down and quorum.is_fresh(m, group.renew_s, self.now)
         }
         return durability.plan_without(shutting_down, group, self.held_lease.record, self.view.service, self.memory.sync_missing_since)
+
+    @property
+    def is_handing_over(self) -> bool:
+        """Return whether a switchover is pending, or the service is being stopped for any reason."""
+        return self.intent(IntentKind.SWITCHOVER) is not None or self.in_flight(StopService)
 
     @once
     def target_awaiting_sync(self) -> str | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.decision.command import IntentOutcome
 from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
-from agent.decision.election.candidate import has_replay_backlog, missing_logical_slots, needs_only_sync_set
+from agent.decision.election.candidate import ObjectionKind, has_replay_backlog, missing_logical_slots, needs_only_sync_set
 from agent.decision.safeguards import resume_refusal, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.decision.wording import state_text
@@ -144,6 +144,10 @@ def _evaluate_switchover_in_new_epoch(ctx: Context, intent: Intent) -> tuple[Int
 
 def _no_target_text(ctx: Context, intent: Intent) -> str:
     if intent.node is not None:
-        return f"{intent.node} is not eligible: {ctx.forecast_ranking.reasons.get(intent.node, 'not a member of the group')}"
+        objection = ctx.forecast_ranking.objections.get(intent.node)
+        if objection is not None and objection.kind is ObjectionKind.SYNC_SET:
+            problem = f"{intent.node} is not eligible: {objection.sentence}, and it must be streaming from the primary to become one"
+            return f"{problem}. See: quorate status {ctx.group.name}"
+        return f"{intent.node} is not eligible: {'not a member of the group' if objection is None else objection.sentence}"
     reasons = ", ".join(f"{n} ({r})" for n, r in sorted(ctx.forecast_ranking.reasons.items()) if n != ctx.view.node)
     return f"no other member is eligible: {reasons}"

@@ -290,6 +290,21 @@ def sync_standby_returns(scenario: Scenario) -> Script:
     scenario.expect(_sync_site(scenario) == EAST, PROGRESS_AFTER_HEAL, "the synchronous standby did not return to its site")
 
 
+@directed("site-switchover-sync", family="sites", plan=_three_site_plan(60.0, SYNC))
+def switchover_to_the_other_site(scenario: Scenario) -> Script:
+    """A switchover names a standby in the other site, and the primary is slow to stop.
+
+    Meanwhile the standby in the leader's site, which `sync_standby` prefers, could become synchronous again.
+    """
+    yield from scenario.wait_until_stable()
+    yield STABLE_STREAMING_S + 2
+    leader, local_standby, _ = scenario.hosts_by_role()
+    scenario.keep_frozen(local_standby, 2.5)  # a clean stop waits for it
+    scenario.submit_request(IntentKind.SWITCHOVER, hosts_in(scenario.world, WEST)[0].name)
+    yield from scenario.wait_until(lambda: not leader.database.is_serving, 8.0)
+    yield from _expect_primary_in(scenario, WEST, 5.0)
+
+
 @directed("there-and-back", family="sites", plan=_two_site_plan(55.0))
 def move_to_other_site_and_back(scenario: Scenario) -> Script:
     """The group moves to the other site and back.

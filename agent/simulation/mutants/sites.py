@@ -114,6 +114,12 @@ def sync_standby_returns_at_once() -> Patch:
     return patch_stable_streaming_time(0.0)
 
 
+@mutant("sync-standby-returns-in-switchover", family="sites", violates=PROGRESS_AFTER_HEAL, schedule="site-switchover-sync")
+def sync_standby_returns_in_switchover() -> Patch:
+    """The synchronous standby returns to its site while the leader hands over to the other site."""
+    return patch_member(Context, "is_handing_over", property(lambda _: False))
+
+
 @mutant("site-needs-no-evidence", family="sites", violates=TWO_PRIMARIES, schedule="old-site-boots")
 def site_promotes_without_evidence() -> Patch:
     """A site that has had no recent primary promotes one without checking that the other site is still on standby."""

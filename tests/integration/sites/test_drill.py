@@ -29,6 +29,7 @@ async def test_all_groups_move_to_the_other_site_and_back_without_data_loss(post
             tree["coordination"] = {"consul": tree["coordination"]["consul"]["sites"]["east"]}
         for group in tree["groups"].values():
             group["lease"] = {"ttl": "15s", "renew": "2s", "fence_budget": "2s"}
+            group["fence"] = ["seal", "watchdog"]  # tests that run in parallel would share the rules of the kernel fence
             group |= {"sites": {"first": "east"} if consul_count == 2 else {}, "objectives": {"failover": {"rto": f"{WAIT_LIMIT_S:.0f}s"}}}
 
     try:

@@ -35,6 +35,16 @@ SWITCHOVER = {"intents": [{"kind": "switchover"}]}
             "pg3 is not eligible: full",
         ),
         (
+            {
+                "group": {"durability": "sync"},
+                "lease": {"sync_set": ["pg2"]},
+                "service": {"replicas": []},
+                "intents": [{"kind": "switchover", "to": "pg3"}],
+            },
+            IntentOutcome.REFUSED,
+            "it must be streaming",
+        ),
+        (
             {"intents": [{"kind": "switchover", "to": "pg9"}]},
             IntentOutcome.REFUSED,
             "not a member",

@@ -118,7 +118,7 @@ def restore_in_async(scenario: Scenario) -> Script:
     holder, standby, third = scenario.hosts_by_role()
     snapshot = _snapshot(holder)
     yield 3.0
-    standby_lsn = standby.database.lsn
+    standby_lsn = min(standby.database.lsn, third.database.lsn)  # in `async`, the first standby to return may be promoted
     holder.kill_service("it crashed")
     holder.database.log = list(snapshot.log)
     for host in (standby, third):
@@ -127,7 +127,7 @@ def restore_in_async(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("no leader was elected after the standbys returned")
     primary = scenario.world.primary()
     if primary is not None and primary.database.history[-1].switch_lsn < standby_lsn:
-        scenario.world.invariants.fail("no-acknowledged-loss", f"{primary.name} was promoted although a standby had more")
+        scenario.world.invariants.fail("no-acknowledged-loss", f"{primary.name} was promoted although every standby had more")
 
 
 @directed("resumed-before-the-restore", family="restore", plan=default_plan(32.0))

@@ -11,6 +11,7 @@ the position next to that file, with a short delay.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from typing import NamedTuple
 from actions.base import ActionError, Guard
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position
+from agent.decision.lease_record import Promotion
 from agent.decision.view import Branch, ServiceState, ServiceView
 from agent.simulation.clocks import UNIX_TIME_S
 from agent.simulation.postgres import Database, Replication
@@ -90,6 +92,12 @@ class RedisServer(Database):
         """
         positions = (position for position in reversed(self.recorded_positions) if position.lsn <= self.lsn)
         return next(positions, None) if self.is_reloaded and not self.is_unloadable else None
+
+    def has_diverged_from(self, promotions: Iterable[Promotion]) -> bool:
+        """Return whether it has writes past the point at which a later timeline began."""
+        timeline = (self.recorded_position or self.position).timeline
+        later = [promotion for promotion in promotions if not promotion.is_reserved and promotion.timeline > timeline]
+        return any(self.lsn > promotion.switch_lsn for promotion in later)
 
     @property
     def _is_append_only(self) -> bool:

@@ -17,7 +17,6 @@ from agent.decision.decide import Decision
 from agent.decision.lease import lease_key
 from agent.decision.operator.order import OrderKind
 from agent.decision.view import ServiceState
-from agent.engines.postgres.rules import newest_promotion
 from agent.simulation import disasters, faults, site_faults
 from agent.simulation.agent_process import AgentProcess
 from agent.simulation.clocks import HostClocks
@@ -330,18 +329,15 @@ class World:
         return self.needs_operator
 
     def _is_only_beyond_the_fork(self) -> bool:
-        """Return whether every member that still has data has diverged from the last primary's timeline.
+        """Return whether every Redis that still has data has diverged from the last primary's timeline.
 
-        This happens if that primary lost its data before any replica had copied it, and the other members have writes past the point at
-        which it was promoted.
+        This happens if the members on that timeline lost their data, and the others have writes past a promotion that they did not follow.
         """
         record = Invariants.lease_in(self.consul.store.snapshot())
-        last = None if record is None else newest_promotion(record)
+        if record is None:
+            return False
         with_data = [host.database for host in self.members if not host.database.is_blank]
-        return last is not None and all(
-            database.may_lose_data_on_restart and database.timeline < last.timeline and database.lsn > last.switch_lsn
-            for database in with_data
-        )
+        return all(isinstance(database, RedisServer) and database.has_diverged_from(record.promotions) for database in with_data)
 
     def _chosen_member_lost_data(self) -> bool:
         """Return whether the member that an operator chose restarted before its promotion, with less data than the plan showed."""

@@ -290,6 +290,7 @@ class Invariants:
         written = (record.epoch, record.sequence)
         if previous is None:
             self._highest_written = min(self._highest_written, (self._highest_saved_epoch(), math.inf))
+            self._forget_erased_timelines()
         is_recreated = previous is None and written == self._highest_written  # the key was deleted and recreated, with a different nonce
         if written <= self._highest_written and not is_recreated:
             description = f"epoch {record.epoch}, sequence {record.sequence}"
@@ -321,6 +322,17 @@ class Invariants:
         """
         disks = [host.disk for host in self._world.voters]
         return max(max(disk.high_water.epoch, 0 if disk.state is None else disk.state.highest.epoch) for disk in disks)
+
+    def _forget_erased_timelines(self) -> None:
+        """Allow the reuse of timelines that are above every member's data and every promotion that a member has saved.
+
+        Once the lease key is gone, nothing else shows that such a timeline was used.
+        """
+        members = self._world.members
+        states = [host.disk.state for host in members if host.disk.state is not None]
+        saved = [promotion.timeline for state in states for promotion in state.own_promotions]
+        highest = max([*saved, *(host.database.timeline for host in members)])
+        self._timelines = {timeline: owner for timeline, owner in self._timelines.items() if timeline <= highest}
 
     def _check_quorum(self, commit: Commit, previous: LeaseRecord, record: LeaseRecord) -> None:
         """Check that a quorum of live voters supported the takeover.

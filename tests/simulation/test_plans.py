@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.simulation import faults, run
+from agent.simulation import run
 from agent.simulation.plan import Plan
+from agent.simulation.world import INJECTORS
 from agent.toolkit import codec
 from tests.simulation.failure_report import PLANS, failure_report
 
@@ -29,4 +30,4 @@ def test_saved_plan_violates_no_invariant(file: Path) -> None:
 @pytest.mark.parametrize("file", PLAN_FILES, ids=lambda file: file.stem)
 def test_saved_plan_parses_and_uses_only_known_faults(file: Path) -> None:
     plan = codec.loads(Plan, file.read_bytes())
-    assert {fault.kind for fault in plan.faults} <= set(faults.KINDS)
+    assert {fault.kind for fault in plan.faults} <= set(INJECTORS)

@@ -93,9 +93,14 @@ class RedisServer(Database):
         positions = (position for position in reversed(self.recorded_positions) if position.lsn <= self.lsn)
         return next(positions, None) if self.is_reloaded and not self.is_unloadable else None
 
+    @property
+    def known_position(self) -> Position:
+        """The position that its agent reports: the recorded one if there is one, and otherwise the server's own."""
+        return self.recorded_position or self.position
+
     def has_diverged_from(self, promotions: Iterable[Promotion]) -> bool:
         """Return whether it has writes past the point at which a later timeline began."""
-        timeline = (self.recorded_position or self.position).timeline
+        timeline = self.known_position.timeline
         later = [promotion for promotion in promotions if not promotion.is_reserved and promotion.timeline > timeline]
         return any(self.lsn > promotion.switch_lsn for promotion in later)
 
@@ -183,7 +188,7 @@ class RedisServer(Database):
         self.log = self.log or [0]
         self.previous_stream = (self.replication_id, self.lsn)
         self.replication_id = self._new_id()
-        parent = self.recorded_position or self.position
+        parent = self.known_position
         self.history = (Branch(parent.timeline, parent.lsn),)
         self.timeline = timeline
         self.is_reloaded = False
@@ -294,7 +299,7 @@ class SimulatedRedisAdapter(SimulatedService):
             return ServiceView(state, is_busy=database.is_busy)
         return ServiceView(
             state,
-            position=database.recorded_position or database.position,
+            position=database.known_position,
             is_reloaded=database.is_reloaded,
             history=database.history if database.timeline else (),
             upstream=database.upstream,

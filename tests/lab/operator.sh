@@ -107,6 +107,20 @@ synchronous() {
     [[ $(status "','.join(sync_set or ())") == $1 && $(sql "SELECT application_name FROM pg_stat_replication WHERE sync_state <> 'async'") == *$1* ]]
 }
 
+# watch_sync_standby: on the primary, start to sample its synchronous standbys and the sync set.
+watch_sync_standby() {
+    setsid python -m tests.lab.measurement.sync_standby_sampler < /dev/null &> "$LAB/sync_standby.log" &
+    echo $! > "$LAB/sync_standby.pid"
+    eventually test -s "$LAB/sync_standby.log"
+}
+
+# always_had_sync_standby: stop that sampler. Whether it was still running, and commits waited for the sync set in every sample.
+always_had_sync_standby() {
+    kill "$(< "$LAB/sync_standby.pid")"
+    cut -d , -f 2- "$LAB/sync_standby.log" | uniq -c
+    prints 0 grep -vc '"is_protected": true' "$LAB/sync_standby.log"
+}
+
 # address NAME: print the address of NAME.example.test on the lab's name server.
 address() { python -c 'import sys, dns.resolver as r; print(*r.resolve_at("192.0.2.200", sys.argv[1]))' "$1.example.test"; }
 
@@ -114,9 +128,11 @@ address() { python -c 'import sys, dns.resolver as r; print(*r.resolve_at("192.0
 timed() { TIMEFORMAT="$*: %R s"; time "$@" < /dev/null; }
 
 # start_with_release COMMIT: in `before`, make every host run that release. `released COMMAND...` then runs its command line.
+# Its version gets a suffix, because the checkout has the same number until the next release.
 start_with_release() {
     mkdir "$LAB/released"
     git -C "$PYTHONPATH" archive "$1" agent checks actions | tar -x -C "$LAB/released"
+    sed -i 's/^__version__ = "[^"]*/&+released/' "$LAB/released/agent/__init__.py"
     python -m compileall -qq "$LAB/released"
     local file
     for file in "$LAB"/*/quorate.yaml; do ln -s "$LAB/released" "${file%/*}/installed"; done

@@ -126,7 +126,14 @@ def test_scenario_with_sites_meets_its_expectations(name: str) -> None:
 
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize(
-    ("name", "release"), [("versions_mixed", "a0dbccb"), ("upgrade_during_a_job", "f9181e5"), ("upgrade_from_the_last_release", "f9181e5")]
+    ("name", "release"),
+    [
+        ("versions_mixed", "a0dbccb"),
+        ("upgrade_during_a_job", "f9181e5"),
+        ("upgrade_from_the_last_release", "f9181e5"),
+        ("upgrade_standbys_first", "d074b9e1"),
+        ("upgrade_leader_first", "d074b9e1"),
+    ],
 )
 def test_an_upgrade_from_a_release_keeps_the_data_and_the_state(name: str, release: str) -> None:
     find_release = ["git", "cat-file", "-e", release]

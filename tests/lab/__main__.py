@@ -2,11 +2,12 @@
 
     python -m tests.lab run SCENARIO.yaml [--output json] [--keep] [--untimed] [--scale N]
     python -m tests.lab repeat N SCENARIO.yaml...
-    python -m tests.lab soak --minutes N --seed S [--harmless]
+    python -m tests.lab soak --minutes N --seed S [--mode async|sync|strict] [--untimed] [--harmless]
     python -m tests.lab fences --runs N
 
 `--untimed` does not check durations, for use on a busy machine. Progress goes to standard error, and the result to standard output. The
-exit code is 0 for success, 1 if an expectation failed, 64 for an invalid file or usage, 70 if the lab failed, and 130 if interrupted.
+exit code is 0 for success, 1 if an expectation failed, 2 if a soak test was inconclusive, 64 for an invalid file or usage, 70 if the lab
+failed, and 130 if interrupted.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from tests.lab.priority import high_cpu_share
 
 EX_OK = 0
 EX_FAILED = 1
+EX_INCONCLUSIVE = 2
 EX_USAGE = 64
 EX_LAB = 70
 EX_INTERRUPTED = 130
@@ -58,6 +60,8 @@ def main() -> int:
     soak_parser = commands.add_parser("soak", help="inject random faults under a write load")
     soak_parser.add_argument("--minutes", type=float, required=True)
     soak_parser.add_argument("--seed", type=int, default=1)
+    soak_parser.add_argument("--mode", type=soak.Mode, choices=list(soak.Mode), default=soak.Mode.SYNC, help="the group's durability")
+    soak_parser.add_argument("--untimed", action="store_true", help="for a busy machine: stretch the lease to 5 s, and the rounds with it")
     soak_parser.add_argument("--output", choices=("text", "json"), default="text")
     soak_parser.add_argument("--logs", type=Path, help="keep every log here, even if the test passes")
     soak_parser.add_argument(
@@ -70,6 +74,8 @@ def main() -> int:
     fences_parser.add_argument("--runs", type=int, default=20)
     fences_parser.add_argument("--output", choices=("text", "json"), default="text")
     arguments = parser.parse_args()
+    if arguments.command == "soak" and arguments.harmless and (arguments.untimed or arguments.mode is not soak.Mode.SYNC):
+        parser.error("--harmless cannot be combined with --untimed or another --mode")
     needs.use_cache()
     for signal_number in (signal.SIGTERM, signal.SIGINT):  # a shell starts background jobs with SIGINT ignored
         signal.signal(signal_number, _interrupt)
@@ -146,13 +152,23 @@ def repeat(arguments: argparse.Namespace) -> int:
 
 
 def run_soak(arguments: argparse.Namespace) -> int:
-    """Run the soak test. Return 1 if it found a violation."""
+    """Run the soak test. Return 1 if it found a violation, and 2 if it was inconclusive."""
     if arguments.harmless:
         generated = harmless_soak.generate(arguments.minutes * 60, arguments.seed)
         return _print_outcome(runner.run(generated, "harmless soak", print_progress, logs=arguments.logs), arguments)
-    report = soak.run(arguments.minutes * 60, arguments.seed, print_progress, arguments.logs, frozen_hosts=arguments.with_frozen_hosts)
+    report = soak.run(
+        arguments.minutes * 60,
+        arguments.seed,
+        print_progress,
+        arguments.logs,
+        mode=arguments.mode,
+        frozen_hosts=arguments.with_frozen_hosts,
+        untimed=arguments.untimed,
+    )
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(asdict(report)) if arguments.output == "json" else soak.format_report(report), flush=True)
+    if report.is_inconclusive:
+        return EX_INCONCLUSIVE
     return EX_OK if report.ok else EX_FAILED
 
 

@@ -3,20 +3,27 @@
 The test ends at the first violation: a split brain, a lost acknowledged write, or a group that does not recover by itself. It then saves
 the seed, the round as a scenario file, the timeline and all logs. A failure of the lab itself raises LabFailed. Excused rounds, which are
 outside quorate's guarantees, are counted separately and only have to recover.
+
+A second client records a history of appends and reads on every member, which is checked at the end (client_history/).
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import json
 import tempfile
 import time
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any, TypeVar
 
 import yaml
 
+from tests.lab.client_history.checker import Verdict
+from tests.lab.client_history.recording import Recording
 from tests.lab.faults import injection
 from tests.lab.lab import SMALL_DISKS, Lab, ProgressCallback
 from tests.lab.measurement import measures
@@ -24,15 +31,16 @@ from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.processes import TimelineEntry
 from tests.lab.network import LabFailed
 from tests.lab.runner import build_timeline, read_lost_rows
-from tests.lab.scenario import Scenario, parse
+from tests.lab.scenario import UNTIMED_TTL_S, Scenario, parse
 from tests.lab.soak_rounds import Round, draw_round
 from tests.lab.steps import Fault, Step
 
-BASE_SCENARIO = """
+TTL_S = 2
+BASE_SCENARIO = f"""
 about: The group of a soak.
-start: {leader: h1, consul_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
-workload: {every: 20ms, through: leader}
+start: {{leader: h1, consul_leader: h2}}
+group: {{lease: {{ttl: {TTL_S}s, renew: 400ms, fence_budget: 300ms}}, vip: 192.0.2.100/24}}
+workload: {{every: 20ms, through: leader}}
 """
 MIN_OUTAGE_S = 0.5
 """A shorter gap between acknowledged writes is not an outage, because a single commit can take that long in a loaded lab."""
@@ -43,12 +51,31 @@ READ_BACK_TIMEOUT_S = 20.0
 POLL_INTERVAL_S = 0.5
 BLIND_SHARE = 0.2
 
+T = TypeVar("T")
+
+
+class Mode(enum.StrEnum):
+    """The group's durability. `async` is held to the promises of `sync`, to show that the test can fail."""
+
+    ASYNC = "async"
+    SYNC = "sync"
+    STRICT = "strict"
+
+
+DURABILITY = {
+    Mode.ASYNC: {"durability": "async"},
+    Mode.SYNC: {"durability": "sync"},
+    Mode.STRICT: {"durability": "sync", "sync_timeout": "never"},
+}
+
 
 @dataclass
 class Report:
     """The result of a soak test. Times are in seconds. `excused` has the figures of the excused rounds."""
 
     seed: int
+    mode: Mode = Mode.SYNC
+    untimed: bool = False
     seconds: float = 0.0
     rounds: int = 0
     faults: dict[str, int] = field(default_factory=dict)
@@ -65,12 +92,18 @@ class Report:
     blind_s: float = 0.0
     crashes: int = 0
     excused: dict[str, float] = field(default_factory=dict)
+    client_history: Verdict | None = None
     failed: list[str] = field(default_factory=list)
     logs: str = ""
 
     @property
     def ok(self) -> bool:
-        return not self.failed
+        return not self.failed and not self.is_inconclusive
+
+    @property
+    def is_inconclusive(self) -> bool:
+        """Whether nothing failed, but the client history has too little evidence."""
+        return not self.failed and self.client_history is not None and bool(self.client_history.inconclusive)
 
 
 class _NotRecovered(Exception):
@@ -89,16 +122,39 @@ class Soak:
         self._outages: list[float] = []
         self._began_ns = now_ns()
         self._last_round: Round | None = None
+        self._recording: Recording | None = None
 
     def run(self, seconds: float, *, frozen_hosts: bool) -> None:
-        """Run rounds until the time is up or a violation is found."""
+        """Run rounds until the time is up or a violation is found, and check the client history unless rounds may be excused."""
+        if frozen_hosts:
+            self._run_rounds(seconds, frozen_hosts=True)
+            return
+        self._recording = Recording(self._lab)
+        with contextlib.closing(self._recording.client) as client:
+            self._recording.start()
+            self._run_rounds(seconds, frozen_hosts=False)
+            client.stop()
+        self._check_client_history(self._recording)
+
+    def _check_client_history(self, recording: Recording) -> None:
+        report = self._report
+        final = self._read_from_primary(lambda: recording.read_final_lists(READ_BACK_TIMEOUT_S))
+        verdict = recording.check(final, is_strict=report.mode is Mode.STRICT, began_ns=self._began_ns, duration_s=report.seconds)
+        report.client_history = verdict
+        for anomaly, count in verdict.findings.items():
+            report.failed.append(f"client history: {count} of {anomaly} ({'; '.join(verdict.examples[anomaly])})")
+
+    def _run_rounds(self, seconds: float, *, frozen_hosts: bool) -> None:
+        self._began_ns = now_ns()  # the startup does not count
         end_ns = self._began_ns + int(seconds * 1e9)
         while now_ns() < end_ns and self._report.ok:
             soak_round = draw_round(self._report.seed, self._report.rounds + 1, frozen_hosts=frozen_hosts)
-            self._run_round(soak_round)
+            self._run_round(soak_round.stretched(UNTIMED_TTL_S / TTL_S) if self._report.untimed else soak_round)
             self._report.rounds += 1
             self._update_report()
             self._last_round = soak_round
+            if self._recording is not None:
+                self._recording.client.check_running()
 
     def _run_round(self, soak_round: Round) -> None:
         lab = self._lab
@@ -132,7 +188,8 @@ class Soak:
     def _wait_for_recovery(self, healed_ns: int) -> None:
         """Wait until the group is healthy and accepts writes. Raise _NotRecovered on timeout."""
         lab = self._lab
-        deadline_ns = healed_ns + int(RECOVERY_TIMEOUT_S * 1e9)
+        timeout_s = lab.effective_timeout_s(RECOVERY_TIMEOUT_S)
+        deadline_ns = healed_ns + int(timeout_s * 1e9)
         while now_ns() < deadline_ns:
             lab.client.check_running()
             if lab.has_recovered(healed_ns):
@@ -142,14 +199,14 @@ class Soak:
         consul_outage_s = measures.longest_false_s(lab.observer.consul_takes_writes, healed_ns, now_ns())
         if consul_outage_s > MAX_CONSUL_OUTAGE_S:
             raise LabFailed(f"Consul took no writes for {consul_outage_s:.0f} s after all was healed: this machine is too busy for a lab")
-        raise _NotRecovered(f"the group is not whole {RECOVERY_TIMEOUT_S:g} s after all was healed")
+        raise _NotRecovered(f"the group is not whole {timeout_s:g} s after all was healed")
 
     def _check_round(self, soak_round: Round, began_ns: int, samples_offset: int) -> None:
         lab = self._lab
         report = self._report
         overlap_s = measures.overlap_s(lab.client.samples(samples_offset))
         ledger = lab.client.ledger()
-        lost = self._read_lost_rows(ledger)
+        lost = self._read_from_primary(lambda: read_lost_rows(lab, ledger, READ_BACK_TIMEOUT_S))
         newly_lost = set(lost or ()) - self._known_lost
         self._known_lost |= newly_lost
         self._outages += measures.gaps_s(ledger, began_ns, now_ns(), MIN_OUTAGE_S)
@@ -171,14 +228,13 @@ class Soak:
         if lost is None and report.ok:
             report.failed.append(f"round {soak_round.number}: there is no one primary to read the acknowledged writes from")
 
-    def _read_lost_rows(self, ledger: list[measures.AcknowledgedRow]) -> list[int] | None:
-        """Return the lost rows. If there is no single primary, for example because a lease expired after healing, wait for recovery."""
-        lost = read_lost_rows(self._lab, ledger, READ_BACK_TIMEOUT_S)
-        if lost is not None:
-            return lost
+    def _read_from_primary(self, read: Callable[[], T | None]) -> T | None:
+        """Call `read`. If it finds no single primary, for example because a lease expired after healing, retry after recovery."""
+        if (result := read()) is not None:
+            return result
         with contextlib.suppress(_NotRecovered):
             self._wait_for_recovery(now_ns())
-        return read_lost_rows(self._lab, ledger, READ_BACK_TIMEOUT_S)
+        return read()
 
     def _update_report(self) -> None:
         lab = self._lab
@@ -205,23 +261,36 @@ class Soak:
         """Save everything that is needed to investigate a failure."""
         logs.mkdir(parents=True, exist_ok=True)
         self._lab.save_logs(logs)
+        if self._recording is not None:
+            self._recording.save(logs)
         timeline = build_timeline(self._lab, self._lab.client.samples(), self._began_ns)
         lines = (f"{entry['at_s']:9.3f}  {entry['what']}\n" for entry in timeline)
         (logs / "timeline.txt").write_text("".join(lines), encoding="utf-8")
         (logs / "last_words.txt").write_text(self._lab.log_tails(), encoding="utf-8")
         if self._last_round is not None:
-            (logs / "last_round.yaml").write_text(as_scenario(self._last_round), encoding="utf-8")
+            (logs / "last_round.yaml").write_text(as_scenario(self._last_round, self._report.mode), encoding="utf-8")
         self._report.logs = str(logs)
         (logs / "report.json").write_text(json.dumps(asdict(self._report), indent=1), encoding="utf-8")
 
 
-def run(seconds: float, seed: int, on_progress: ProgressCallback, logs: Path | None, *, frozen_hosts: bool = False) -> Report:
+def run(
+    seconds: float,
+    seed: int,
+    on_progress: ProgressCallback,
+    logs: Path | None,
+    *,
+    mode: Mode = Mode.SYNC,
+    frozen_hosts: bool = False,
+    untimed: bool = False,
+) -> Report:
     """Run a soak test and return its report. Raise LabFailed if the lab itself fails.
 
-    The logs are saved in `logs`. If that is None, they are saved only after a failure, in a new directory.
+    The logs are saved in `logs`. If that is None, they are saved only after a failure, in a new directory. `untimed` is for a
+    busy machine: it stretches the lease, and the rounds with it.
     """
-    report = Report(seed)
-    with Lab(soak_scenario(), on_progress, in_memory=True) as lab:
+    report = Report(seed, mode, untimed)
+    scenario = soak_scenario(mode)
+    with Lab(scenario.untimed if untimed else scenario, on_progress, in_memory=True, untimed=untimed) as lab:
         soak = Soak(lab, report)
         try:
             lab.start()
@@ -242,14 +311,20 @@ def _new_log_directory(seed: int) -> Path:
     return Path(tempfile.mkdtemp(prefix=f"quorate-soak-{seed}-"))
 
 
-def soak_scenario() -> Scenario:
+def _base_scenario(mode: Mode) -> dict[str, Any]:
+    tree: dict[str, Any] = yaml.safe_load(BASE_SCENARIO)
+    tree["group"] |= DURABILITY[mode]
+    return tree
+
+
+def soak_scenario(mode: Mode) -> Scenario:
     """Return the scenario that sets up the soak test's lab. Its steps never run; they make the lab create small disks and cgroups."""
-    needed = [f"{{at: 0s, fault: disk_full, host: leader, of: {disk.value}}}" for disk in SMALL_DISKS]
-    needed.append("{at: 0s, fault: memory_hog, host: leader, share: 90%}")
-    return parse(f"{BASE_SCENARIO}steps: [{', '.join(needed)}]\n", "the soak's own scenario")
+    needed = [{"at": "0s", "fault": "disk_full", "host": "leader", "of": disk.value} for disk in SMALL_DISKS]
+    needed.append({"at": "0s", "fault": "memory_hog", "host": "leader", "share": "90%"})
+    return parse(yaml.safe_dump(_base_scenario(mode) | {"steps": needed}), "the soak's own scenario")
 
 
-def as_scenario(soak_round: Round) -> str:
+def as_scenario(soak_round: Round, mode: Mode) -> str:
     """Return the round as a scenario file for `python -m tests.lab run`."""
     steps = [
         {key.removesuffix("_"): _to_yaml_value(value) for key, value in step.model_dump(exclude_none=True).items() if value}
@@ -261,7 +336,7 @@ def as_scenario(soak_round: Round) -> str:
             step["share"] = f"{original.share:.0%}"
         if original.by is not None:
             step["by"] = f"{original.by:+.0f}s"
-    tree = yaml.safe_load(BASE_SCENARIO) | {"about": f"Round {soak_round.number} of a soak."}
+    tree = _base_scenario(mode) | {"about": f"Round {soak_round.number} of a soak."}
     tree["steps"] = [*steps, {"at": f"{1 + soak_round.hold_s:.2f}s", "fault": "heal"}]
     tree["until"] = f"{soak_round.hold_s + 20:.2f}s"
     tree["expect"] = {"acknowledged_lost_max": 0, "writable_overlap_s_max": 0, "all_streaming": True}
@@ -281,5 +356,10 @@ def _sleep_until(lab: Lab, at_ns: int) -> None:
 def format_report(report: Report) -> str:
     """Format the report as text."""
     lines = [f"{kind:<24}{count:>5}" for kind, count in report.faults.items()]
-    lines += [f"{key:<24}{value}" for key, value in asdict(report).items() if key not in {"faults", "failed"} and value not in ({}, [], "")]
+    figures = {key: value for key, value in asdict(report).items() if key not in {"faults", "client_history", "failed"}}
+    if (verdict := report.client_history) is not None:
+        figures |= {**verdict.figures, "tolerated": verdict.tolerated}
+    lines += [f"{key:<24}{value}" for key, value in figures.items() if value not in ({}, [], "")]
+    if verdict is not None and report.is_inconclusive:
+        lines.append(f"INCONCLUSIVE: the client history lacks {', '.join(verdict.inconclusive)}")
     return "\n".join([*lines, *(f"FAILED: {sentence}" for sentence in report.failed)])

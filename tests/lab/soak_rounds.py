@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import cast
 
 from tests.lab.steps import Fault, Step
 
@@ -51,6 +52,11 @@ class Round:
         """A description for the log."""
         return "; ".join(f"{step.name} at {step.at:.1f} s" if step.at else step.name for step in self.steps)
 
+    def stretched(self, factor: float) -> Round:
+        """Return this round for a lease that is longer by this factor."""
+        steps = tuple(step.model_copy(update={"at": step.at * factor}) for step in self.steps)
+        return replace(self, steps=steps, hold_s=self.hold_s * factor)
+
 
 def draw_round(seed: int, number: int, *, frozen_hosts: bool = False) -> Round:
     """Return the round with this number for this seed."""
@@ -61,12 +67,16 @@ def draw_round(seed: int, number: int, *, frozen_hosts: bool = False) -> Round:
         return _frozen_host(number, rng, SHORT_FREEZE_S, is_excused=False)
     first = rng.choice(list(FAULT_GENERATORS))
     raw_steps = FAULT_GENERATORS[first](rng)
-    hold_s = rng.uniform(*HOLD_S)
+    hold_s = max(map(_start_s, raw_steps)) + rng.uniform(*HOLD_S)
     if rng.random() < SECOND_FAULT_PROBABILITY:
         second = rng.choice([kind for kind in FAULT_GENERATORS if kind != first])
         at_s = round(rng.uniform(0.0, min(SECOND_FAULT_MAX_DELAY_S, hold_s)), 2)
-        raw_steps += [{**step, "at": at_s} for step in FAULT_GENERATORS[second](rng)]
-    return Round(number, _parse_steps(raw_steps), round(hold_s, 2))
+        raw_steps += [{**step, "at": at_s + _start_s(step)} for step in FAULT_GENERATORS[second](rng)]
+    return Round(number, _parse_steps(raw_steps), round(max(hold_s, *map(_start_s, raw_steps)), 2))
+
+
+def _start_s(step: RawStep) -> float:
+    return cast("float", step.get("at", 0.0))
 
 
 def _frozen_host(number: int, rng: random.Random, hold_s: tuple[float, float], *, is_excused: bool) -> Round:
@@ -112,6 +122,16 @@ def _crash_in_failover(rng: random.Random) -> list[RawStep]:
     return [{"fault": Fault.KILL_AGENT_DURING, "host": host, "during": during}, {"fault": cause, "host": "leader"}]
 
 
+def _restart_alone_then_fail(_: random.Random) -> list[RawStep]:
+    """The primary restarts with commits that no standby has, which clients may then read. It dies before a standby has received them."""
+    return [
+        {"fault": Fault.FREEZE_SERVICE, "host": "standby"},
+        {"at": 1.0, "fault": Fault.KILL_SERVICE, "host": "leader"},
+        {"at": 9.0, "fault": Fault.HOST_DOWN, "host": "leader"},
+        {"at": 9.0, "fault": Fault.KILL_SERVICE, "host": "standby"},
+    ]
+
+
 def _config_change(rng: random.Random) -> list[RawStep]:
     change = rng.choice(({"groups.main.max_lag": "8MiB"}, {"groups.main.lease.ttl": "never"}, {"groups.main.quorum": {"patience": "20s"}}))
     return [{"fault": Fault.CONFIG_CHANGE, "host": rng.choice((*TARGET_ROLES, "all")), "set": change}]
@@ -137,6 +157,7 @@ FAULT_GENERATORS: Mapping[str, Callable[[random.Random], list[RawStep]]] = {
     "one_way": _one_way,
     "loss": _loss,
     "crash_in_failover": _crash_in_failover,
+    "restart_alone_then_fail": _restart_alone_then_fail,
     "cpu_hog": _on_a_member(Fault.CPU_HOG),
     "memory_hog": _on_a_member(Fault.MEMORY_HOG, share="90%"),
     "disk_full_data": _on_the_leader(Fault.DISK_FULL, of="data"),

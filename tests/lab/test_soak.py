@@ -6,17 +6,23 @@ import json
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from tests.lab.client_history.checker import check
+from tests.lab.client_history.operations import FINAL_READ_FILE, load_appends, load_reads
+from tests.lab.client_history.recording import DIRECTORY
 from tests.lab.fence_latency import FenceLatencies
 from tests.lab.fence_latency import format_latencies as format_fences
 from tests.lab.lab import missing_requirement
 from tests.lab.measurement.measures import AcknowledgedRow, Samples, Span, gaps_s, new_primary_after_s
+from tests.lab.soak_rounds import draw_round
 from tests.plugins.left_out import left_out, require_part
 
 ROOT = Path(__file__).resolve().parents[2]
 SECOND_NS = 1_000_000_000
+RUN_TIMEOUT_S = 280
 
 
 def rows_at(*seconds: float) -> list[AcknowledgedRow]:
@@ -66,18 +72,22 @@ def lose(*given):
     return [3] if len(calls) > 1 else found
 
 soak.read_lost_rows = lose
-report = soak.run(900, 11, lambda line: print(line, file=sys.stderr), Path(sys.argv[1]))
+report = soak.run(900, 28, lambda line: print(line, file=sys.stderr), Path(sys.argv[1]), untimed=True)
 print(json.dumps(asdict(report)))
 """
 
 
-@pytest.mark.slow
-def test_lost_write_ends_the_soak_test_and_saves_the_logs(tmp_path: Path) -> None:
-    """The script reports an acknowledged row as lost from the second round on."""
-
+@pytest.fixture
+def lab_requirements() -> None:
     require_part("Consul")
     if (missing := missing_requirement()) is not None:
         left_out(*missing)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("lab_requirements")
+def test_lost_write_ends_the_soak_test_and_saves_the_logs(tmp_path: Path) -> None:
+    """The script reports an acknowledged row as lost from the second round on."""
     result = subprocess.run(
         [sys.executable, "-c", SOAK_WITH_LOST_ROW, str(tmp_path)], check=False, capture_output=True, text=True, cwd=ROOT
     )
@@ -89,4 +99,48 @@ def test_lost_write_ends_the_soak_test_and_saves_the_logs(tmp_path: Path) -> Non
     assert (tmp_path / "timeline.txt").read_text().count("round ") >= 2
     assert "fault" in (tmp_path / "last_round.yaml").read_text()
     assert (tmp_path / "h1" / "agent.log").exists()
-    assert json.loads((tmp_path / "report.json").read_text())["seed"] == 11
+    assert json.loads((tmp_path / "report.json").read_text())["seed"] == 28
+
+
+def seed_that_starts_with(name: str, min_hold_s: float) -> int:
+    first_rounds = ((seed, draw_round(seed, 1)) for seed in range(10_000))
+    return next(seed for seed, soak_round in first_rounds if soak_round.name == name and soak_round.hold_s >= min_hold_s)
+
+
+def run_one_round(mode: str, seed: int, logs: Path) -> tuple[int, dict[str, Any]]:
+    """Return the exit code and the report."""
+    options = ["--mode", mode, "--minutes", "0.05", "--seed", str(seed), "--logs", str(logs), "--untimed", "--output", "json"]
+    command = [sys.executable, "-m", "tests.lab", "soak", *options]
+    result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=RUN_TIMEOUT_S)
+    assert result.stdout, result.stderr
+    return result.returncode, json.loads(result.stdout.splitlines()[-1])
+
+
+PRIMARY_CUT_OFF = "partition leader | h1, h2, h3"
+"""The clients still reach the primary."""
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("lab_requirements")
+def test_client_history_shows_what_a_partitioned_primary_loses_in_async(tmp_path: Path) -> None:
+    exit_code, report = run_one_round("async", seed_that_starts_with(PRIMARY_CUT_OFF, min_hold_s=8), tmp_path)
+    findings = report["client_history"]["findings"]
+    assert (exit_code, findings.keys()) == (1, {"lost_write", "vanished_value"}), report
+    saved = tmp_path / DIRECTORY
+    final = {int(key): values for key, values in json.loads((saved / FINAL_READ_FILE).read_text()).items()}
+    assert check(load_appends(saved), load_reads(saved), final, is_strict=False, began_ns=0, duration_s=0).findings == findings
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("lab_requirements")
+def test_client_history_has_no_finding_for_the_same_partition_in_sync(tmp_path: Path) -> None:
+    exit_code, report = run_one_round("sync", seed_that_starts_with(PRIMARY_CUT_OFF, min_hold_s=8), tmp_path)
+    assert (exit_code, report["client_history"]["findings"]) == (0, {}), report
+    assert report["client_history"]["figures"]["unknown_appends"] > 0, "the commits on the partitioned primary must have waited"
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("lab_requirements")
+def test_soak_test_without_a_promotion_is_inconclusive(tmp_path: Path) -> None:
+    exit_code, report = run_one_round("sync", seed_that_starts_with("kill_watchdog standby", min_hold_s=2), tmp_path)
+    assert (exit_code, report["client_history"]["inconclusive"]) == (2, ["promotions"]), report

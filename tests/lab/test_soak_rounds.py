@@ -18,6 +18,12 @@ def test_random_rounds_include_every_fault_except_undo_steps_and_scenario_only_f
     assert drawn == {*(set(Fault) - undo - excluded), None}
 
 
+def test_no_round_confirms_a_data_loss() -> None:
+    """Such a confirmation would excuse the lost writes that the soak test looks for."""
+    steps = [step for soak_round in ROUNDS for step in soak_round.steps if step.fault is None]
+    assert {(step.command, step.shell) for step in steps} == {("switchover main", None)}
+
+
 def test_host_is_frozen_for_longer_than_the_lease_only_on_request() -> None:
     frozen = [soak_round for soak_round in ROUNDS if Fault.FREEZE_HOST in {step.fault for step in soak_round.steps}]
     assert frozen

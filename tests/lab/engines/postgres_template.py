@@ -27,11 +27,33 @@ BEGIN
   UPDATE lab_taken SET n = n + 1;
   RETURN true;
 END $$"""
+APPEND_FUNCTION = """
+CREATE FUNCTION lab_append(list bigint, item bigint) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '1s' AS $$
+BEGIN
+  IF pg_is_in_recovery() THEN RETURN false; END IF;
+  INSERT INTO lab_lists VALUES (list, ARRAY[item]) ON CONFLICT (key) DO UPDATE SET items = lab_lists.items || item;
+  RETURN true;
+EXCEPTION WHEN lock_not_available THEN
+  RETURN false;
+END $$"""
+"""A commit that waits for a standby keeps its row lock. Without the timeout, the appends behind it would use up all connections."""
+READ_FUNCTION = """
+CREATE FUNCTION lab_read(list bigint) RETURNS json LANGUAGE plpgsql AS $$
+DECLARE
+  in_recovery boolean := pg_is_in_recovery();
+BEGIN
+  RETURN json_build_array(in_recovery, coalesce((SELECT items FROM lab_lists WHERE key = list), '{}'));
+END $$"""
+"""The snapshot is taken after the role is known, so that a read during a promotion is not mistaken for a read on a primary."""
 SQL = (
     "CREATE TABLE lab_ledger (id bigint PRIMARY KEY, at timestamptz NOT NULL DEFAULT clock_timestamp())",
     "CREATE TABLE lab_taken (n bigint NOT NULL)",
     "INSERT INTO lab_taken VALUES (0)",
+    "CREATE TABLE lab_lists (key bigint PRIMARY KEY, items bigint[] NOT NULL)",
     PROBE_FUNCTION,
+    APPEND_FUNCTION,
+    READ_FUNCTION,
+    "GRANT SELECT, INSERT, UPDATE ON lab_lists TO plain",
     "GRANT SELECT, INSERT ON lab_ledger TO plain",
     "GRANT SELECT, UPDATE ON lab_taken TO plain",
     "UPDATE pg_database SET datistemplate = false WHERE datname = 'template0'",

@@ -53,9 +53,9 @@ class Round:
         return "; ".join(f"{step.name} at {step.at:.1f} s" if step.at else step.name for step in self.steps)
 
     def stretched(self, factor: float) -> Round:
-        """Return this round for a lease that is longer by this factor."""
-        steps = tuple(step.model_copy(update={"at": step.at * factor}) for step in self.steps)
-        return replace(self, steps=steps, hold_s=self.hold_s * factor)
+        """Return this round for a lease that is longer by this factor. The steps keep their times, or a frozen standby would restart."""
+        last_step_s = self.steps[-1].at
+        return replace(self, hold_s=last_step_s + (self.hold_s - last_step_s) * factor)
 
 
 def draw_round(seed: int, number: int, *, frozen_hosts: bool = False) -> Round:

@@ -9,7 +9,7 @@ import re
 import shlex
 import shutil
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import takewhile
 from pathlib import Path
 from typing import Any
@@ -73,6 +73,20 @@ class Locked(ActionError):
     """Another backup of this stanza is running, or has only just been killed."""
 
 
+class ListingTooLarge(ActionError):
+    """A directory of the repository has more files than MAX_LISTING_BYTES can name."""
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """What pgBackRest has recorded about the files of a backup."""
+
+    stored_bytes: int
+    """The size of the files in its own directory, without the manifest."""
+    needs: tuple[str, ...]
+    """The labels of the backups that it builds on, oldest first, and then its own."""
+
+
 @dataclass(frozen=True, slots=True)
 class EarlierBackup:
     """A backup of a cluster that the stanza had before a stanza-upgrade. It cannot restore the present one."""
@@ -99,6 +113,8 @@ class Repository:
     """Oldest first."""
     earlier_backups: tuple[EarlierBackup, ...] = ()
     """The backups from before a stanza-upgrade, oldest first."""
+    contents: Mapping[str, Contents] = field(default_factory=dict)
+    """For each backup, by label."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,6 +218,13 @@ class Stanza:
         except ActionError as error:
             return Repository(number, str(error))
 
+    async def readable(self, number: int) -> Repository:
+        """Read a repository's status, and raise its problem if it has one."""
+        repository = await self.info(number)
+        if repository.problem:
+            raise ActionError(repository.problem)
+        return repository
+
     def _parse_repository(self, number: int, output: str) -> Repository:
         try:
             (stanza,) = _parse_json(output)
@@ -222,18 +245,37 @@ class Stanza:
                 earlier_backups=tuple(
                     EarlierBackup(backup, *clusters[cluster]) for cluster, backup in all_backups if cluster != current_id
                 ),
+                contents={str(entry["label"]): _parse_contents(entry) for entry in stanza["backup"]},
             )
         except (ValueError, LookupError, TypeError, StopIteration) as error:
             raise ActionError(f"cannot parse the output of pgbackrest info ({error!r}); quorate is tested with 2.45 and 2.59") from error
 
     async def archived(self, repository: Repository) -> dict[str, float]:
         """Return the complete WAL segments and the history files in a repository, each with the time at which it was archived."""
-        listing = Tail(MAX_LISTING_BYTES)
-        arguments = ("repo-ls", self._archive_path(repository), "--recurse", "--output=json", f"--repo={repository.number}")
-        output = await self.run(*arguments, timeout_s=READ_TIMEOUT_S, output=listing)
-        if len(listing.content) >= MAX_LISTING_BYTES:
-            raise ActionError("the WAL archive has too many files to check; lower repo-retention-archive")
+        too_large = "the WAL archive has too many files to check; lower repo-retention-archive"
+        output = await self._list(repository, too_large, self._archive_path(repository), "--recurse")
         return await asyncio.to_thread(_parse_archive_listing, output)
+
+    async def backup_directories(self, repository: Repository) -> set[str]:
+        """Return the names in the stanza's backup directory, which include the label of each backup that has any file."""
+        output = await self._list(repository, "there are too many backups to check; lower repo-retention-full", f"backup/{self.name}")
+        return set(await asyncio.to_thread(_parse_listing, output, "size"))
+
+    async def backup_file_sizes(self, repository: Repository, label: str) -> dict[str, int]:
+        """Return the size of each file in a backup's directory, by its path there."""
+        too_large = f"backup {label} has too many files to check; set repo-bundle=y"
+        return await asyncio.to_thread(
+            _parse_listing, await self._list(repository, too_large, f"backup/{self.name}/{label}", "--recurse"), "size"
+        )
+
+    async def _list(self, repository: Repository, too_large: str, *arguments: str) -> str:
+        listing = Tail(MAX_LISTING_BYTES)
+        output = await self.run(
+            "repo-ls", *arguments, "--output=json", f"--repo={repository.number}", timeout_s=READ_TIMEOUT_S, output=listing
+        )
+        if len(listing.content) >= MAX_LISTING_BYTES:
+            raise ListingTooLarge(too_large)
+        return output
 
     async def history(self, repository: Repository, timeline: int) -> History:
         """Read a timeline's history from the repository."""
@@ -358,12 +400,25 @@ def _parse_json(output: str, object_hook: Callable[[dict[str, Any]], object] | N
     return json.JSONDecoder(object_hook=object_hook, strict=False).raw_decode(output, start.start() if start else 0)[0]
 
 
-def _parse_archive_listing(output: str) -> dict[str, float]:
-    try:  # the hook keeps only each file's time, and lets the event loop's thread run during a long parse
-        entries = _parse_json(output, lambda entry: entry.get("time") if "type" in entry else entry)
-        return {match[1] or match[2]: float(time) for path, time in entries.items() if (match := _ARCHIVED_NAME.search(path))}
+def _parse_listing(output: str, attribute: str) -> dict[str, int]:
+    """Return the `size` or the `time` of each path in the output of repo-ls. It is 0 for a directory or a link."""
+    try:  # the hook keeps only one number for each file, and lets the event loop's thread run during a long parse
+        entries = _parse_json(output, lambda entry: entry.get(attribute, 0) if "type" in entry else entry)
+        return {path: int(value) for path, value in entries.items()}
     except (ValueError, TypeError, AttributeError) as error:
         raise ActionError(f"cannot parse the output of pgbackrest repo-ls ({error!r})") from error
+
+
+def _parse_archive_listing(output: str) -> dict[str, float]:
+    times = _parse_listing(output, "time")
+    return {match[1] or match[2]: float(time) for path, time in times.items() if (match := _ARCHIVED_NAME.search(path))}
+
+
+def _parse_contents(entry: Mapping[str, Any]) -> Contents:
+    label = str(entry["label"])
+    full_label = label.partition("_")[0]
+    needs = {full_label, *map(str, entry.get("reference") or ()), label}
+    return Contents(int(entry["info"]["repository"]["delta"]), tuple(sorted(needs)))
 
 
 def _parse_backup(entry: Mapping[str, Any]) -> Backup:

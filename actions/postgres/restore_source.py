@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from actions.base import ActionError
 from actions.postgres.archive_history import Backup, History, history_name
+from actions.postgres.backup_files import BackupFiles
 from actions.postgres.pgbackrest import Repository, Stanza
 from actions.postgres.restore_choice import Source, candidate_timelines, choose_history, choose_source, most_complete
 from actions.postgres.restore_target import Target
@@ -47,7 +49,7 @@ async def find_source(stanza: Stanza, search: Search | None = None, on_skip: Cal
     sources: list[tuple[Source, History]] = []
     for number in await _repositories(stanza, search):
         try:
-            sources.append(await _source_in(stanza, number, search))
+            sources.append(await _source_in(stanza, number, search, on_skip))
         except ActionError as error:
             problems.append(f"repository {number}: {error}")
         if sources and not (search.target.is_latest or search.target.needs_search):
@@ -73,12 +75,10 @@ async def _repositories(stanza: Stanza, search: Search) -> list[int]:
     return sorted((number for number in numbers if search.repository in (None, number)), key=failures.count)
 
 
-async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Source, History]:
+async def _source_in(stanza: Stanza, number: int, search: Search, on_skip: Callable[[str], None]) -> tuple[Source, History]:
     if number in search.damaged_archives:
         raise ActionError("its WAL does not reach the target")
-    repository = await stanza.info(number)
-    if repository.problem:
-        raise ActionError(repository.problem)
+    repository = await stanza.readable(number)
     if search.system_identifier not in (None, str(repository.system_id)):
         raise ActionError(f"it belongs to another cluster, with the system identifier {repository.system_id}")
     _refuse_earlier_cluster(repository, search)
@@ -96,8 +96,36 @@ async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Sourc
         if timeline != 1 and history_name(timeline) not in archived:
             raise ActionError(f"it has no timeline {timeline}")
         timeline = await stanza.history(repository, timeline)
-    source = await asyncio.to_thread(choose_source, number, backups, archived, timeline, search.target, search.label)
-    return source, timeline
+    choose = partial(choose_source, number, archived=archived, history=timeline, target=search.target, label=search.label)
+    if search.label or search.target.backup:  # the operator may know that it does not need a file that is missing
+        return await asyncio.to_thread(choose, backups), timeline
+    return await _complete_source(stanza, repository, backups, choose, on_skip), timeline
+
+
+async def _complete_source(
+    stanza: Stanza,
+    repository: Repository,
+    backups: Sequence[Backup],
+    choose: Callable[[Sequence[Backup]], Source],
+    on_skip: Callable[[str], None],
+) -> Source:
+    """Return the choice among the backups that have all their files. The others are listed only if the first choice lacks any."""
+    source = await asyncio.to_thread(choose, backups)
+    label = source.backup.label
+    backup_files = BackupFiles(stanza)
+    try:
+        if not await backup_files.incomplete(repository, [source.backup]):
+            return source
+        incomplete = await backup_files.incomplete(repository, backups)
+    except ActionError:  # the restore itself shows whether the files exist
+        return source
+    problem = f"backup {label} cannot be restored, because {incomplete[label]}"
+    try:
+        source = await asyncio.to_thread(choose, [backup for backup in backups if backup.label not in incomplete])
+    except ActionError:
+        raise ActionError(f"{problem}, and no complete backup reaches the target") from None
+    on_skip(f"repository {repository.number}: {problem}")
+    return source
 
 
 def _refuse_earlier_cluster(repository: Repository, search: Search) -> None:

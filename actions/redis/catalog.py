@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from actions.redis.snapshots import DAY_S, FIRST_LINEAGE, Entry, Snapshot, expired
+from actions.redis.snapshots import DAY_S, FIRST_LINEAGE, Entry, MissingData, Snapshot, expired
 
 RETENTION_HOLD_S = 7 * DAY_S
 """How long nothing expires after a restore, whose target may turn out to be wrong."""
@@ -25,6 +25,8 @@ class Catalog:
     """Oldest first."""
     unreadable: tuple[str, ...] = ()
     """The labels of entries whose metadata is damaged. Their time and their group are unknown."""
+    missing: MissingData = field(default_factory=MissingData)
+    """Set only for the choice of a restore."""
 
     @property
     def snapshots(self) -> tuple[Entry, ...]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 import os
 import pwd
@@ -19,7 +20,7 @@ from actions.program import Tail
 from actions.redis import programs
 from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
-from actions.redis.snapshots import TAG, Entry, Snapshot, parse_listing, parse_unreadable
+from actions.redis.snapshots import TAG, Entry, MissingData, Snapshot, parse_listing, parse_unreadable
 from agent.toolkit.files import open_nonblocking
 from agent.toolkit.text import clean, reason_of
 
@@ -27,6 +28,7 @@ FILE_NAME = "dump.rdb"
 NOTE_NAME = "restore.txt"
 CACHE_DIRECTORY = "quorate.restic-cache"
 READ_TIMEOUT_S = 60.0
+CHECK_TIMEOUT_S = 900.0
 TRANSFER_TIMEOUT_S = 3600.0
 LISTING_BYTES = 16 << 20
 ENV_FILE_BYTES = 1 << 16
@@ -37,6 +39,8 @@ PASSWORD_VARIABLES = ("RESTIC_PASSWORD", "RESTIC_PASSWORD_FILE", "RESTIC_PASSWOR
 _ASSIGNMENT = re.compile(r"(?:export +)?([A-Za-z_][A-Za-z0-9_]*)=([^\0]*)")
 _SECRET_NAME = re.compile(r"(PASSWORD|SECRET|KEY|TOKEN|SAS)$")
 _CAUSE = re.compile(r"^(Fatal|ignoring error for \S+): ")
+_MISSING_PACK = re.compile(rb"pack [0-9a-f]{8,64}: (does not exist|unexpected file size)")
+_BROKEN_TREE = re.compile(rb"error for tree ([0-9a-f]{8})")
 _URL_LOGIN = re.compile(r"(?<=://)[^/\s]*@")
 
 
@@ -50,6 +54,22 @@ class Locked(ActionError):
 
 class FetchFailed(ActionError):
     """restic could not produce a snapshot's file."""
+
+
+class _CheckOutput(Tail):
+    """Collects the findings of `restic check` as they are printed, because there may be a line for each megabyte that is missing."""
+
+    def __init__(self) -> None:
+        super().__init__(4 * programs.OUTPUT_BYTES)
+        self.trees: set[str] = set()
+        self.missing_pack: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    def read_from(self, fd: int) -> bool:
+        has_read = super().read_from(fd)
+        self.trees.update(tree.decode() for tree in _BROKEN_TREE.findall(self.content))
+        if not self.missing_pack.done() and _MISSING_PACK.search(self.content):
+            self.missing_pack.set_result(None)
+        return has_read
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,11 +119,51 @@ class Restic:
 
     async def catalog(self, number: int) -> Catalog:
         arguments = ("snapshots", "--json", "--no-lock", f"--host={self.group}", f"--tag={TAG}")
-        output = await self._run(number, arguments, READ_TIMEOUT_S, output_bytes=LISTING_BYTES)
+        output = await self._run(number, arguments, READ_TIMEOUT_S, output=Tail(LISTING_BYTES))
         try:
             return await asyncio.to_thread(lambda: Catalog(parse_listing(output), parse_unreadable(output)))
         except ValueError:
             raise ActionError("restic's list of snapshots is invalid or too long; delete old ones with `restic forget`") from None
+
+    async def files_digest(self, number: int) -> str:
+        """Return a digest of the names of the data and index files. It is much cheaper than `missing_data` in a large repository."""
+        names = []
+        for kind in ("packs", "index"):
+            listing = await self._run(number, ("list", kind, "--no-lock"), READ_TIMEOUT_S, output=Tail(LISTING_BYTES))
+            names += listing.split()
+        return await asyncio.to_thread(lambda: hashlib.sha256(" ".join(sorted(names)).encode()).hexdigest())
+
+    async def missing_data(self, number: int, timeout_s: float = CHECK_TIMEOUT_S) -> MissingData:
+        """Find the data that is missing, without reading any. It takes no lock, so a finding is confirmed: a prune may have caused it."""
+        try:
+            if (missing := await self._check(number, timeout_s)) == MissingData():
+                return missing
+        except ActionTimeout:
+            raise
+        except ActionError:
+            pass
+        return await self._check(number, timeout_s)
+
+    async def _check(self, number: int, timeout_s: float) -> MissingData:
+        """Run `restic check`, but only up to the first missing data file. It would go on to retry each such file for minutes."""
+        output = _CheckOutput()
+        check = asyncio.ensure_future(self._run(number, ("check", "--no-lock", "--with-cache"), timeout_s, output=output))
+        try:
+            await asyncio.wait((check, output.missing_pack), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            check.cancel()
+            (result,) = await asyncio.gather(check, return_exceptions=True)
+        if output.missing_pack.done():
+            return MissingData(is_index_stale=True)
+        if isinstance(result, BaseException) and (isinstance(result, ActionTimeout) or not output.trees):
+            raise result
+        return MissingData(frozenset(output.trees))
+
+    async def rebuild_index(self, number: int) -> None:
+        """Remove the missing data files from the index, so that a new snapshot stores their content again instead of referring to them."""
+        version = re.search(r"restic (\d+)\.(\d+)", await self._run(number, ("version",), READ_TIMEOUT_S))
+        has_repair = version is None or (int(version[1]), int(version[2])) >= (0, 16)
+        await self._run_with_lock(number, ("repair", "index", "--quiet") if has_repair else ("rebuild-index", "--quiet"))
 
     def require_lineage(self, catalog: Catalog) -> str:
         """Return the lineage in which this group writes. Raises ActionError if the repository belongs to another group."""
@@ -119,8 +179,9 @@ class Restic:
         """Store a file, and return the snapshot with its ID in this repository."""
         time = datetime.fromtimestamp(entry.snapshot.wall_s, UTC).strftime("%Y-%m-%d %H:%M:%S")
         name, timeout_s = (NOTE_NAME, READ_TIMEOUT_S) if entry.is_restore else (FILE_NAME, TRANSFER_TIMEOUT_S)
+        options = ("--json", "--quiet", "--force")  # without --force, it reads the previous snapshot, which may lack files
         source = ("--stdin", f"--stdin-filename={name}", f"--host={self.group}", f"--tag={entry.tags}", f"--time={time}")
-        output = await self._run_with_lock(number, ("backup", "--json", "--quiet", *source), file, timeout_s)
+        output = await self._run_with_lock(number, ("backup", *options, *source), file, timeout_s)
         if (match := re.search(r'"snapshot_id": *"([0-9a-f]+)"', output)) is None:
             raise ActionError("restic reported success, but named no snapshot")
         return replace(entry.snapshot, identity=match[1])
@@ -178,10 +239,10 @@ class Restic:
         timeout_s: float,
         *,
         stdin: int = asyncio.subprocess.DEVNULL,
-        output_bytes: int = programs.OUTPUT_BYTES,
+        output: Tail | None = None,
     ) -> str:
         program, environment = await asyncio.to_thread(lambda: (self.program(), self._environment(number)))
-        output = Tail(output_bytes)
+        output = output or Tail(programs.OUTPUT_BYTES)
         try:
             code = await programs.run(self.instance, (program, *arguments), timeout_s, output, environment, stdin)
         except ActionTimeout as error:

@@ -56,7 +56,7 @@ def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Sea
             sources.append(result)
     if not sources:
         return None, tuple(problems)
-    best = max(sources, key=lambda item: item.snapshot.wall_s)
+    best = max(sources, key=lambda item: (item.snapshot.wall_s, not catalogs[item.repository].missing.may_affect(item.entry)))
     if search.label is not None:
         return best, ()
     related = frozenset().union(*(item.members for item in catalogs[best.repository].restorable(best.entry.lineage)))
@@ -66,6 +66,10 @@ def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Sea
         labels = ", ".join(catalogs[best.repository].unreadable[:3])
         damage = f"repository {best.repository} has damaged snapshots of unknown age ({labels})"
         raise ActionError(f"{damage}. To use the intact {best}, add: --backup {best.snapshot.label}")
+    if best.entry.tree in catalogs[best.repository].missing.trees:
+        raise _incomplete_error(best, sources, catalogs)
+    if catalogs[best.repository].missing.is_index_stale:
+        problems.append(f"WARNING: data files are missing from repository {best.repository}, and the snapshot may need them")
     damaged = (f"WARNING: repository {number} has damaged snapshots of unknown age" for number, item in catalogs.items() if item.unreadable)
     return best, (*problems, *damaged)
 
@@ -107,6 +111,19 @@ def _find_newest(number: int, catalog: Catalog, members: frozenset[str], search:
 
 def newest_until(entries: Sequence[Entry], target_wall_s: float | None) -> Entry | None:
     return next((item for item in reversed(entries) if target_wall_s is None or item.snapshot.wall_s <= target_wall_s), None)
+
+
+def _incomplete_error(best: Source, sources: Sequence[Source], catalogs: Mapping[int, Catalog]) -> ActionError:
+    """Return the error for a snapshot that lacks data. Only the operator may decide to use an older one instead."""
+    complete = [
+        Source(source.repository, entry)
+        for source in sources
+        for entry in catalogs[source.repository].restorable(source.entry.lineage)
+        if entry.snapshot.wall_s <= best.snapshot.wall_s and not catalogs[source.repository].missing.may_affect(entry)
+    ]
+    older = max(complete, key=lambda item: item.snapshot.wall_s, default=None)
+    advice = "No older snapshot is complete" if older is None else f"To use the complete {older}, add: --backup {older.snapshot.label}"
+    return ActionError(f"{best} lacks data. {advice}")
 
 
 def _ambiguity_error(sources: Sequence[Source]) -> ActionError:

@@ -56,6 +56,8 @@ class Entry:
     is_restore: bool = False
     parent: str | None = None
     """The lineage of the restored snapshot. It is set only on the note that begins a lineage."""
+    tree: str = ""
+    """The short ID of restic's list of the snapshot's files, once it is stored."""
 
     @property
     def is_of_successor(self) -> bool:
@@ -66,6 +68,19 @@ class Entry:
         content = f"{TAG},restore" if self.is_restore else self.snapshot.tags
         parent = () if self.parent is None else (f"parent={self.parent}",)
         return ",".join((content, f"lineage={self.lineage}", *parent, *(f"member={member}" for member in sorted(self.members))))
+
+
+@dataclass(frozen=True, slots=True)
+class MissingData:
+    """What `restic check` has found missing in a repository."""
+
+    trees: frozenset[str] = frozenset()
+    """The `Entry.tree` of each snapshot that lacks data."""
+    is_index_stale: bool = False
+    """The index names data files that are missing. Until it is rebuilt, any snapshot may need them, and so may a new one."""
+
+    def may_affect(self, entry: Entry) -> bool:
+        return self.is_index_stale or entry.tree in self.trees
 
 
 def member_tag(name: str, address: str, port: int) -> str:
@@ -86,7 +101,8 @@ def parse_listing(output: str) -> tuple[Entry, ...]:
                 pairs = [(match[1], match[2]) for tag in tags if (match := _NAME_TAG.fullmatch(tag))]
                 members = frozenset(value for name, value in pairs if name == "member")
                 names = dict(pairs)
-                entries.append(Entry(snapshot, members, names.get("lineage", FIRST_LINEAGE), len(numbers) < 3, names.get("parent")))
+                lineage = names.get("lineage", FIRST_LINEAGE)
+                entries.append(Entry(snapshot, members, lineage, len(numbers) < 3, names.get("parent"), item.get("tree", "")[:8]))
     except (TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f"unexpected {type(error).__name__}") from None
     return tuple(sorted(entries, key=lambda entry: (entry.snapshot.wall_s, entry.is_restore)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from typing import ClassVar
@@ -106,6 +107,12 @@ class BackupTool(ABC):
         `wanted` are files that are missing from the archive, and that the leader does not have.
         """
         return 0
+
+
+def incomplete_warning(labels: Sequence[str], remove_command: str) -> str:
+    """Return the warning for a repository in which the backups with these labels lack files."""
+    subject = f"backup {labels[0]} lacks" if len(labels) == 1 else f"backup {labels[0]} and {len(labels) - 1} more lack"
+    return f"{subject} files. Turn off whatever deletes them, such as a lifecycle rule, and remove each with `{remove_command}`"
 
 
 def backup_tool_of(configuration: Configuration, group: str, node: str) -> BackupTool:

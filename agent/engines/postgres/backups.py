@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -18,6 +19,7 @@ from actions.base import ActionError
 from actions.instance import Login
 from actions.postgres import archive_gaps, archive_relay, files
 from actions.postgres.archive_history import Backup, History, coverage, history_name, timelines_in
+from actions.postgres.backup_files import BackupFiles
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
 from actions.postgres.pgbackrest import OTHER_CLUSTER, EarlierBackup, Repository, Stanza
@@ -25,7 +27,7 @@ from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.stanza_owner import OWNER_TIMEOUT_S, RENEW_INTERVAL_S, Claim, other_owner, readable_repositories, write_claim
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
-from agent.engines.backup_tool import BackupTool, Repair, Requirement
+from agent.engines.backup_tool import BackupTool, Repair, Requirement, incomplete_warning
 from agent.engines.instances import login_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected, with_owner
 from agent.engines.postgres.settings import instance_and_upstreams
@@ -109,6 +111,7 @@ class PostgresBackups(BackupTool):
         self._stanza = stanza_of(configuration, group, node)
         self._instance = self._stanza.instance
         self._missing: dict[int, tuple[str, ...]] = {}
+        self._backup_files: dict[int, BackupFiles] = defaultdict(lambda: BackupFiles(self._stanza))
         self._row_for_root: TupleRow | None = None
 
     async def begin_command(self) -> None:
@@ -244,22 +247,30 @@ class PostgresBackups(BackupTool):
             server = await self._server()  # before the listing, which must then include `last_archived`
         except ActionError:
             server = None
-        repository = await self._stanza.info(number)
-        if repository.problem:
-            raise ActionError(repository.problem)
+        repository = await self._stanza.readable(number)
+        try:
+            incomplete = await self._backup_files[number].incomplete(repository, repository.backups)
+            files_warning = ""
+        except ActionError as error:  # the WAL archive must be checked and repaired all the same
+            incomplete = {}
+            files_warning = f"cannot verify that the backups have their files: {error}"
+        if incomplete:  # they may have expired just now
+            repository = await self._stanza.readable(number)
+        if labels := [backup.label for backup in repository.backups if backup.label in incomplete]:
+            files_warning = incomplete_warning(labels, "pgbackrest expire --set")
         archived = await self._stanza.archived(repository)
         is_same_cluster = server is not None and server.system_id == repository.system_id
         history = server.history if server is not None and is_same_cluster else await self._newest_history(repository, archived)
         last_archived = server.last_archived if server is not None and is_same_cluster and not server.is_standby else ""
-        status, missing = await asyncio.to_thread(_status, repository, archived, history, last_archived)
+        status, missing = await asyncio.to_thread(_status, repository, incomplete, archived, history, last_archived)
         if server is not None and not is_same_cluster:
             return replace(status, problem=OTHER_CLUSTER, is_broken=True)
         if server is None:  # without the group's history, no timeline is known to be foreign
-            return replace(status, warning="")
+            return replace(status, warning=files_warning)
         if (owner := await other_owner(self._stanza, repository, self._claim)) is not None:
             return replace(status, problem=not_owner_text(self.group, owner), owner=owner.text, warning="")
         self._missing[number] = missing
-        return replace(status, warning=await self._stanza.space_problem(number) or status.warning)
+        return replace(status, warning=await self._stanza.space_problem(number) or files_warning or status.warning)
 
     async def _newest_history(self, repository: Repository, archived: Mapping[str, float]) -> History:
         if not repository.backups:
@@ -349,10 +360,10 @@ def missing_settings(settings: Mapping[str, str], archive_command: str, stanza: 
 
 
 def _status(
-    repository: Repository, archived: Mapping[str, float], history: History, last_archived: str
+    repository: Repository, incomplete: Mapping[str, str], archived: Mapping[str, float], history: History, last_archived: str
 ) -> tuple[RepositoryStatus, tuple[str, ...]]:
-    """Return the repository's status and the files that it lacks."""
-    covered = coverage(repository.backups, archived, history, last_archived)
+    """Return the repository's status and the WAL files that it lacks. `incomplete` has the reason for each backup that lacks files."""
+    covered = coverage([backup for backup in repository.backups if backup.label not in incomplete], archived, history, last_archived)
     # pgBackRest expires the history files of timelines before that of the oldest backup.
     first = max(2, covered.backups[0].timeline if covered.backups else history.timeline)
     histories = tuple(name for name in map(history_name, range(first, history.timeline + 1)) if name not in archived)
@@ -364,7 +375,9 @@ def _status(
     usable = frozenset(covered.backups)
     status = RepositoryStatus(
         repository.number,
-        backups=tuple(_entry(backup, history, is_usable=backup in usable) for backup in repository.backups),
+        backups=tuple(
+            _entry(backup, history, incomplete.get(backup.label, ""), is_usable=backup in usable) for backup in repository.backups
+        ),
         restorable=tuple(TimeRange(span.from_wall_s, span.to_wall_s) for span in covered.restorable),
         holes=tuple(TimeRange(span.from_wall_s, span.to_wall_s) for span in covered.holes),
         warning=foreign_warning if newest_timeline > history.timeline and covered.backups else "",
@@ -375,10 +388,10 @@ def _status(
     return status, (*histories, *covered.missing)
 
 
-def _entry(backup: Backup, history: History, *, is_usable: bool) -> BackupEntry:
+def _entry(backup: Backup, history: History, incomplete_reason: str, *, is_usable: bool) -> BackupEntry:
     unusable_reason = "its WAL is missing" if history.includes(backup) else f"it is not in the history of timeline {history.timeline}"
     damage = DAMAGED if backup.has_damaged_pages else ""
-    problem = damage if is_usable else unusable_reason
+    problem = damage if is_usable else incomplete_reason or unusable_reason
     return BackupEntry(backup.label, backup.type, backup.started_wall_s, backup.ended_wall_s, backup.size_bytes, problem, is_usable)
 
 

@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from actions.base import ActionError
 from actions.redis.catalog import Catalog
 from actions.redis.programs import find_tool
 from actions.redis.restic import Restic
-from actions.redis.snapshots import DAY_S, Snapshot, member_tag
+from actions.redis.snapshots import DAY_S, Entry, MissingData, member_tag
 from agent.configuration.backups import Restic as ResticSection
 from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
-from agent.engines.backup_tool import BackupTool, Requirement
+from agent.engines.backup_tool import BackupTool, Requirement, incomplete_warning
 from agent.engines.redis.adapter import redis_instance
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange
 
 NOT_PRUNED = "expired snapshots have not been deleted; `quorate job show` of the last backup gives the cause"
 FOREIGN = "another group with the same name took it"
+INCOMPLETE = "some of its data is missing"
+UNVERIFIED = "it may need data files that are missing"
+STALE_INDEX = (
+    "data files are missing. Turn off whatever deletes them, such as a lifecycle rule. The next backup finds the snapshots that need them"
+)
 
 
 def restic_section(configuration: Configuration, group: str) -> ResticSection:
@@ -48,6 +53,7 @@ class RedisBackups(BackupTool):
     def __init__(self, configuration: Configuration, group: str, node: str) -> None:
         super().__init__(configuration, group, node)
         self._restic = restic_of(configuration, group, node)
+        self._last_checks: dict[int, tuple[object, MissingData]] = {}
 
     async def unmet_requirements(self) -> tuple[Requirement, ...]:
         restic = self._restic
@@ -82,24 +88,53 @@ class RedisBackups(BackupTool):
         except ActionError as error:
             lineage = None
             problem = str(error)
-        usable = dict.fromkeys(entry.snapshot for entry in catalog.restorable(lineage))
+        try:
+            missing = MissingData() if lineage is None else await self._missing_data(number, catalog)
+            data_warning = _data_warning(catalog.restorable(lineage), missing)
+        except ActionError as error:
+            missing = MissingData()
+            data_warning = f"cannot verify that the snapshots have their data: {error}"
+        problems = {entry: _data_problem(entry, missing) for entry in catalog.restorable(lineage)}
+        keep_s = restic_section(self.configuration, self.group).keep
         return RepositoryStatus(
             number,
-            backups=tuple(_entry(entry.snapshot, is_usable=entry.snapshot in usable) for entry in catalog.snapshots),
-            restorable=tuple(TimeRange(snapshot.wall_s, snapshot.wall_s) for snapshot in usable),
+            backups=tuple(_entry(entry, problems.get(entry, FOREIGN)) for entry in catalog.snapshots),
+            restorable=tuple(TimeRange(entry.snapshot.wall_s, entry.snapshot.wall_s) for entry in problems if not problems[entry]),
             problem=problem,
-            warning="" if lineage is None else _warning(catalog, lineage, restic_section(self.configuration, self.group).keep),
+            warning="" if lineage is None else _warning(catalog, lineage, keep_s, data_warning),
         )
 
+    async def _missing_data(self, number: int, catalog: Catalog) -> MissingData:
+        """Return what the repository lacks. `restic check` loads the whole index, so it runs only when the set of files has changed."""
+        files = (catalog, await self._restic.files_digest(number))
+        if number not in self._last_checks or self._last_checks[number][0] != files:
+            self._last_checks[number] = (files, await self._restic.missing_data(number))
+        return self._last_checks[number][1]
 
-def _entry(snapshot: Snapshot, *, is_usable: bool) -> BackupEntry:
-    problem = "" if is_usable else FOREIGN
-    return BackupEntry(snapshot.label, "full", snapshot.wall_s, snapshot.wall_s, snapshot.size_bytes, problem, is_usable)
+
+def _data_problem(entry: Entry, missing: MissingData) -> str:
+    if not missing.may_affect(entry):
+        return ""
+    return UNVERIFIED if missing.is_index_stale else INCOMPLETE
 
 
-def _warning(catalog: Catalog, lineage: str, keep_s: float) -> str:
+def _data_warning(entries: Sequence[Entry], missing: MissingData) -> str:
+    if missing.is_index_stale:
+        return STALE_INDEX
+    labels = [entry.snapshot.label for entry in entries if missing.may_affect(entry)]
+    return incomplete_warning(labels, "restic forget") if labels else ""
+
+
+def _entry(entry: Entry, problem: str) -> BackupEntry:
+    snapshot = entry.snapshot
+    return BackupEntry(snapshot.label, "full", snapshot.wall_s, snapshot.wall_s, snapshot.size_bytes, problem, is_usable=not problem)
+
+
+def _warning(catalog: Catalog, lineage: str, keep_s: float, data_warning: str) -> str:
     if catalog.unreadable:
         return f"snapshot {catalog.unreadable[0]} is damaged; run `restic check`"
+    if data_warning:
+        return data_warning
     if (rival := catalog.competing_snapshot(lineage)) is not None:
         advice = "Give that group repositories of its own, and delete its snapshots with `restic forget`"
         return f"another group with the same name has stored snapshot {rival.snapshot.label}. {advice}"

@@ -8,8 +8,10 @@ from typing import ClassVar
 
 from actions.base import ActionError
 from actions.postgres.archive_history import last_restore_wall_s, segment_bytes_of
+from actions.postgres.backup_files import BackupFiles
 from actions.postgres.pgbackrest import Locked, Repository, Stanza
 from actions.postgres.stanza_owner import other_owner
+from agent.configuration.backups import BackupType
 from agent.engines.postgres.backups import DAMAGED, claim_of, finish_promotion, not_owner_text, stanza_of
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, Plan
@@ -131,22 +133,21 @@ class PostgresBackup(JobKind[BackupParameters, BackupResults]):
         return [number for number in numbers if requested in (None, number) and all(backup.repo != number for backup in results.backups)]
 
     async def _back_up_to(self, number: int, stanza: Stanza, context: JobContext[BackupResults]) -> StoredBackup:
-        repository = await stanza.info(number)
-        if repository.problem:
-            raise ActionError(repository.problem)
+        repository = await stanza.readable(number)
         claim = claim_of(self.host.configuration, self.subject, self.host.clock.wall_s())
         if (owner := await other_owner(stanza, repository, claim)) is not None:
             raise ActionError(not_owner_text(self.subject, owner))
+        backup_type = await self._possible_type(repository, stanza, context)
         from_standby = self._should_read_from_standby(context)
         expires = not await self._must_suspend_retention(repository, stanza, context)
         if from_standby:
             try:
-                await self._run(number, stanza, context, from_standby=True, expires=expires)
+                await self._run(number, stanza, context, backup_type, from_standby=True, expires=expires)
             except ActionError as error:
                 context.event(f"the backup from a standby failed, so the primary is read instead: {error}")
                 from_standby = False
         if not from_standby:
-            await self._run(number, stanza, context, from_standby=False, expires=expires)
+            await self._run(number, stanza, context, backup_type, from_standby=False, expires=expires)
         repository = await stanza.info(number)
         if not repository.backups:
             raise ActionError(repository.problem or "pgBackRest reported success, but lists no backup")
@@ -154,6 +155,21 @@ class PostgresBackup(JobKind[BackupParameters, BackupResults]):
         return StoredBackup(
             number, newest.label, newest.type, newest.size_bytes, newest.ended_wall_s - newest.started_wall_s, newest.has_damaged_pages
         )
+
+    async def _possible_type(self, repository: Repository, stanza: Stanza, context: JobContext[BackupResults]) -> BackupType:
+        """Return the requested type of backup, or `full` unless the backup that it would build on is seen to have all its files."""
+        requested = self.parameters.type
+        bases = [backup for backup in repository.backups if requested == "incr" or backup.type == "full"]
+        if requested == "full" or not bases:
+            return "full"
+        try:
+            reason = (await BackupFiles(stanza).incomplete(repository, bases[-1:])).get(bases[-1].label)
+        except ActionError as error:
+            reason = str(error)
+        if reason is None:
+            return requested
+        context.event(f"repository {repository.number}: taking a full backup instead of building on {bases[-1].label} ({reason})")
+        return "full"
 
     async def _must_suspend_retention(self, repository: Repository, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
         """Return whether expiry must be suspended because of a recent restore.
@@ -181,7 +197,9 @@ class PostgresBackup(JobKind[BackupParameters, BackupResults]):
         context.event("no standby is streaming, so the primary is read instead")
         return False
 
-    async def _run(self, number: int, stanza: Stanza, context: JobContext[BackupResults], *, from_standby: bool, expires: bool) -> None:
+    async def _run(
+        self, number: int, stanza: Stanza, context: JobContext[BackupResults], backup_type: BackupType, *, from_standby: bool, expires: bool
+    ) -> None:
         text = f"repository {number}{', from a standby' if from_standby else ''}"
         clock = self.host.clock
         stall_timeout = asyncio.timeout(STALL_TIMEOUT_S)
@@ -201,7 +219,7 @@ class PostgresBackup(JobKind[BackupParameters, BackupResults]):
                     context.progress(f"{text}: waiting for a checkpoint")
                     try:
                         return await stanza.back_up(
-                            number, self.parameters.type, from_standby=from_standby, on_progress=on_progress, should_expire=expires
+                            number, backup_type, from_standby=from_standby, on_progress=on_progress, should_expire=expires
                         )
                     except Locked as error:
                         if not attempts_left:

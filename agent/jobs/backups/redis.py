@@ -101,11 +101,12 @@ async def take_snapshot(
         try:
             catalog = await restic.catalog(number)  # this also fails early if the repository is unreachable
             lineage = restic.require_lineage(catalog)
+            index_problem = await _update_index(restic, number, context)
             stored.append(StoredSnapshot(number, await restic.store(number, file, Entry(snapshot, restic.members, lineage))))
             if snapshot.wall_s < (until_wall_s := catalog.held_until_wall_s(lineage)):
                 context.event(f"repository {number}: because of a restore, no snapshot expires before {format_time(until_wall_s)}")
             prunable[number] = catalog.expired(lineage, keep_s, snapshot.wall_s) if prunes else ()
-            if problem := await sharing_problem(host.configuration, group, host.node, number):
+            if problem := index_problem or await sharing_problem(host.configuration, group, host.node, number):
                 raise ActionError(f"the snapshot was stored, but {problem}")
         except ActionError as error:
             failures.append(f"repository {number}: {error}")
@@ -114,6 +115,17 @@ async def take_snapshot(
     for number, snapshots in prunable.items():
         await _prune(restic, number, snapshots, context)
     return tuple(stored), "; ".join(failures)
+
+
+async def _update_index(restic: Restic, number: int, context: JobContext[Any]) -> str:
+    """Make sure that the index names no missing data, to which a new snapshot would refer. Return the reason if that is not certain."""
+    try:
+        if (await restic.missing_data(number)).is_index_stale:
+            context.event(f"repository {number}: data files are missing, so the index is rebuilt")
+            await restic.rebuild_index(number)
+    except ActionError as error:
+        return f"it may refer to data that is missing ({error})"
+    return ""
 
 
 async def _wait_until_current(host: Host, restic: Restic, context: JobContext[Any]) -> None:

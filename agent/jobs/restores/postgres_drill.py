@@ -171,7 +171,10 @@ class PostgresRestoreDrill(JobKind[Parameters, Results]):
         backups = [backup for backup in (await stanza.info(number)).backups if history.includes(backup)]
         if backups and backups[-1].has_damaged_pages:
             raise JobFailed(f"the newest backup, {backups[-1].label}, has pages with invalid checksums. Back up an intact member")
-        source = await find_source(stanza, Search(repository=number, timeline=history, system_identifier=system_identifier))
+        skipped: list[str] = []
+        source = await find_source(stanza, Search(repository=number, timeline=history, system_identifier=system_identifier), skipped.append)
+        if skipped:
+            raise JobFailed(f"{skipped[0]}. Take a new backup: quorate backup run {self.subject}")
         context.record(replace(context.results, backup=source.backup.label, size_bytes=source.backup.size_bytes))
         return source
 

@@ -175,24 +175,24 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
 def expected_source(repositories: Sequence[RepositoryStatus], search: Search) -> str:
     """Describe the snapshot that the restore is expected to use, according to the backup check's last report.
 
-    The report lists only the newest snapshots. Return an empty string if no listed snapshot is suitable, or if an unlisted snapshot may be
-    a better choice.
+    The report lists only the newest snapshots. Return an empty string if no listed snapshot is suitable, if the best one is not usable,
+    or if an unlisted snapshot may be a better choice.
     """
     candidates = []
     for repository in (entry for entry in repositories if search.repository in (None, entry.number) and not entry.problem):
         suitable = [
-            (entry.ended_wall_s, -repository.number, entry.label)
+            (entry.ended_wall_s, -repository.number, entry.label, entry.is_usable)
             for entry in repository.backups
-            if entry.is_usable
-            and search.label in (None, entry.label)
-            and (search.target_wall_s is None or entry.ended_wall_s <= search.target_wall_s)
+            if search.label in (None, entry.label) and (search.target_wall_s is None or entry.ended_wall_s <= search.target_wall_s)
         ]
         if not suitable and repository.backups and search.label is None:
             return ""
         candidates += suitable
     if not candidates:
         return ""
-    wall_s, negated_number, label = max(candidates)
+    wall_s, negated_number, label, is_usable = max(candidates, key=lambda candidate: (candidate[0], candidate[3], candidate[1]))
+    if not is_usable:
+        return ""
     return f"snapshot {label} of {format_time(wall_s)} from repository {-negated_number}, according to the last backup check"
 
 

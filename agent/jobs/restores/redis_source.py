@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from actions.base import ActionError
 from actions.redis.catalog import Catalog
-from actions.redis.restic import FetchFailed, Restic
+from actions.redis.restic import READ_TIMEOUT_S, FetchFailed, Restic
 from actions.redis.restore_choice import Search, Source, choose
 from actions.redis.snapshots import Entry, Snapshot
 from agent.configuration.model import Configuration
@@ -46,6 +48,9 @@ async def find_source(configuration: Configuration, restic: Restic, search: Sear
         if problem:
             problems.append(f"repository {number}: {problem}, or name a snapshot with --backup")
             del catalogs[number]
+            continue
+        with contextlib.suppress(ActionError):  # fetching the snapshot shows whether its data exists
+            catalogs[number] = replace(catalogs[number], missing=await restic.missing_data(number, READ_TIMEOUT_S))
     source, unsuitable = choose(catalogs, restic.members, search)
     if source is None:
         raise ActionError(". ".join((*problems, *unsuitable)))

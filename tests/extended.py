@@ -115,6 +115,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/backups/test_staging_accidents.py",
     ),
     "backups whose files were deleted": ("integration/backups/test_missing_files.py",),
+    "the guards of a stanza and of a restic repository": ("integration/backups/test_guards.py",),
     "Redis backups": ("integration/backups/test_redis.py", "integration/backups/test_redis_cases.py"),
     "the slower cases with faulty check plugins": (
         "integration/checks/test_workers.py::test_only_the_faulty_check_is_blamed[segfault",

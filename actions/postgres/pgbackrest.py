@@ -218,6 +218,10 @@ class Stanza:
         except ActionError as error:
             return Repository(number, str(error))
 
+    async def repositories(self) -> list[Repository]:
+        """Read every repository's status, including those that have a problem."""
+        return await asyncio.gather(*map(self.info, await self.repository_numbers()))
+
     async def readable(self, number: int) -> Repository:
         """Read a repository's status, and raise its problem if it has one."""
         repository = await self.info(number)

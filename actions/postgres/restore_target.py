@@ -39,6 +39,12 @@ class Target:
         """Whether WAL must be replayed to find out if this target lies after a given backup, as for a restore point or a transaction ID."""
         return bool(self.restore_point) or self.xid is not None
 
+    def conflict_with(self, label: str | None) -> str:
+        """Return why a restore to this target cannot start from the backup with this label, or an empty string."""
+        if not self.backup or label in (None, self.backup):
+            return ""
+        return f"--to backup:{self.backup} and --backup {label} name different backups; leave one of them out"
+
     @property
     def settings(self) -> dict[str, str]:
         exclusive = {} if self.is_inclusive else {"recovery_target_inclusive": "off"}

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import os
 import tempfile
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
@@ -42,11 +41,6 @@ class Claim:
     @property
     def text(self) -> str:
         return clean(f"the group {self.group} of {', '.join(self.members)}", 200)
-
-
-async def readable_repositories(stanza: Stanza) -> list[Repository]:
-    repositories = await asyncio.gather(*map(stanza.info, await stanza.repository_numbers()))
-    return [repository for repository in repositories if not repository.problem]
 
 
 async def read_claim(stanza: Stanza, repository: Repository) -> Claim | None:
@@ -84,11 +78,8 @@ def _write(file: Path, claim: Claim, owner_uid: int) -> None:
             set_path_owner(path, owner_uid)
 
 
-async def last_write_wall_s(stanza: Stanza, repositories: Sequence[Repository]) -> float:
+async def last_write_wall_s(stanza: Stanza, repository: Repository) -> float:
     """Return when any server last archived WAL or a claim. Release 0.2.0 writes no claims."""
-    times = [0.0]
-    for repository in repositories:
-        times += (await stanza.archived(repository)).values()
-        if (claim := await read_claim(stanza, repository)) is not None:
-            times.append(claim.wall_s)
-    return max(times)
+    archived = await stanza.archived(repository)
+    claim = await read_claim(stanza, repository)
+    return max((*archived.values(), 0.0 if claim is None else claim.wall_s))

@@ -72,9 +72,10 @@ class Catalog:
     def expired(self, lineage: str, keep_s: float, now_wall_s: float) -> tuple[Snapshot, ...]:
         """Return the snapshots that the group with this lineage should delete now, because their retention has ended.
 
-        Snapshots inherited from a parent group are left out while that group is still running, because it deletes them itself.
+        Snapshots inherited from a parent group are left out while that group is still running, because it deletes them itself. Nothing
+        expires while an entry is unreadable, because it may be the note of a restore.
         """
-        if now_wall_s < self.held_until_wall_s(lineage):
+        if self.unreadable or now_wall_s < self.held_until_wall_s(lineage):
             return ()
         lineages: set[str | None] = {lineage}
         for first_entry in self._first_entries(lineage):

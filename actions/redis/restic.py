@@ -82,6 +82,8 @@ class Restic:
     env_file: Path
     members: frozenset[str]
     """The `member_tag` of each member."""
+    servers: frozenset[tuple[str, int]] = frozenset()
+    """The address and port of each member."""
 
     def numbers(self, only: int | None = None) -> tuple[int, ...]:
         numbers = tuple(range(1, len(self.repositories) + 1))

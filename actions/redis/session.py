@@ -6,6 +6,7 @@ The caller enforces the deadline: every await ends when it is cancelled, and the
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -20,6 +21,10 @@ class RedisRefused(ActionError):
     def __init__(self, sentence: str, code: str) -> None:
         super().__init__(sentence)
         self.code = code
+
+
+class RedisAbsent(ActionError):
+    """Nothing listens at the address, or its host is known to be unreachable."""
 
 
 class RedisSession:
@@ -62,7 +67,8 @@ async def connected(address: Address) -> AsyncIterator[RedisSession]:
         else:
             reader, writer = await asyncio.open_connection(address.host, address.port, ssl=address.tls)
     except OSError as error:
-        raise ActionError(f"cannot connect to {address}: {error.strerror or type(error).__name__}") from None
+        kind = ActionError if isinstance(error, ssl.SSLError | ConnectionResetError | TimeoutError) else RedisAbsent
+        raise kind(f"cannot connect to {address}: {error.strerror or type(error).__name__}") from None
     try:
         session = RedisSession(reader, writer, str(address))
         if address.login.password is not None:

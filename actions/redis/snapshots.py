@@ -15,6 +15,8 @@ TAG = "quorate"
 FIRST_LINEAGE = "first"
 _NAME_TAG = re.compile(r"(member|lineage|parent)=([0-9a-z]{1,32})")
 _NUMBER_TAG = re.compile(r"(keys|bytes|memory)=(\d{1,19})", re.ASCII)
+_SERVER_TAG = re.compile(r"server=([0-9A-Za-z_.:-]{1,253}):(\d{1,5})", re.ASCII)
+MAX_PORT = 65535
 _ID = re.compile(r"[0-9a-f]{64}")
 
 
@@ -58,6 +60,8 @@ class Entry:
     """The lineage of the restored snapshot. It is set only on the note that begins a lineage."""
     tree: str = ""
     """The short ID of restic's list of the snapshot's files, once it is stored."""
+    servers: frozenset[tuple[str, int]] = frozenset()
+    """The address and port of each member, at which a new group looks for signs of life. Release 0.3.0 stored none."""
 
     @property
     def is_of_successor(self) -> bool:
@@ -67,7 +71,9 @@ class Entry:
     def tags(self) -> str:
         content = f"{TAG},restore" if self.is_restore else self.snapshot.tags
         parent = () if self.parent is None else (f"parent={self.parent}",)
-        return ",".join((content, f"lineage={self.lineage}", *parent, *(f"member={member}" for member in sorted(self.members))))
+        members = (f"member={member}" for member in sorted(self.members))
+        servers = (f"server={address}:{port}" for address, port in sorted(self.servers))
+        return ",".join((content, f"lineage={self.lineage}", *parent, *members, *servers))
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,10 +108,15 @@ def parse_listing(output: str) -> tuple[Entry, ...]:
                 members = frozenset(value for name, value in pairs if name == "member")
                 names = dict(pairs)
                 lineage = names.get("lineage", FIRST_LINEAGE)
-                entries.append(Entry(snapshot, members, lineage, len(numbers) < 3, names.get("parent"), item.get("tree", "")[:8]))
+                tree = item.get("tree", "")[:8]
+                entries.append(Entry(snapshot, members, lineage, len(numbers) < 3, names.get("parent"), tree, _parse_servers(tags)))
     except (TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f"unexpected {type(error).__name__}") from None
     return tuple(sorted(entries, key=lambda entry: (entry.snapshot.wall_s, entry.is_restore)))
+
+
+def _parse_servers(tags: Sequence[str]) -> frozenset[tuple[str, int]]:
+    return frozenset((match[1], int(match[2])) for tag in tags if (match := _SERVER_TAG.fullmatch(tag)) and int(match[2]) <= MAX_PORT)
 
 
 def parse_unreadable(output: str) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from typing import ClassVar
@@ -68,16 +68,16 @@ class BackupTool(ABC):
     # The remaining methods are for engines with a continuous archive.
 
     async def require_ownership(self) -> tuple[str, ...]:
-        """Raise ActionError if another running group owns a repository. Called before a setup.
+        """Raise ActionError if another running group owns a repository, or if that cannot be seen. Called before a setup.
 
         Returns a notice for each repository that `prepare` will take over from an inactive group.
         """
         return ()
 
-    async def keep_ownership(self, number: int) -> None:  # noqa: B027 - optional
+    async def keep_ownership(self, number: int, on_result: Callable[[str], None]) -> None:  # noqa: B027 - optional
         """Keep renewing the claim that shows other groups that this repository is in use.
 
-        Runs on the leader until it is cancelled, and never raises.
+        Runs on the leader until it is cancelled, and never raises. After each attempt, `on_result` gets the problem or an empty string.
         """
 
     async def access_problem(self, number: int) -> str:  # noqa: ARG002 - for subclasses

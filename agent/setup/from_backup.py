@@ -26,7 +26,7 @@ from agent.configuration.model import Configuration
 from agent.coordination.values import MemberValue, decode
 from agent.decision.lease import lease_key, member_key
 from agent.decision.transaction import Entry
-from agent.engines.postgres.backups import claim_of, group_logins, stanza_of
+from agent.engines.postgres.backups import COPY_SETTINGS, claim_of, group_logins, stanza_of
 from agent.setup.first_postgres import first_member, poll_coordinator, reason_group_is_not_new
 from agent.setup.stanza_takeover import Takeover
 from agent.toolkit.clock import SystemClock
@@ -37,8 +37,6 @@ from agent.toolkit.time_text import format_time
 
 PROGRESS_INTERVAL_S = 2.0
 """The shortest interval between two progress lines."""
-COPY_SETTINGS = {"archive_mode": "off", "max_logical_replication_workers": "0"}
-"""A copy must neither archive into the original's stanza, nor consume the changes that the original subscribes to."""
 COPY_NOTE = (
     "This is a copy: archiving and logical subscriptions are turned off in postgresql.auto.conf."
     " Remove the backups section from its quorate.yaml, or name another stanza there"
@@ -106,6 +104,8 @@ def _check_usage(configuration: Configuration, group: str, node: str, request: R
         raise UsageError(f"{group} has no backups. Set groups.{group}.backups.pgbackrest as it was on the lost hosts")
     if node != (first := first_member(section, node)):
         raise UsageError(f"run this on {first}; {node} then copies the data from it")
+    if conflict := request.target.conflict_with(request.backup):
+        raise UsageError(conflict)
     if request.target_wall_s is not None and request.target_wall_s > SystemClock().wall_s():
         raise UsageError(f"--to: {format_time(request.target_wall_s)} is in the future; leave it out to restore everything")
 
@@ -171,6 +171,8 @@ async def _restore(
     data_dir = stanza.instance.data_dir
     search = Search(request.target, request.repository, request.timeline, request.backup)
     source = await find_source(stanza, search, report)
+    if takeover is not None:
+        await takeover.confirm(source.repository)
     if await asyncio.to_thread(data_dir.is_mount):
         await asyncio.to_thread(require_space, data_dir, staged_bytes(source.backup.size_bytes) + RESERVE_BYTES, "the restored data")
     stage = Stage(stanza, data_dir.with_name(f"{data_dir.name}.quorate-restore"), Supervision(progress_reporter(report)))
@@ -184,7 +186,7 @@ async def _restore(
         await stage.finish(source.highest_timeline)
         await require_no_data()  # again, because a restore takes long
         if takeover is not None:
-            await takeover.confirm()
+            await takeover.confirm(source.repository)
         await asyncio.to_thread(_install, instance, stage.instance.data_dir, COPY_SETTINGS if request.is_copy else {})
     finally:
         await stage.discard()

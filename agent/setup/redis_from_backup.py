@@ -14,7 +14,7 @@ from actions.redis.process import processes_of
 from actions.redis.replaced_data import install
 from actions.redis.restic import Restic
 from actions.redis.restore_choice import Search, Source
-from actions.redis.session import RedisRefused, connected
+from actions.redis.session import RedisAbsent, RedisRefused, connected
 from actions.redis.stage import FINISHED_COPIES, Stage
 from agent.configuration.model import Configuration
 from agent.decision.lease import lease_key
@@ -56,12 +56,16 @@ async def create(configuration: Configuration, group: str, node: str, request: R
             if request.is_copy:
                 await _require_other_owner(restic)
             source = await find_source(configuration, restic, search, report)
+            if not request.is_copy:
+                await _require_original_stopped(restic, source)
             stage = Stage(restic, instance.data_dir / "quorate-restore")
             try:
                 fetch = partial(stage.fetch, progress=progress, copies=FINISHED_COPIES)
                 source = await fetch_intact(restic, source, request.repository, fetch, report)
                 await stage.finish(source.snapshot, progress)
                 await _require_no_data(instance, others)  # again, because a restore takes long
+                if not request.is_copy:
+                    await _require_original_stopped(restic, source)
                 await asyncio.to_thread(install, instance, stage.finished_dir)
             finally:
                 await stage.discard()
@@ -80,7 +84,10 @@ async def _require_other_owner(restic: Restic) -> None:
     Nothing else marks a group as a copy, so only this recorded ownership keeps the copy's agents from writing to the original group's
     repositories.
     """
-    for number, catalog in (await read_catalogs(restic))[0].items():
+    catalogs, problems = await read_catalogs(restic)
+    if problems:
+        raise ActionError(f"--copy cannot see who owns {problems[0]}. Try again, or remove that repository from this group's configuration")
+    for number, catalog in catalogs.items():
         if catalog.lineage_with_members(restic.members) is not None:
             cause = "it names one of these members as its owner. Give the copy other addresses or ports"
         elif catalog.lineage_of(restic.members) is not None:
@@ -88,6 +95,31 @@ async def _require_other_owner(restic: Restic) -> None:
         else:
             continue
         raise ActionError(f"--copy cannot keep this group from writing to repository {number}, because {cause}")
+
+
+async def _require_original_stopped(restic: Restic, source: Source) -> None:
+    """Raise ActionError if a server responds at an address of the group that took the snapshot, as its newest snapshot names them."""
+    snapshots = (await restic.catalog(source.repository)).snapshots
+    newest = next((entry for entry in reversed(snapshots) if entry.lineage == source.entry.lineage), source.entry)
+    addresses = [Address(host, port, tls=restic.instance.local.tls) for host, port in sorted(newest.servers - restic.servers)]
+    for address, is_running in zip(addresses, await asyncio.gather(*map(_responds, addresses)), strict=True):
+        if is_running:
+            raise ActionError(
+                f"the group that took the snapshots is still running: {address} responds."
+                " For staging or a rehearsal, add --copy. To replace that group, stop its agents and servers first"
+            )
+
+
+async def _responds(address: Address) -> bool:
+    """Return whether Redis replies to PING. No password is sent, because the address comes from the repository."""
+    try:
+        async with asyncio.timeout(QUERY_TIMEOUT_S), connected(address) as session:
+            await session.execute("PING")
+    except RedisRefused:
+        return True
+    except (ActionError, TimeoutError):
+        return False
+    return True
 
 
 async def _take_over(restic: Restic, source: Source, report: Callable[[str], None]) -> None:
@@ -102,10 +134,13 @@ async def _require_no_data(instance: RedisInstance, others: Mapping[str, Address
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S), connected(address) as session:
                 info = await session.info()
-        except RedisRefused as error:
-            raise ActionError(f"cannot tell whether {name} has data: {error}") from None
-        except (ActionError, TimeoutError):
+        except RedisAbsent:
             continue
+        except (ActionError, TimeoutError) as error:
+            cause = str(error) or f"{address} did not respond within {QUERY_TIMEOUT_S:g} s"
+            raise ActionError(
+                f"cannot tell whether {name} has data: {cause}. Its host must be reachable, with Redis stopped or empty"
+            ) from None
         if info["role"] == "master" or info["loading"] != "0" or any(key.removeprefix("db").isdecimal() for key in info):
             raise ActionError(f"Redis on {name} is a primary or has data. {RESTORE_HINT}")
 

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
@@ -24,7 +24,7 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
 from actions.postgres.pgbackrest import OTHER_CLUSTER, EarlierBackup, Repository, Stanza
 from actions.postgres.session import PostgresSession, error_summary
-from actions.postgres.stanza_owner import OWNER_TIMEOUT_S, RENEW_INTERVAL_S, Claim, other_owner, readable_repositories, write_claim
+from actions.postgres.stanza_owner import OWNER_FILE, OWNER_TIMEOUT_S, RENEW_INTERVAL_S, Claim, other_owner, write_claim
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.backup_tool import BackupTool, Repair, Requirement, incomplete_warning
@@ -45,8 +45,15 @@ TIMELINES = "SELECT timeline_id, pg_walfile_name(pg_current_wal_lsn()) FROM pg_c
 LAST_FAILURE = "SELECT coalesce(last_failed_wal, ''), current_setting('archive_command') FROM pg_stat_archiver"
 CHECKPOINT_S = 1800.0
 WATCH_ARCHIVER_S = 2.0
+RENEW_RETRY_S = 5.0
 MAX_TIMELINES_TRIED = 16
 DAMAGED = "it contains pages with invalid checksums"
+COPY_SETTINGS = {"archive_mode": "off", "max_logical_replication_workers": "0"}
+"""A copy must neither archive into the original's stanza, nor consume the changes that the original subscribes to."""
+COPY = (
+    "this server was made with `create --copy`, and must not archive into the original's stanza. Remove the backups section. To back up"
+    " the copy itself, name another stanza first, and then run ALTER SYSTEM RESET archive_mode on every member"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +64,7 @@ class _Server:
     replayed_lsn: int
     settings: Mapping[str, str]
     history: History
+    is_copy: bool
 
 
 def group_logins(configuration: Configuration, group: str, node: str) -> tuple[Login, ...]:
@@ -138,7 +146,14 @@ class PostgresBackups(BackupTool):
             history = History(timeline, await asyncio.to_thread(files.read_history, self._instance.data_dir, timeline))
         except OSError as error:
             raise ActionError(f"cannot read the timeline history on {self.node}: {error_summary(error)}") from error
-        return _Server(is_standby, system_id % (1 << 64), last_archived, parse_lsn(replayed), settings, history)
+        is_copy = settings["archive_mode"] == "off" and has_copy_settings(await self._auto_conf())
+        return _Server(is_standby, system_id % (1 << 64), last_archived, parse_lsn(replayed), settings, history, is_copy)
+
+    async def _auto_conf(self) -> list[str]:
+        try:
+            return await asyncio.to_thread(files.read_auto_conf, self._instance.data_dir)
+        except OSError as error:
+            raise ActionError(f"cannot read {files.AUTO_CONF} on {self.node}: {error_summary(error)}") from error
 
     async def unmet_requirements(self) -> tuple[Requirement, ...]:
         try:
@@ -149,12 +164,14 @@ class PostgresBackups(BackupTool):
         from_standby = group.backups is not None and group.backups.read_from == "standby"
         unmet = [Requirement(*problem) for problem in await self._stanza.configuration_problems(from_standby=from_standby)]
         try:
-            settings = (await self._server()).settings
+            server = await self._server()
         except ActionError:
             if unmet:
                 return tuple(unmet)
             raise
-        unmet += await self._unmet_settings(settings, archive_command, has_config=not unmet)
+        if server.is_copy:
+            return (Requirement(COPY),)
+        unmet += await self._unmet_settings(server.settings, archive_command, has_config=not unmet)
         return tuple(unmet)
 
     async def _unmet_settings(self, settings: Mapping[str, str], archive_command: str, *, has_config: bool) -> list[Requirement]:
@@ -164,10 +181,7 @@ class PostgresBackups(BackupTool):
         lines = {name: f"{name} = {value}" for name, value in missing_settings(settings, archive_command, self._stanza.name, rpo_s)}
         if not lines:
             return []
-        try:
-            auto_conf = await asyncio.to_thread(files.read_auto_conf, self._instance.data_dir)
-        except OSError as error:
-            raise ActionError(f"cannot read {files.AUTO_CONF} on {self.node}: {error_summary(error)}") from error
+        auto_conf = await self._auto_conf()
         overridden = [name for name in lines if any(re.match(rf"\s*{name}[\s=]", line, re.IGNORECASE) for line in auto_conf)]
         problem = f"Postgres is not set up for archiving ({', '.join(lines)})"
         apply = "reload Postgres" if settings["archive_mode"] == "on" else f"run: quorate restart {self.group}"
@@ -181,7 +195,7 @@ class PostgresBackups(BackupTool):
 
     async def prepare(self) -> bool:
         if (await self._server()).is_standby:
-            for repository in await asyncio.gather(*map(self._stanza.info, await self.repository_numbers())):
+            for repository in await self._stanza.repositories():
                 if not repository.has_stanza:
                     return False
                 if repository.problem:
@@ -199,11 +213,15 @@ class PostgresBackups(BackupTool):
 
     async def require_ownership(self) -> tuple[str, ...]:
         try:
-            repositories = await readable_repositories(self._stanza)
+            repositories = [repository for repository in await self._stanza.repositories() if repository.has_stanza]
         except ActionError:
             return ()  # the configuration is incomplete, which `unmet_requirements` explains
         notices = []
         for repository in repositories:
+            if repository.problem:
+                if await self._stanza.configuration_problems(from_standby=False):
+                    continue  # likewise
+                raise ActionError(f"cannot see whether another group uses repository {repository.number}: {repository.problem}")
             if (owner := await other_owner(self._stanza, repository, self._claim)) is None:
                 continue
             where = f"the stanza in repository {repository.number}"
@@ -215,23 +233,28 @@ class PostgresBackups(BackupTool):
             notices.append(f"{owner.text} has not written since {utc_text(owner.wall_s)}, so a setup on the primary takes over {where}")
         return tuple(notices)
 
-    async def keep_ownership(self, number: int) -> None:
+    async def keep_ownership(self, number: int, on_result: Callable[[str], None]) -> None:
         """Keep renewing this group's claim on the stanza in repository `number`, until cancelled.
 
         No claim is written while the server has archiving off. So a copy of the cluster never takes a stanza, even one that has no owner.
         """
         repository = None
         while True:
+            problem = ""
             try:
                 repository = repository or await self._stanza.info(number)
+                if repository.problem and repository.has_stanza:
+                    raise ActionError(repository.problem)
                 server = await self._server()
                 if repository.system_id != server.system_id:
                     repository = None
                 elif server.settings["archive_mode"] != "off" and await other_owner(self._stanza, repository, self._claim) is None:
                     await write_claim(self._stanza, number, self._claim)
-            except ActionError:  # the check reports a repository that fails
+            except ActionError as error:
                 repository = None
-            await asyncio.sleep(RENEW_INTERVAL_S)
+                problem = f"cannot write {OWNER_FILE}, so another group could take this one for lost: {error}"
+            on_result(problem)
+            await asyncio.sleep(RENEW_RETRY_S if problem else RENEW_INTERVAL_S)
 
     async def repository_numbers(self) -> tuple[int, ...]:
         return await self._stanza.repository_numbers()
@@ -269,6 +292,8 @@ class PostgresBackups(BackupTool):
             return replace(status, warning=files_warning)
         if (owner := await other_owner(self._stanza, repository, self._claim)) is not None:
             return replace(status, problem=not_owner_text(self.group, owner), owner=owner.text, warning="")
+        if server.is_copy:  # of a group that writes no claim
+            return replace(status, problem=COPY, owner="the original group", warning="")
         self._missing[number] = missing
         return replace(status, warning=await self._stanza.space_problem(number) or files_warning or status.warning)
 
@@ -338,6 +363,11 @@ class PostgresBackups(BackupTool):
         for error in filter(None, await asyncio.gather(*map(send, await self.repository_numbers()), return_exceptions=True)):
             raise error
         return len(paths)
+
+
+def has_copy_settings(auto_conf: list[str]) -> bool:
+    """Return whether these lines of postgresql.auto.conf are those of a server that `create --copy` has made."""
+    return {files.setting_line(*setting).strip() for setting in COPY_SETTINGS.items()} <= set(map(str.strip, auto_conf))
 
 
 def missing_settings(settings: Mapping[str, str], archive_command: str, stanza: str, rpo_s: float) -> Iterator[tuple[str, str]]:

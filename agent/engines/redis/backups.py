@@ -39,10 +39,11 @@ def restic_of(configuration: Configuration, group: str, node: str) -> Restic:
     """Return the restic wrapper for a member of the group. Raises ActionError if the group has no backups."""
     section = restic_section(configuration, group)
     group_section = configuration.groups[group]
-    members = frozenset(
-        member_tag(name, configuration.nodes[name].address, redis_of(group_section, name).port) for name in group_section.members
+    servers = {name: (configuration.nodes[name].address, redis_of(group_section, name).port) for name in group_section.members}
+    members = frozenset(member_tag(name, *server) for name, server in servers.items())
+    return Restic(
+        redis_instance(configuration, group, node), group, section.repositories, section.env_file, members, frozenset(servers.values())
     )
-    return Restic(redis_instance(configuration, group, node), group, section.repositories, section.env_file, members)
 
 
 class RedisBackups(BackupTool):

@@ -9,7 +9,7 @@ from typing import ClassVar
 from actions.base import ActionError
 from actions.postgres.archive_history import last_restore_wall_s, segment_bytes_of
 from actions.postgres.backup_files import BackupFiles
-from actions.postgres.pgbackrest import Locked, Repository, Stanza
+from actions.postgres.pgbackrest import ListingTooLarge, Locked, Repository, Stanza
 from actions.postgres.stanza_owner import other_owner
 from agent.configuration.backups import BackupType
 from agent.engines.postgres.backups import DAMAGED, claim_of, finish_promotion, not_owner_text, stanza_of
@@ -69,7 +69,7 @@ async def _last_restore_wall_s(repository: Repository, stanza: Stanza) -> float 
         return None
     try:
         archived = await stanza.archived(repository)
-    except ActionError:
+    except ListingTooLarge:
         return None
     return last_restore_wall_s(archived, history, segment_bytes_of(repository.backups))
 
@@ -116,8 +116,10 @@ class PostgresBackup(JobKind[BackupParameters, BackupResults]):
                 context.record(replace(context.results, backups=(*context.results.backups, stored)))
                 await context.save()
         completed = context.results.backups
-        damaged = ", but the database has pages with invalid checksums" if any(backup.has_damaged_pages for backup in completed) else ""
-        context.conclude(f"{self.subject} was backed up{damaged}", tuple(backup.line for backup in completed))
+        context.conclude(f"{self.subject} was backed up", tuple(backup.line for backup in completed))
+        if damaged := next((backup for backup in completed if backup.has_damaged_pages), None):
+            listing = f"pgbackrest info --stanza={stanza.name} --set={damaged.label}"
+            failures.append(f"the backup was stored, but {DAMAGED}. `{listing}` names the files. Switch over to an intact member")
         if failures:
             raise JobFailed("; ".join(failures))
 
@@ -176,11 +178,17 @@ class PostgresBackup(JobKind[BackupParameters, BackupResults]):
 
         pgBackRest counts the backups of abandoned timelines, and would expire those that a second restore attempt needs.
 
-        The restore is detected from the repository itself, so the suspension survives the loss of the coordinator. If the repository cannot
-        be listed, retention applies, because an archive that is too large to list would otherwise never shrink.
+        The restore is detected from the repository itself, so the suspension survives the loss of the coordinator. If the listing fails,
+        nothing expires. But retention applies to an archive that is too large to list, which would otherwise never shrink.
         """
         now_wall_s = self.host.clock.wall_s()
-        restored_wall_s = now_wall_s if self.follows_restore else await _last_restore_wall_s(repository, stanza)
+        try:
+            restored_wall_s = now_wall_s if self.follows_restore else await _last_restore_wall_s(repository, stanza)
+        except ActionError as error:
+            context.event(
+                f"repository {repository.number}: no backup expires this time, because a recent restore cannot be ruled out: {error}"
+            )
+            return True
         if restored_wall_s is None or now_wall_s >= restored_wall_s + RETENTION_HOLD_S:
             return False
         until = format_time(int(restored_wall_s + RETENTION_HOLD_S))

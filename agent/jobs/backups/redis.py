@@ -102,7 +102,8 @@ async def take_snapshot(
             catalog = await restic.catalog(number)  # this also fails early if the repository is unreachable
             lineage = restic.require_lineage(catalog)
             index_problem = await _update_index(restic, number, context)
-            stored.append(StoredSnapshot(number, await restic.store(number, file, Entry(snapshot, restic.members, lineage))))
+            entry = Entry(snapshot, restic.members, lineage, servers=restic.servers)
+            stored.append(StoredSnapshot(number, await restic.store(number, file, entry)))
             if snapshot.wall_s < (until_wall_s := catalog.held_until_wall_s(lineage)):
                 context.event(f"repository {number}: because of a restore, no snapshot expires before {format_time(until_wall_s)}")
             prunable[number] = catalog.expired(lineage, keep_s, snapshot.wall_s) if prunes else ()

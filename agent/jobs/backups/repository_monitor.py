@@ -25,6 +25,7 @@ from agent.reporting.backup_status import BackupStatus, RepositoryStatus
 from agent.reporting.job_status import JobRequest
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.waiting import wait_for_event
 
 log = structlog.get_logger()
@@ -53,6 +54,7 @@ class _Repository:
     broken_since: Instant | None = None
     is_beyond_repair: bool = False
     backup_started: Instant | None = None
+    claim_problem: str = ""
 
 
 class Survey:
@@ -94,7 +96,7 @@ class Survey:
         ]
         async with asyncio.TaskGroup() as tasks:
             running = [tasks.create_task(self._maintain(repository)) for repository in self._repositories]
-            running += [tasks.create_task(self._tool.keep_ownership(number)) for number in numbers]
+            running += [tasks.create_task(self._keep_ownership(repository)) for repository in self._repositories]
             running += [tasks.create_task(self._publish()), tasks.create_task(self._tool.keep_archiving())]
             while await self._repository_numbers() == numbers:  # noqa: ASYNC110 - the tool's configuration file can change at any time
                 await asyncio.sleep(RETRY_S if numbers else MEASURE_INTERVAL_S)
@@ -109,6 +111,18 @@ class Survey:
             numbers = ()
             self._problem = str(error)
         return numbers
+
+    async def _keep_ownership(self, repository: _Repository) -> None:
+        warning = RepeatedWarning("archive.claim_failed", self._tool.group, self._host.clock)
+
+        def on_result(problem: str) -> None:
+            repository.claim_problem = problem
+            if problem:
+                warning.warn(f"repository {repository.number}: {problem}")
+            else:
+                warning.clear()
+
+        await self._tool.keep_ownership(repository.number, on_result)
 
     async def _maintain(self, repository: _Repository) -> None:
         repair_delay_s = INITIAL_REPAIR_DELAY_S
@@ -232,6 +246,7 @@ class Survey:
             repairing=frozenset(entry.number for entry in self._repositories if _is_repairing(entry, now)),
             archive_lag_s=lag_s,
             member_problems=problems,
+            claim_problems={entry.number: entry.claim_problem for entry in self._repositories if entry.claim_problem},
             problem=self._problem,
         )
         status, sentence = assess(evidence)

@@ -31,6 +31,8 @@ class Evidence:
     member_problems: Mapping[str, str] = field(default_factory=dict)
     problem: str = ""
     """Why the leader cannot list the repositories, or empty if it can."""
+    claim_problems: Mapping[int, str] = field(default_factory=dict)
+    """For each repository, why the leader cannot show there that the group is alive."""
 
 
 def assess(evidence: Evidence) -> tuple[Status, str]:
@@ -90,6 +92,8 @@ def _repository_findings(repository: RepositoryStatus, evidence: Evidence) -> It
         yield Status.DEGRADED, f"backup {newest.label} may not restore correctly, because {newest.problem}"
     if repository.warning:
         yield Status.DEGRADED, repository.warning
+    if not repository.problem and repository.number in evidence.claim_problems:
+        yield Status.DEGRADED, evidence.claim_problems[repository.number]
 
 
 def overdue_before_wall_s(schedules: Sequence[Schedule], now_wall_s: float) -> float:

@@ -49,6 +49,8 @@ class SourceParameters(Section):
 
 def plan_source(host: Host, group: str, parameters: SourceParameters) -> str:
     """Describe the expected source from the backup check's last report. Raise JobRefused if the target cannot be reached."""
+    if conflict := parameters.target.conflict_with(parameters.backup):
+        raise JobRefused(conflict)
     target_wall_s = parameters.target.wall_s
     now_wall_s = host.clock.wall_s()
     repositories = host.repositories(group)

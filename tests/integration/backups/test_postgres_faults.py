@@ -213,7 +213,7 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             with (server.data_dir / server.psql("SELECT pg_relation_filepath('damaged')")).open("r+b") as table:
                 table.seek(8000)
                 table.write(b"damage")
-            job = await run_json(main, "backup", "run", "main")
+            job = await run_json(main, "backup", "run", "main", code=1)
             assert [entry["has_damaged_pages"] for entry in job["results"]["backups"]] == [True, True]
             await main.check(standby, lambda status: status.status == "degraded" and "checksums" in status.sentence)
 

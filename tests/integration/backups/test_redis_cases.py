@@ -331,6 +331,13 @@ async def test_cloned_groups_do_not_delete_production_snapshots(tmp_path_factory
             await wait_for_backup_status(copy, "unhealthy", [])
         assert repositories.files() == files
 
+        forgetful = new_group("f")
+        await quorate(forgetful, "create", "cache", "--from-backup", "--node", "r1", code=1)
+        assert (repositories.files(), list(forgetful.data_dir("r1").glob("*.rdb"))) == (files, [])
+
+        servers = ",".join(f"server=127.0.0.1:{port}" for port in production.ports.values())
+        repositories.run("tag", "--remove", servers, *production_labels)  # as if release 0.3.0 had taken it
+        production_labels = repositories.labels()
         async with created(new_group("r"), "first") as rehearsal:
             production_labels.append((await back_up(production, "second"))["identity"][:8])
             other = (await back_up(rehearsal, "rehearsed"))["identity"][:8]

@@ -87,3 +87,8 @@ def test_recreated_group_prunes_inherited_snapshots_only_after_seven_days_and_on
 def test_group_from_release_0_2_keeps_its_snapshots_if_it_backs_up_after_a_test_restore() -> None:
     rehearsed = with_backups(with_new_group(with_backups(Catalog(), "", 1), "xyz", 2), "xyz", 3)
     assert [catalog.lineage_of(frozenset("abc")) for catalog in (rehearsed, with_backups(rehearsed, "", 4))] == [None, "first"]
+
+
+def test_nothing_expires_while_the_note_of_a_restore_may_be_unreadable() -> None:
+    assert deleted_days(PRODUCTION, "first", 9) == [1, 2]
+    assert deleted_days(replace(PRODUCTION, unreadable=("0123abcd",)), "first", 9) == []

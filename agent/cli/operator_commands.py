@@ -53,14 +53,13 @@ from agent.configuration.group_spec import group_spec_of
 from agent.configuration.model import Configuration
 from agent.coordination.intents import StoredIntent
 from agent.decision.command import IntentOutcome
+from agent.reporting.setting_warnings import REPORT_PERIODS
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
 
 app = typer.Typer()
 
-REPORT_PERIODS = 3
-"""How many renewal intervals it takes until every agent knows what a reload on another host has changed."""
 
 NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as the request is submitted.")]
 
@@ -205,6 +204,10 @@ def restart(
     restarts_all: Annotated[bool, typer.Option("--all", help="Restart all members, one after another.")] = False,
     pending: Annotated[bool, typer.Option("--pending", help="Restart the members that need it, one after another.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="With --all or --pending, print the plan and change nothing.")] = False,
+    discards: Annotated[
+        bool,
+        typer.Option("--discard-runtime-changes", help="Redis: continue although users or settings that exist only in memory are lost."),
+    ] = False,
     yes: YesOption = False,
     detach: DetachOption = False,
 ) -> None:
@@ -221,8 +224,9 @@ def restart(
         raise UsageError("--dry-run requires --all or --pending")
     configuration = options.configuration()
     client = client_for(options, configuration, group)
+    shared = {"discard_runtime_changes": True} if discards else {}  # an older agent rejects the parameter
     if restarts_all or pending:
-        command = JobCommand(client, group, "rolling-restart", {"pending": pending}, options.output)
+        command = JobCommand(client, group, "rolling-restart", {"pending": pending, **shared}, options.output)
         _restart_in_turn(command, configuration.groups[group].lease.renew, reason, dry_run=dry_run, yes=yes, detach=detach)
         return
     name = member or local_node(configuration, options.node)
@@ -233,7 +237,7 @@ def restart(
         warn_of_switchover(status)
         if not yes and sys.stdin.isatty() and not confirm(f"{name} is the leader of {group}. Switch over to another member first?"):
             raise Refused("cancelled")
-    JobCommand(client, group, "restart", {"member": name, "switchover": is_leader}, options.output).run(reason, detach=detach)
+    JobCommand(client, group, "restart", {"member": name, "switchover": is_leader, **shared}, options.output).run(reason, detach=detach)
 
 
 def _restart_in_turn(command: JobCommand, renew_s: float, reason: str, *, dry_run: bool, yes: bool, detach: bool) -> None:

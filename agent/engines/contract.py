@@ -238,6 +238,21 @@ class SupportsSettings(Protocol):
         """Restart the primary of a paused group in the same role, inside the context. Raises ActionError."""
 
 
+RuntimeChanges = Mapping[str, str | None]
+"""The value of each setting, user or module that has been changed at run time, or None if it was removed. Values may be secret."""
+
+
+@runtime_checkable
+class HasRuntimeChanges(Protocol):
+    """Optional: a service whose settings and users can be changed in memory only, so that a restart discards the changes."""
+
+    async def runtime_changes(self) -> RuntimeChanges:
+        """Return what may have been changed since the service started, and refresh its inventory. Raises ActionError."""
+
+    async def reapply(self, changes: RuntimeChanges) -> tuple[str, ...]:
+        """Set those of the changes again that a restart has discarded, and describe each without secrets. Raises ActionError."""
+
+
 @runtime_checkable
 class SupportsBackups(Protocol):
     """A service with a continuous archive."""

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import ClassVar, TypeVar
+from typing import ClassVar, TypeVar, cast
 
+from actions.base import ActionError
 from agent.configuration.section import Name, Section
 from agent.decision.command import IntentOutcome
-from agent.decision.view import IntentKind, ServiceState
-from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, P, Plan
+from agent.decision.view import IntentKind, Inventory, ServiceState
+from agent.engines.contract import HasRuntimeChanges, RuntimeChanges
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.record import KeySegment, Step
+from agent.jobs.restart_rules import unshared_changes
 from agent.reporting.group_status import is_streaming
+from agent.reporting.setting_warnings import REPORT_PERIODS, inventories
 from agent.reporting.status import GroupStatus
+from agent.toolkit.background_poller import POLL_INTERVAL_S
 from agent.toolkit.units import format_elapsed
 
 POLL_S = 0.1
@@ -22,9 +27,24 @@ WAIT_TIMEOUT_S = 600.0
 STEP_TIMEOUT_S = WAIT_TIMEOUT_S + 10
 AGENT_WAIT_S = 60.0
 START_FAILURE_S = 10.0
+COMPARE_TIMEOUT_S = POLL_INTERVAL_S + 5
+"""How long the members may take to report a change to their settings."""
+MAX_LISTED = 8
+CHANGES_KEY = "runtime_changes"
+KEEP_ADVICE = (
+    "To keep them, make them on every member, also in redis.conf or the ACL file, and run the command again."
+    " To discard them, add --discard-runtime-changes"
+)
 
 
-class RestartParameters(Section):
+class SharedParameters(Section):
+    """The parameters that this job shares with the rolling restart."""
+
+    discard_runtime_changes: bool = False
+    """Continue although a restart discards settings or users that were changed in memory only."""
+
+
+class RestartParameters(SharedParameters):
     """The parameters of the job."""
 
     member: Name
@@ -40,6 +60,7 @@ class RestartResults:
     intent: KeySegment = ""
 
 
+P = TypeVar("P", bound=SharedParameters)
 R = TypeVar("R", bound=RestartResults)
 
 
@@ -52,6 +73,7 @@ class RestartSteps(JobKind[P, R]):
         if not context.results.intent:
             if self._group().leader != self.host.node:
                 return
+            await self._require_shared_changes(context, await self._note_changes(context))
             await context.ensure_owner()
             why = job.why or f"restart of {self.host.node}"
             context.record(replace(context.results, intent=await groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, why)))
@@ -65,9 +87,70 @@ class RestartSteps(JobKind[P, R]):
         await self._wait(context, lambda group: is_streaming(group, self.host.node))
 
     async def restart(self, context: JobContext[R]) -> None:
+        if CHANGES_KEY not in context.local:  # or the switchover has already restarted it
+            await self._note_changes(context)
         await context.ensure_owner()
         self.host.groups.restart(self.subject, context.job.who, context.job.why)
         await self._wait(context, lambda group: not group.restart_wanted)
+
+    @property
+    def _guarded_service(self) -> HasRuntimeChanges | None:
+        service = self.host.loops[self.subject].context.service
+        return service if isinstance(service, HasRuntimeChanges) and not self.parameters.discard_runtime_changes else None
+
+    async def _note_changes(self, context: JobContext[R]) -> RuntimeChanges:
+        """Remember the run-time changes of this member's service, which is about to restart."""
+        if (service := self._guarded_service) is None:
+            return {}
+        try:
+            changes = context.local[CHANGES_KEY] = await service.runtime_changes()
+        except ActionError as error:
+            raise JobFailed(
+                f"{self.host.node} was not restarted, because its users and settings cannot be read: {error}."
+                " To restart it all the same, add --discard-runtime-changes"
+            ) from None
+        return changes
+
+    async def _require_shared_changes(self, context: JobContext[R], changes: RuntimeChanges) -> None:
+        """Fail unless the standbys have the run-time changes of this primary."""
+        names = self.host.configuration.groups[self.subject].members
+        if not changes:
+            return
+        context.progress("comparing the users and settings of the members")
+        await asyncio.sleep(REPORT_PERIODS * self.host.configuration.groups[self.subject].lease.renew)
+        differences: list[str] = []
+        for _ in range(round(COMPARE_TIMEOUT_S / POLL_S)):
+            members = self._inventories()
+            streaming = [name for name in names if name == self.host.node or is_streaming(self._group(), name)]
+            if not (differences := list(unshared_changes(self.host.node, changes, streaming, members))):
+                return
+            await asyncio.sleep(POLL_S)
+        raise JobFailed(
+            f"{self.host.node} is still the primary, because a switchover would discard changes made to it at run time:"
+            f" {'; '.join(differences[:MAX_LISTED])}. {KEEP_ADVICE}"
+        )
+
+    async def _require_kept_changes(self, context: JobContext[R]) -> None:
+        """Fail if the restart has discarded run-time changes. They are set again first, so that this member can still be promoted."""
+        node = self.host.node
+        if (service := self._guarded_service) is None:
+            return
+        compare = f"Compare its users and settings with the primary's: quorate status {self.subject}"
+        if CHANGES_KEY not in context.local:
+            raise JobUndecided(f"cannot tell whether {node} has kept its users and settings, because the job was interrupted. {compare}")
+        try:
+            lost = await service.reapply(cast("RuntimeChanges", context.local[CHANGES_KEY]))
+        except ActionError as error:
+            raise JobUndecided(f"cannot tell whether {node} has kept its users and settings: {error}. {compare}") from None
+        if lost:
+            more = f" and {len(lost) - MAX_LISTED} more" if len(lost) > MAX_LISTED else ""
+            raise JobFailed(
+                f"the restart of {node} discarded changes made at run time: {', '.join(lost[:MAX_LISTED])}{more}."
+                f" They were set again in memory, and no further member was restarted. {KEEP_ADVICE}"
+            )
+
+    def _inventories(self) -> Mapping[str, Inventory]:
+        return inventories(self.host.loops[self.subject].fresh_view(), self.host.clock.now())
 
     async def _wait(
         self, context: JobContext[R], condition: Callable[[GroupStatus], bool], describe: Callable[[GroupStatus], str] | None = None
@@ -122,4 +205,5 @@ class Restart(RestartSteps[RestartParameters, RestartResults]):
 
     async def await_return(self, context: JobContext[RestartResults]) -> None:
         await self.await_streaming(context)
+        await self._require_kept_changes(context)
         context.conclude(f"the service on {self.host.node} was restarted and is streaming again")

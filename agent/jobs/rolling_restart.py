@@ -13,23 +13,22 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from agent.configuration.section import Section
 from agent.decision.command import IntentOutcome
 from agent.decision.conditions import is_under_operator_control
 from agent.decision.view import IntentKind, Inventory
 from agent.engines.contract import SupportsSettings
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Placement, Step
-from agent.jobs.restart import AGENT_WAIT_S, POLL_S, STEP_TIMEOUT_S, RestartResults, RestartSteps
+from agent.jobs.restart import AGENT_WAIT_S, POLL_S, STEP_TIMEOUT_S, RestartResults, RestartSteps, SharedParameters
 from agent.reporting.group_status import has_primary, is_streaming
-from agent.reporting.setting_warnings import inventories, restart_reason
+from agent.reporting.setting_warnings import restart_reason
 from agent.reporting.status import GroupStatus
 from agent.toolkit.waiting import shielded
 
 VERIFY_TIMEOUT_S = 45.0
 
 
-class RollingRestartParameters(Section):
+class RollingRestartParameters(SharedParameters):
     """The parameters of the job."""
 
     pending: bool = False
@@ -91,9 +90,6 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
         results = RollingRestartResults(restarted=tuple(selected))
         return Plan(tuple(steps), results, undo, lines or ("no member needs a restart",), is_disruptive=True)
 
-    def _inventories(self) -> Mapping[str, Inventory]:
-        return inventories(self.host.loops[self.subject].fresh_view(), self.host.clock.now())
-
     def _obstacle(self, group: GroupStatus, members: Mapping[str, Inventory]) -> str:
         names = self.host.configuration.groups[self.subject].members
         if group.paused:
@@ -126,6 +122,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
 
     async def await_start(self, context: Context) -> None:
         await self.await_streaming(context)
+        await self._require_kept_changes(context)
         await self._require_new_settings()
 
     async def _require_new_settings(self) -> None:

@@ -25,14 +25,15 @@ def access_warnings(leader: str, primary: RedisAccess, replicas: Mapping[str, Re
     if "" in keys or len(keys) > 1:
         yield "cannot compare the passwords of ACL users. Set api.peer_key_file to the same key on every member"
     for name, replica in replicas.items():
-        if differences := _different_users(leader, primary, name, replica):
+        if differences := different_users(leader, primary, name, replica):
             yield f"ACL users differ between {leader} and {name} ({differences}). Clients may be rejected if {name} is promoted"
         if primary.modules is not None and replica.modules is not None and primary.modules != replica.modules:
             differences = _format_findings(_only_on_one(leader, set(primary.modules), name, set(replica.modules)))
             yield f"modules differ between {leader} and {name} ({differences}). Commands or replication may fail if {name} is promoted"
 
 
-def _different_users(leader: str, primary: RedisAccess, name: str, replica: RedisAccess) -> str:
+def different_users(leader: str, primary: RedisAccess, name: str, replica: RedisAccess) -> str:
+    """Describe how the users of two members differ. Return an empty string if they do not, or cannot be compared."""
     if primary.problem or replica.problem or primary.digest == replica.digest:
         return ""
     is_comparable = primary.key_id == replica.key_id or None in (primary.key_id, replica.key_id)

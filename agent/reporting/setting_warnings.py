@@ -9,6 +9,8 @@ from agent.decision.settings import DIGEST_PREFIX
 from agent.decision.view import Inventory, View
 from agent.toolkit.instant import Instant
 
+REPORT_PERIODS = 3
+"""How many renewal intervals it takes until every agent knows the inventory that a member has just read."""
 MAX_DETAILED = 5
 DEFAULT = "default"
 

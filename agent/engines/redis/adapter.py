@@ -37,10 +37,12 @@ from agent.configuration.redis_tls import redis_context
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView
+from agent.engines.contract import RuntimeChanges
 from agent.engines.instances import log_of, login_of, upstream_of
 from agent.engines.redis.inventory import read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
 from agent.engines.redis.resync import ResyncForecast
+from agent.engines.redis.runtime_changes import read_changes, reapply, record_start
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
 from agent.watchdog.deadline import TargetKind
@@ -178,10 +180,25 @@ class RedisAdapter:
 
     async def start(self, guard: Guard) -> None:
         try:
-            await Start(self._instance).apply(guard)
+            await self._start(Start(self._instance), guard)
         except StartFailed as error:
             self._reader.start_error = str(error)
             raise
+
+    async def _start(self, action: Start, guard: Guard) -> None:
+        was_running = find_server(self.data_dir) is not None
+        await action.apply(guard)
+        if not was_running:
+            await record_start(self._instance)
+
+    async def runtime_changes(self) -> RuntimeChanges:
+        await self._read_inventory()
+        return await read_changes(self._instance)
+
+    async def reapply(self, changes: RuntimeChanges) -> tuple[str, ...]:
+        lost = await reapply(self._instance, changes)
+        await self._read_inventory()
+        return lost
 
     async def stop(self, guard: Guard) -> Position | None:
         return await self._stop(Stop(self._instance, self._monitor_addresses.values()), guard)
@@ -220,7 +237,7 @@ class RedisAdapter:
         try:
             has_restarted = await self._stop_for_copy(self._copying.upstream, guard)
             if find_server(self.data_dir) is None:
-                await StartAnew(self._instance).apply(guard)
+                await self._start(StartAnew(self._instance), guard)
             await self._copy(self._copying, guard)
             if has_restarted:  # its old files were set aside until the copy was complete
                 await asyncio.to_thread(shutil.rmtree, self.data_dir / files.UNLOADABLE_DIRECTORY, ignore_errors=True)

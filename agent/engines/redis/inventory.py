@@ -59,13 +59,17 @@ async def read_access(session: RedisSession, key: bytes | None) -> RedisAccess:
     """Read the server's ACL users and modules. Raises ActionError if the connection fails."""
     modules = None
     try:
-        loaded = re.findall(r"^module:name=([^,]+),ver=(\d+)", str(await session.execute("INFO", "modules")), re.MULTILINE)
-        modules = tuple(sorted(clean(f"{name} {version}") for name, version in loaded))
+        modules = tuple(sorted(clean(f"{name} {version}") for name, version in await read_modules(session)))
         reply = await session.execute("ACL", "LIST")
     except RedisRefused as error:
         return RedisAccess(modules=modules, problem=clean(str(error)))
     lines = sorted(map(str, reply)) if isinstance(reply, list) else []
     return await in_thread(lambda: _access(lines, modules, key))  # there may be thousands of users
+
+
+async def read_modules(session: RedisSession) -> list[tuple[str, str]]:
+    """Return the name and version of each module."""
+    return re.findall(r"^module:name=([^,]+),ver=(\d+)", str(await session.execute("INFO", "modules")), re.MULTILINE)
 
 
 def _access(lines: list[str], modules: tuple[str, ...], key: bytes | None) -> RedisAccess:

@@ -10,6 +10,7 @@ import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,7 @@ from tests.servers.group import ClusterOptions, TestGroup, running_group
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer
 from tests.servers.postgres import PASSWORDS, PostgresServer
 from tests.servers.redis_group import running_redis_group
+from tests.servers.restic import quorate as redis_quorate
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 RULE = "host all plain 192.0.2.0/24 scram-sha-256"
@@ -210,3 +212,60 @@ async def test_all_redis_members_restart_and_keep_their_data(tmp_path: Path) -> 
         assert await process.wait() == 0
         assert not before & {run_id(name) for name in group.ports}
         assert await group.ask(await group.wait_healthy(), "GET", "key") == "value"
+
+
+async def test_redis_restart_stops_before_it_discards_users_or_settings(tmp_path: Path) -> None:
+    async with running_redis_group(require_part("Redis"), tmp_path, {"maxmemory": "50mb"}) as group:
+
+        def run_ids() -> dict[str, str]:
+            return {name: group.raw_reply(name, "INFO", "server").partition("run_id:")[2].split()[0] for name in group.ports}
+
+        def logins() -> list[bool]:
+            return [group.raw_reply(name, "AUTH", "app", "opensesame") == "+OK\r\n" for name in group.ports]
+
+        async def values(setting: str) -> list[object]:
+            return [await group.ask(name, "CONFIG", "GET", setting) for name in group.ports]
+
+        async def is_ready() -> bool:
+            command = ("restart", "cache", "--all", "--dry-run", "--config", str(group.folder / "quorate.yaml"))
+            return await (await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", *command)).wait() == 0
+
+        async def restart(*options: str, code: int) -> str:
+            await eventually_async(is_ready, what="the plan is not refused")
+            return await redis_quorate(group, "restart", "cache", "--all", *options, code=code)
+
+        leader = await group.wait_healthy()
+        for name in set(group.ports) - {leader}:  # a replica rewrites its file once, when it begins to follow
+            await eventually_async(partial(has_upstream, group.config_file(name), group.ports[leader]))
+        for name in group.ports:
+            await group.ask(name, "ACL", "SETUSER", "app", "reset", "on", ">opensesame", "~app:*", "+@read", "(~log +set)")
+            await group.ask(name, "CONFIG", "SET", "maxmemory", "100mb")
+        before = run_ids()
+        user = await group.ask(leader, "ACL", "GETUSER", "app")
+        output = await restart(code=1)
+        (restarted,) = (name for name, run_id in run_ids().items() if run_id != before[name])
+        assert (group.masters(), restarted != leader, logins()) == ((leader,), True, [True] * 3)
+        assert (await values("maxmemory"), await group.ask(restarted, "ACL", "GETUSER", "app")) == (
+            [["maxmemory", str(100 << 20)]] * 3,
+            user,
+        )
+        assert [word in output for word in ("user app", "maxmemory", "opensesame")] == [True, True, False]
+
+        for name in group.ports:  # the remedy, together with an edit that the restart is meant to apply
+            with group.config_file(name).open("a") as file:
+                file.write("maxmemory 100mb\nuser app on >opensesame ~app:* +@read (~log +set)\ntimeout 900\n")
+        await group.ask(leader, "ACL", "SETUSER", "report", "on")
+        assert "report" in await restart(code=1)
+        assert run_ids()[leader] == before[leader]
+
+        await group.ask(leader, "ACL", "DELUSER", "report")
+        await restart(code=0)
+        assert (logins(), await values("timeout")) == ([True] * 3, [["timeout", "900"]] * 3)
+
+        await group.ask(await group.wait_healthy(), "CONFIG", "SET", "timeout", "5")
+        await restart("--discard-runtime-changes", code=0)
+        assert await values("timeout") == [["timeout", "900"]] * 3
+
+
+def has_upstream(config_file: Path, port: int) -> bool:
+    return f"replicaof 127.0.0.1 {port}" in config_file.read_text(encoding="utf-8")

@@ -12,6 +12,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
+from agent.toolkit.masking import mask
+
 Lifetime = Callable[[], float | None]
 """Returns how many more seconds a VIP may stay assigned, or None for no limit.
 
@@ -20,7 +22,10 @@ It is called at the last possible moment, and raises ActionTooLate if no time is
 
 
 class ActionError(Exception):
-    """The action failed. The text is a one-line message for the operator. It is safe to retry."""
+    """The action failed. The text is a one-line message for the operator, without secrets. It is safe to retry."""
+
+    def __str__(self) -> str:
+        return mask(super().__str__())
 
 
 class ActionTimeout(ActionError):

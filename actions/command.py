@@ -13,6 +13,7 @@ from typing import NamedTuple, Unpack
 
 from actions.base import ActionError, ActionTimeout
 from actions.program import Credentials, Tail, run_to_end
+from agent.toolkit.masking import mask
 
 OUTPUT_LIMIT_BYTES = 4096
 MAX_LINE_LENGTH = 200
@@ -74,7 +75,7 @@ def _last_line(output: Tail) -> str:
     lines = [line.strip() for line in output.text.splitlines() if line.strip()]
     if not lines:
         return ""
-    return "".join(c if c.isprintable() else "?" for c in lines[-1])[:MAX_LINE_LENGTH]
+    return "".join(c if c.isprintable() else "?" for c in mask(lines[-1]))[:MAX_LINE_LENGTH]
 
 
 def _as_suffix(last_line: str) -> str:

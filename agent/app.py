@@ -68,6 +68,7 @@ from agent.toolkit.errors import WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
 from agent.toolkit.machine import boot_id, machine_id
+from agent.toolkit.masked_output import masked_output
 from agent.toolkit.memory import release_free_memory
 from agent.wiring import build_remote_fencer, hooks_of, open_coordinator, peers_of, tokens_of
 from checks.loading import is_plugin
@@ -109,7 +110,8 @@ def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[
     clear_ambient()
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
     configure_logging()
-    code = asyncio.run(App(configuration_path, node).run(on_started))
+    with masked_output():
+        code = asyncio.run(App(configuration_path, node).run(on_started))
     if code == RESTART_REQUIRED:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another SIGHUP must not kill the new process before it installs its handler
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - re-executes the agent with the same arguments

@@ -10,6 +10,7 @@ from functools import cache
 from itertools import islice
 from typing import Any
 
+from agent.toolkit.masking import mask
 from checks.base import IDENTIFIER, AnyCheck, Facts, Measurement, Result, Status, Unit
 
 MAX_SAMPLES = 300
@@ -111,7 +112,7 @@ def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
 def _values(reading: float | Mapping[Any, float | None]) -> Iterator[tuple[tuple[str, ...], float]]:
     for key, value in reading.items() if isinstance(reading, Mapping) else (((), reading),):
         if value is not None and math.isfinite(value):
-            yield tuple(_text(label, MAX_LABEL) for label in (key if isinstance(key, tuple) else (key,))), float(value)
+            yield tuple(_text(mask(str(label)), MAX_LABEL) for label in (key if isinstance(key, tuple) else (key,))), float(value)
 
 
 def _text(value: object, limit: int) -> str:

@@ -14,6 +14,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from structlog.dev import ConsoleRenderer, plain_traceback
 
+from agent.toolkit import masking
 from tests.install import needs
 from tests.servers.docker import DockerServer
 from tests.servers.postgres import PostgresServer, copy_new_cluster, find_bin_dir
@@ -57,6 +58,12 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(GC_AFTER_OBJECTS)
         gc.enable()
+
+
+@pytest.fixture(autouse=True)
+def no_known_secrets() -> None:
+    """Keep the secrets that one test has read from being masked in the messages of another."""
+    masking.forget_all()
 
 
 @pytest.fixture(scope="session")

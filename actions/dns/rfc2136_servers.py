@@ -31,6 +31,7 @@ from actions.dns.zone import (
     zone_file_values,
 )
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.masking import remember
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.secrets import read_small_file
 from agent.toolkit.text import reason_of
@@ -156,6 +157,7 @@ class ZoneServers:
         fields = dict(re.findall(r'(algorithm|secret)\s+"?([^\s";]+)"?\s*;', match[2])) if match else {}
         if match is None or "secret" not in fields:
             raise ActionError(f'tsig_file {path} contains no key; expected key "NAME" {{ algorithm hmac-sha256; secret "..."; }};')
+        remember(path, (fields["secret"],))
         algorithm = fields.get("algorithm", "hmac-sha256").lower()
         try:
             keys: dict[dns.name.Name, dns.tsig.Key] = dns.tsigkeyring.from_text(

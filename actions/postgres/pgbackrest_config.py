@@ -10,6 +10,7 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.postgres import files
 from actions.postgres.instance import PostgresInstance
+from agent.toolkit.masking import remember, secrets_in_variables
 
 DEFAULT_CONFIGS = (Path("/etc/pgbackrest/pgbackrest.conf"), Path("/etc/pgbackrest.conf"))
 DEFAULT_INCLUDES = Path("/etc/pgbackrest/conf.d")
@@ -139,8 +140,9 @@ def read_config(path: Path | None, stanza: str) -> Config:
     """Read the configuration at `path`, or pgBackRest's default files if it is None. Blocks, and raises OSError and ActionError."""
     main = path or next(filter(Path.exists, DEFAULT_CONFIGS), DEFAULT_CONFIGS[0])
     paths = [main, *([] if path else sorted(DEFAULT_INCLUDES.glob("*.conf")))]
-    settings = (entry for file in paths for entry in parse(files.read_bytes(file.resolve()).decode(errors="surrogateescape"), file))
-    return Config(main, stanza, tuple(settings))
+    settings = tuple(entry for file in paths for entry in parse(files.read_bytes(file.resolve()).decode(errors="surrogateescape"), file))
+    remember(main, (secret for setting in settings for secret in secrets_in_variables({setting.key: setting.value})))
+    return Config(main, stanza, settings)
 
 
 def parse(text: str, path: Path) -> Iterator[Setting]:

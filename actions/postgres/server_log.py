@@ -12,6 +12,7 @@ from pathlib import Path
 
 from actions.instance_process import last_lines
 from actions.postgres.instance import PostgresInstance
+from agent.toolkit.masking import mask
 
 _MESSAGE = re.compile(r"\b(?:DEBUG|LOG|INFO|NOTICE|WARNING|ERROR|FATAL|PANIC|DETAIL|HINT|CONTEXT|STATEMENT|QUERY|LOCATION):  .*")
 _SESSION_ERROR = re.compile(
@@ -31,7 +32,7 @@ def exit_cause(instance: PostgresInstance) -> str:
             if log is None or not log.is_file() or log.stat().st_mtime_ns < last_run_ns:
                 continue
             if cause := find_cause(last_lines(log)):
-                return cause
+                return mask(cause)
     return ""
 
 

@@ -22,6 +22,7 @@ from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
 from actions.redis.snapshots import TAG, Entry, MissingData, Snapshot, parse_listing, parse_unreadable
 from agent.toolkit.files import open_nonblocking
+from agent.toolkit.masking import mask, remember, secrets_in_variables
 from agent.toolkit.text import clean, reason_of
 
 FILE_NAME = "dump.rdb"
@@ -37,11 +38,9 @@ LOCKED_ATTEMPTS = 10
 LOCKED_DELAY_S = 3.0
 PASSWORD_VARIABLES = ("RESTIC_PASSWORD", "RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD_COMMAND")
 _ASSIGNMENT = re.compile(r"(?:export +)?([A-Za-z_][A-Za-z0-9_]*)=([^\0]*)")
-_SECRET_NAME = re.compile(r"(PASSWORD|SECRET|KEY|TOKEN|SAS)$")
 _CAUSE = re.compile(r"^(Fatal|ignoring error for \S+): ")
 _MISSING_PACK = re.compile(rb"pack [0-9a-f]{8,64}: (does not exist|unexpected file size)")
 _BROKEN_TREE = re.compile(rb"error for tree ([0-9a-f]{8})")
-_URL_LOGIN = re.compile(r"(?<=://)[^/\s]*@")
 
 
 class NoRepository(ActionError):
@@ -100,11 +99,13 @@ class Restic:
         """Return the variables in `env_file`. Blocks."""
         try:
             with open(self.env_file, "rb", opener=open_nonblocking) as file:
-                return parse_variables(file.read(ENV_FILE_BYTES).decode("utf-8-sig", "surrogateescape"))
+                variables = parse_variables(file.read(ENV_FILE_BYTES).decode("utf-8-sig", "surrogateescape"))
         except OSError as error:
             raise ActionError(f"cannot read {self.env_file}: {reason_of(error)}") from None
         except ValueError as error:
             raise ActionError(f"{self.env_file}: {error}") from None
+        remember(self.env_file, secrets_in_variables(variables))
+        return variables
 
     async def initialise(self, number: int) -> None:
         """Create the repository, unless it exists."""
@@ -282,11 +283,7 @@ def failure_message(output: str, environment: Mapping[str, str]) -> str:
     line = next(
         (candidate for candidate in lines if _CAUSE.match(candidate) or "Fatal: " in candidate or "already locked" in candidate), lines[-1]
     )
-    line = _CAUSE.sub("", line)
-    for name, value in environment.items():
-        if value and _SECRET_NAME.search(name):
-            line = line.replace(value, "***")
-    return clean(_URL_LOGIN.sub("***@", line), 300)
+    return clean(mask(_CAUSE.sub("", line), also=secrets_in_variables(environment)), 300)
 
 
 def _plain_message(line: str) -> str:

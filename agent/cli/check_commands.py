@@ -14,10 +14,11 @@ from agent.cli.options import ConfigOption, NodeOption, console, echo, echo_json
 from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration
 from agent.monitoring.catalogue import catalogue_of
+from agent.monitoring.facts import as_tree
 from agent.monitoring.probing import Prober
 from agent.monitoring.scheduler import ScheduledCheck
 from agent.toolkit.errors import UsageError
-from agent.toolkit.secrets import hide_secrets
+from agent.toolkit.masked_output import masked_output
 from agent.toolkit.text import size_text, without_controls
 from checks.base import Check, Result, Status, Unit
 from checks.measuring import Measured
@@ -55,9 +56,9 @@ def check(
     configuration = load_configuration(config)
     node_name = local_node(configuration, node)
     selected = _selected_checks(configuration, node_name, names or [])
-    check_results = asyncio.run(
-        _run_all(catalogue_of(configuration.in_site(configuration.nodes[node_name].site), node_name, selected, is_read_only=True))
-    )
+    with masked_output():
+        checks = catalogue_of(configuration.in_site(configuration.nodes[node_name].site), node_name, selected, is_read_only=True)
+        check_results = asyncio.run(_run_all(checks))
     {CheckOutput.TABLE: _show_table, CheckOutput.JSON: _show_json, CheckOutput.NAGIOS: _show_nagios}[output](check_results)
     if names and output is CheckOutput.TABLE:
         _show_details(check_results)
@@ -97,7 +98,7 @@ async def _run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
     finally:
         await scheduled.check.close()
     if outcome.bug is not None:
-        echo_stderr(f"check {scheduled.name} raised an exception:\n{hide_secrets(outcome.bug.traceback)}")
+        echo_stderr(f"check {scheduled.name} raised an exception:\n{outcome.bug.traceback}")
     if outcome.timed_out:
         message = f"the check did not finish within {scheduled.timeout_s + GRACE_S:g} s"
         return Result(Status.UNKNOWN, message, scheduled.timeout_s, causes=("timeout",)), outcome.measured
@@ -169,7 +170,7 @@ def _show_json(check_results: CheckResults) -> None:
             "status": result.status,
             "sentence": result.sentence,
             "latency_s": result.latency_s,
-            "facts": result.facts,
+            "facts": None if result.facts is None else as_tree(result.facts),
             "causes": result.causes,
             "measurements": measured.samples,
         }

@@ -21,7 +21,7 @@ from agent.policies.alert_message import MAX_BYTES, TRUNCATED, AlertMessage, Bad
 from agent.reporting.status import RemediationStatus, StatusDocument, state_label
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
-from agent.toolkit.secrets import hide_secrets
+from agent.toolkit.masking import mask
 from agent.toolkit.units import format_elapsed
 
 app = typer.Typer(help="Manage automatic remediation of alerts.", no_args_is_help=True)
@@ -57,7 +57,7 @@ def _print_steps(configuration: Configuration, run: RemediationStatus) -> None:
     remediation = configuration.remediations.get(run.remediation)
     for number, step in enumerate(() if remediation is None else remediation.steps, 1):
         if number > run.steps_taken:
-            echo(f"  step {number} for {run.node}: {hide_secrets(action_of(step, in_full=True))}")
+            echo(f"  step {number} for {run.node}: {mask(action_of(step, in_full=True))}")
 
 
 def format_run(run: RemediationStatus, wall_s: float) -> str:

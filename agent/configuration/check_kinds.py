@@ -16,6 +16,7 @@ from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gate_references import checks_needed
 from agent.configuration.model import CheckEntry, Configuration
 from agent.configuration.remediation_references import checks_used_by_remediations
+from agent.configuration.secrets import remember_secrets
 from agent.configuration.validation import Section, validate
 from agent.decision.severity import Severity
 from agent.toolkit.errors import ConfigurationError
@@ -30,6 +31,7 @@ load_kind_cached = functools.cache(load_kind)
 def build_check(entry: CheckEntry) -> AnyCheck:
     """Construct the check, importing its type if necessary. Raises ConfigurationError."""
     options = options_of(entry)
+    remember_secrets(None, options)  # a check worker has not loaded the configuration
     return load_kind_cached(entry.type)(entry.level, options)
 
 

@@ -1,4 +1,4 @@
-"""The effective configuration for `config show`, with defaults filled in, member sections merged and secrets masked. Pure."""
+"""The effective configuration for `config show`, with defaults filled in, member sections merged and secrets masked."""
 
 from __future__ import annotations
 

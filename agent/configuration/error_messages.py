@@ -18,7 +18,7 @@ from pydantic_core import ErrorDetails
 from agent.configuration.document import Path, Tree, looks_like_a_key
 from agent.configuration.routing_kinds import OptionsOf
 from agent.configuration.section import NAME_PATTERN
-from agent.toolkit.secrets import is_secret_key
+from agent.toolkit.masking import is_secret_key
 
 MAX_QUOTE_LENGTH = 40
 _EXPECTED_NAME = "expected a name of lower-case letters, digits, - and _ (at most 63, a letter or digit at both ends)"

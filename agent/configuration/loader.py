@@ -19,9 +19,11 @@ from agent.configuration.document import Path as Place
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.references import cross_validate
+from agent.configuration.secrets import remember_secrets
 from agent.configuration.single_node import with_single_node_defaults
 from agent.configuration.validation import Section, validate
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.masking import remember, secrets_in_variables
 
 MAX_FILE_BYTES = 1 << 20
 
@@ -54,6 +56,8 @@ def _parse_and_validate(
     written = with_single_node_defaults(document.values)
     values = with_consul_defaults(written, environment)
     configuration = _validate_values(values, name, document, skip_plugins=skip_plugins)
+    remember_secrets(name, configuration)
+    remember((name, "environment"), secrets_in_variables(environment))
     for site in consul_sites(configuration):
         site_values = with_consul_defaults(written, environment, site)
         if site_values != values:

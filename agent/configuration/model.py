@@ -33,11 +33,12 @@ from agent.configuration.maintenance import MaintenanceWindow
 from agent.configuration.notifications import Channel
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.routing_kinds import Dns, with_kinds
-from agent.configuration.section import MASKED_SECRET, Name, Secret, Section
+from agent.configuration.section import Name, Secret, Section
 from agent.configuration.traffic import Split
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby
 from agent.decision.severity import Severity
 from agent.toolkit.hosts import is_host
+from agent.toolkit.masking import MASK
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrNever, Size
 from agent.toolkit.tls import Tls
 from agent.toolkit.tls_options import TlsOptions
@@ -87,7 +88,7 @@ class OpenSection(Section):
 
     def __repr_args__(self) -> Iterator[tuple[str | None, Any]]:
         yield from ((name, getattr(self, name)) for name in type(self).model_fields)
-        yield from ((name, MASKED_SECRET) for name in self.extra_values)
+        yield from ((name, MASK) for name in self.extra_values)
 
 
 class ConsulConnection(TlsOptions):

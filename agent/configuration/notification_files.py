@@ -15,6 +15,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.notification_references import is_webhook_url
 from agent.configuration.notifications import Webhook
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.masking import remember, secrets_in_url
 from agent.toolkit.secrets import permission_warning, read_small_file
 
 MAX_FILE_BYTES = 65536
@@ -36,6 +37,7 @@ def read_webhook_url(file: Path) -> str:
     url = read_small_file(file, MAX_FILE_BYTES, "expected one URL").strip()
     if not is_webhook_url(url):
         raise ConfigurationError((f"{file}: expected one HTTP or HTTPS URL without credentials",))
+    remember(file, secrets_in_url(url))
     return url
 
 
@@ -49,6 +51,7 @@ def read_apprise_urls(file: Path) -> list[tuple[int, str]]:
         raise ConfigurationError((f"{file}:{invalid_line}: expected an Apprise URL, such as json://HOST/PATH",))
     if not urls or len(urls) > MAX_URLS:
         raise ConfigurationError((f"{file}: expected between 1 and {MAX_URLS} URLs, one per line",))
+    remember(file, (secret for _, url in urls for secret in secrets_in_url(url)))
     return urls
 
 

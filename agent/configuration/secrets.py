@@ -1,18 +1,23 @@
-"""Reads an instance's credentials, and masks the secrets in a configuration tree."""
+"""Reads an instance's credentials, and finds the secrets in a configuration."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from typing import TypeVar
 
-from pydantic import SecretStr
+from pydantic import BaseModel, SecretStr
 
 from agent.configuration.document import Tree
 from agent.configuration.instances import Login
-from agent.configuration.section import MASKED_SECRET
-from agent.toolkit.secrets import current_secret, is_secret_key
+from agent.configuration.model import CheckEntry
+from agent.toolkit import masking
+from agent.toolkit.masking import MASK, is_secret_key, mask
+from agent.toolkit.secrets import current_secret
 
-_IN_DSN = re.compile(r"(?i)(password\s*=\s*)('(?:[^'\\]|\\.)*'|[^\s&]+)")
-_IN_URL = re.compile(r"(://[^/\s:@]*:)[^/\s@]*(@)")
+T = TypeVar("T")
+_NAME_KEYS = frozenset({"user", "database", "host", "master"})
+_NAME_IN_DSN = re.compile(r"\b(?:user|dbname|host)=([\w.-]+)")
 
 
 def read_login(login: Login) -> tuple[str, str | None]:
@@ -28,14 +33,72 @@ def read_login(login: Login) -> tuple[str, str | None]:
     return login.user, current_secret(login.password_file)
 
 
+def remember_secrets(source: Hashable, section: object) -> None:
+    """Have the secrets of a configuration, or of a part of it, masked in all messages of this process."""
+    masking.remember(source, secrets_in(section), _names_in(section))
+
+
+def secrets_in(section: object) -> Iterator[str]:
+    """Yield the secrets that are written in a model, or in a tree of plain values."""
+    for key, value in _entries(section):
+        if isinstance(value, Mapping) and key == "headers":
+            yield from masking.secrets_in_headers({str(name): _revealed(item) for name, item in value.items()})
+        elif isinstance(value, Mapping) and key == "env":
+            yield from masking.secrets_in_variables({str(name): _revealed(item) for name, item in value.items()})
+        elif isinstance(value, SecretStr) and key in ("url", "proxy"):
+            yield from masking.secrets_in_url(_revealed(value))
+        elif isinstance(value, SecretStr) or _is_secret(key, value):
+            yield _revealed(value)
+        elif isinstance(value, str):
+            yield from masking.secrets_in_text(value)
+
+
 def masked(tree: Tree, key: str = "") -> Tree:
-    """Return the tree with `********` in place of each secret: values of secret keys, and passwords in connection strings and URLs."""
+    """Return the tree with MASK in place of each secret. Its keys are not changed."""
     if isinstance(tree, dict):
         return {name: masked(value, name) for name, value in tree.items()}
     if isinstance(tree, list):
-        return [masked(value, key) for value in tree]
-    if isinstance(tree, str):
-        if (is_secret_key(key) and not key.lower().endswith("dsn")) or tree == str(SecretStr("any")):
-            return MASKED_SECRET
-        return _IN_URL.sub(rf"\g<1>{MASKED_SECRET}\g<2>", _IN_DSN.sub(rf"\g<1>{MASKED_SECRET}", tree))
-    return MASKED_SECRET if is_secret_key(key) and tree is not None else tree
+        return [masked(value, item_key) for item_key, value in _keyed_items(tree, key)]
+    if _is_secret(key, tree) or tree == str(SecretStr("any")):
+        return MASK
+    return mask(tree) if isinstance(tree, str) else tree
+
+
+def _is_secret(key: str, value: object) -> bool:
+    return isinstance(value, str | int) and not isinstance(value, bool) and is_secret_key(key) and not key.lower().endswith("dsn")
+
+
+def _revealed(value: object) -> str:
+    return value.get_secret_value() if isinstance(value, SecretStr) else str(value)
+
+
+def _names_in(section: object) -> Iterator[str]:
+    for key, value in _entries(section):
+        if isinstance(value, dict):
+            yield from map(str, value)
+        elif isinstance(value, str):
+            yield from (value,) if key in _NAME_KEYS else _NAME_IN_DSN.findall(value)
+
+
+def _entries(value: object, key: str = "") -> Iterator[tuple[str, object]]:
+    """Yield the value and everything within it, each with its key. Headers are yielded only as a whole."""
+    yield key, value
+    children: list[tuple[str, object]] = []
+    if isinstance(value, BaseModel):
+        children = [*value, ("", value.options if isinstance(value, CheckEntry) else None)]
+    elif isinstance(value, Mapping) and key != "headers":
+        children = [(str(name), item) for name, item in value.items()]
+    elif isinstance(value, list | tuple):
+        children = [*_keyed_items(value, key)]
+    for name, child in children:
+        if child is not None:
+            yield from _entries(child, name)
+
+
+def _keyed_items(items: Sequence[T], key: str) -> Iterator[tuple[str, T]]:
+    """Yield each item with the key of its list. The key of a command's argument is the option before it, such as `--password`."""
+    previous: object = None
+    for item in items:
+        is_argument = isinstance(previous, str) and re.fullmatch(r"--[\w-]+", previous) is not None
+        yield str(previous) if is_argument else key, item
+        previous = item

@@ -6,11 +6,11 @@ from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, SecretStr
 
-MASKED_SECRET = "********"  # noqa: S105 - the placeholder for a secret
+from agent.toolkit.masking import MASK
 
 
 def _mask(_secret: SecretStr) -> str:
-    return MASKED_SECRET
+    return MASK
 
 
 Secret = Annotated[SecretStr, PlainSerializer(_mask, when_used="json")]

@@ -12,7 +12,7 @@ from agent.configuration.gate_references import needs_in
 from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
 from agent.configuration.model import Configuration, Lease
 from agent.decision.group import Durability, FenceLayer
-from agent.toolkit.secrets import is_secret_key
+from agent.toolkit.masking import is_secret_key
 from agent.toolkit.units import format_duration
 
 

@@ -1,4 +1,4 @@
-"""A member's last error: the one message that says why it does not work. Pure.
+"""A member's last error: the one message that says why it does not work. No I/O is done here.
 
 It travels in the heartbeat and appears in `status`, `explain` and the web UI. No rule reads it. To report a new kind of error, raise
 ActionError from a command, or set `ServiceView.error` in the engine's reader.
@@ -13,7 +13,6 @@ from agent.decision.command import CommandResult, FollowLeader, PromoteService, 
 from agent.decision.context import BACKOFF_MAX_S
 from agent.decision.view import ServiceState, ServiceView
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.secrets import hide_secrets
 from agent.toolkit.text import clean
 
 MAX_LENGTH = 300
@@ -33,11 +32,6 @@ class Failure:
     message: str
     at: Instant
     command: str = ""
-
-
-def printable(text: str) -> str:
-    """Return the text as a single line of limited length, without passwords or tokens."""
-    return clean(hide_secrets(text[: 10 * MAX_LENGTH]), MAX_LENGTH) if text else ""
 
 
 def after_command(failure: Failure | None, finished: CommandResult, service: ServiceView, now: Instant) -> Failure | None:
@@ -69,4 +63,4 @@ def last_error(failure: Failure | None, service: ServiceView, coordinator_error:
         current = service.error or service.sentence
     else:
         current = "" if service.state is ServiceState.DOWN else service.error
-    return printable(current or coordinator_error or ("" if failure is None else failure.message))
+    return clean(current or coordinator_error or ("" if failure is None else failure.message), MAX_LENGTH)

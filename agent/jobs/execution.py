@@ -25,6 +25,7 @@ from agent.reporting.job_status import JobOutcome
 from agent.toolkit.codec import CodecError, from_json, to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
+from agent.toolkit.masking import mask
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_elapsed
 from agent.toolkit.waiting import wait_for_event
@@ -83,11 +84,11 @@ class Execution:
             self._last_progress_at = self._host.clock.now()
 
     def event(self, sentence: str) -> None:
-        self.job = rules.with_event(self.job, sentence, self._host.node, self._host.clock.wall_s())
+        self.job = rules.with_event(self.job, mask(sentence), self._host.node, self._host.clock.wall_s())
 
     def conclude(self, sentence: str, report: tuple[str, ...] = ()) -> None:
         sentence = self.job.sentence if self.job.outcome is not None else clean(sentence, rules.MAX_MESSAGE_LENGTH)
-        self.job = replace(self.job, sentence=sentence, report=tuple(line[:300] for line in report[:MAX_REPORT_LINES]))
+        self.job = replace(self.job, sentence=sentence, report=tuple(mask(line)[:300] for line in report[:MAX_REPORT_LINES]))
 
     async def ensure_owner(self) -> None:
         await self._poll(lambda: not self._is_stopping and not self._reason_to_stop() and self._since_write_s() < rules.OWNERSHIP_VALID_S)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from agent.jobs.record import Job, Placement, Runner, Step, Summary
 from agent.reporting.job_status import JobEvent, JobOutcome
-from agent.toolkit.text import clean
+from agent.toolkit.text import single_line
 
 HEARTBEAT_INTERVAL_S = 2.0
 """Interval at which a runner rewrites the record."""
@@ -86,7 +86,9 @@ def awaited_runner_text(step: Step) -> str:
 
 def with_event(job: Job, sentence: str, node: str, wall_s: float) -> Job:
     number = job.events[-1].number + 1 if job.events else 1
-    return replace(job, events=(*job.events[1 - MAX_EVENTS :], JobEvent(number, wall_s, node, clean(sentence, MAX_MESSAGE_LENGTH // 2))))
+    return replace(
+        job, events=(*job.events[1 - MAX_EVENTS :], JobEvent(number, wall_s, node, single_line(sentence, MAX_MESSAGE_LENGTH // 2)))
+    )
 
 
 def advanced(job: Job) -> Job:
@@ -125,12 +127,12 @@ def failed(job: Job, outcome: JobOutcome, sentence: str, node: str, wall_s: floa
     step = job.current_step
     way_back = (step and step.way_back) or job.way_back
     if job.outcome is not None:
-        combined = clean(f"{job.sentence}. It was not fully undone: {sentence}", 2 * MAX_MESSAGE_LENGTH)
+        combined = single_line(f"{job.sentence}. It was not fully undone: {sentence}", 2 * MAX_MESSAGE_LENGTH)
         return with_event(replace(advanced(job), sentence=combined, way_back=way_back, has_undo_failed=True), sentence, node, wall_s)
     if outcome is JobOutcome.REFUSED and job.schedule:
         outcome = JobOutcome.SKIPPED
     undo = () if job.is_past_point_of_no_return or (job.step, job.attempt) == (0, 0) else job.undo
-    return replace(_at_step(job, 0), outcome=outcome, sentence=clean(sentence, MAX_MESSAGE_LENGTH), undo=undo, way_back=way_back)
+    return replace(_at_step(job, 0), outcome=outcome, sentence=single_line(sentence, MAX_MESSAGE_LENGTH), undo=undo, way_back=way_back)
 
 
 def ended(job: Job, wall_s: float) -> Job:

@@ -9,6 +9,7 @@ from itertools import islice
 
 from pydantic_core import to_jsonable_python
 
+from agent.toolkit.masking import mask
 from checks.base import Facts, Status
 
 MAX_FACTS = 60
@@ -30,23 +31,32 @@ class ReceivedFacts(Facts):
 
 def as_json(facts: Facts) -> str:
     """Return JSON text from which `flatten` gets the same values. Large facts are flattened first, which bounds their size."""
-    tree = _tree(facts)
+    tree = as_tree(facts)
     text = json.dumps(tree)
     return text if len(text) <= MAX_TREE_CHARACTERS else json.dumps(_flat_values(tree), ensure_ascii=False)
 
 
 def flatten(facts: Facts) -> Mapping[str, str]:
     """Return the first MAX_FACTS values by their dotted paths. Empty and unknown values are omitted."""
-    return _flat_values(_tree(facts))
+    return _flat_values(as_tree(facts))
 
 
-def _tree(facts: Facts) -> object:
+def as_tree(facts: Facts) -> object:
+    """Return the facts as plain values, without secrets."""
     try:
         if isinstance(facts, ReceivedFacts):
-            return json.loads(facts.json_text)
-        return to_jsonable_python(facts, inf_nan_mode="strings", serialize_unknown=True)
+            return _masked(json.loads(facts.json_text))
+        return _masked(to_jsonable_python(facts, inf_nan_mode="strings", serialize_unknown=True))
     except (ValueError, RecursionError) as error:  # a cycle, or text that is not Unicode; the check's result is still valid
         return {"error": f"the measurements cannot be displayed ({type(error).__name__})"}
+
+
+def _masked(value: object) -> object:
+    if isinstance(value, dict):
+        return {name: _masked(item) for name, item in value.items()}
+    if isinstance(value, list):
+        return [_masked(item) for item in value]
+    return mask(value[:MAX_TREE_CHARACTERS]) if isinstance(value, str) else value
 
 
 def _flat_values(tree: object) -> Mapping[str, str]:

@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import traceback
 from dataclasses import dataclass, replace
+from itertools import islice
+from pathlib import Path
 
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.masking import is_secret_key, mask
+from agent.toolkit.secrets import current_secret
 from agent.toolkit.waiting import wait_for_future
 from checks.base import AnyCheck, Result, RunLog, Status
 from checks.findings import Cause, alert_only
+from checks.loading import is_plugin
 from checks.measuring import NOTHING_MEASURED, Measured, causes_of, measure
 
 DEADLINE_GRACE_S = 0.25
 """Time after the timeout in which a probe can still report the timeout itself."""
 CANCEL_GRACE_S = 0.5
 MAX_TRACEBACK = 2000
+MAX_TEXT_LENGTH = 8000
+MAX_LOG_LINES = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +53,16 @@ class Prober:
         self.check = check
         self.abandoned = 0
         self._stuck: asyncio.Task[Result] | None = None
+        self._secret_files = _secret_files_of_plugin(check)
 
     async def run(self, timeout_s: float) -> Outcome:
+        for file in self._secret_files:
+            with contextlib.suppress(ConfigurationError):
+                current_secret(file)
+        outcome = await self._run(timeout_s)
+        return replace(outcome, result=without_secrets(outcome.result))
+
+    async def _run(self, timeout_s: float) -> Outcome:
         if self._stuck is not None:
             return Outcome(alert_only(Cause.TIMEOUT, "skipped: the previous probe timed out and is still running").result())
         run_log = RunLog()
@@ -94,6 +111,19 @@ class Prober:
             probe.exception()
 
 
+def _secret_files_of_plugin(check: AnyCheck) -> tuple[Path, ...]:
+    """Return the files in options such as `token_file`. A plugin reads them itself, so their secrets would otherwise not be masked."""
+    options = check.options if is_plugin(check.kind) else ()
+    files = (value for key, value in options if key.endswith("_file") and is_secret_key(key.removesuffix("_file")))
+    return tuple(Path(file) for file in files if isinstance(file, str | Path))
+
+
+def without_secrets(result: Result) -> Result:
+    """Return the result with its message and log masked. Its facts are masked when they are converted to text."""
+    sentence, *log = (mask(str(line)[:MAX_TEXT_LENGTH]) for line in (result.sentence, *islice(result.log, MAX_LOG_LINES)))
+    return replace(result, sentence=sentence, log=tuple(log))
+
+
 def error_outcome(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:
     """Return the outcome of a run that raised `error`. The message omits the exception's text, which can contain a secret."""
     result = Result(
@@ -103,5 +133,5 @@ def error_outcome(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:
         return Outcome(result, out_of_memory=True)
     lines = [f"{frame.f_code.co_filename}:{line}" for frame, line in traceback.walk_tb(error.__traceback__)]
     origin = " ".join((type(error).__name__, *lines[-1:]))
-    text = "".join(part[: MAX_TRACEBACK // 4] for part in traceback.format_exception(error))
+    text = "".join(mask(part[:MAX_TEXT_LENGTH])[: MAX_TRACEBACK // 4] for part in traceback.format_exception(error))
     return Outcome(result, Bug(origin, text[-MAX_TRACEBACK:]))

@@ -24,6 +24,7 @@ from agent.configuration.notifications import Channel, Webhook
 from agent.notifications.notices import Message, text_of, title_of, webhook_body
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.linux import memory_file
+from agent.toolkit.masking import mask, secrets_in_url
 from agent.toolkit.text import as_suffix
 
 WEBHOOK_TIMEOUT_S = 10.0
@@ -31,8 +32,6 @@ APPRISE_TIMEOUT_S = 60.0
 """After this time the child process is killed, together with its descendants."""
 CHILD_SCRIPT = Path(__file__).with_name("apprise_child.py")
 MAX_OUTPUT_BYTES = 65536
-MIN_SECRET_LENGTH = 6
-"""A part of a URL that is at least this long may be a secret."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +81,7 @@ class WebhookTransport:
             return DeliveryResult(label, is_delivered=False, sentence=str(error))
         except ConfigurationError as error:
             return DeliveryResult(label, is_delivered=False, sentence="; ".join(error.problems))
-        excerpt = "" if self._settings.headers_file is not None or _echoes_url(response.text, url) else as_suffix(response.text)
+        excerpt = as_suffix(mask(response.text, also=secrets_in_url(url)))
         detail = ", a redirect. Configure the URL that it redirects to" if response.status in range(300, 400) else excerpt
         return DeliveryResult(label, response.status in SUCCESS_STATUSES, f"HTTP {response.status}{detail}", "webhook")
 
@@ -90,12 +89,6 @@ class WebhookTransport:
         settings = self._settings
         url = "" if settings.url is None else settings.url.get_secret_value()
         return (url if settings.url_file is None else read_webhook_url(settings.url_file)).replace("{node}", quote(self._node))
-
-
-def _echoes_url(response: str, url: str) -> bool:
-    """Return whether the response repeats a part of the URL that may be a secret."""
-    parts = urlsplit(url)
-    return any(piece in response for piece in re.split(r"[/?&=]", f"{parts.path}?{parts.query}") if len(piece) >= MIN_SECRET_LENGTH)
 
 
 # ------------------------------------------------------------------ Apprise

@@ -11,7 +11,7 @@ from ipaddress import ip_address
 
 from agent.policies.matchers import match_all
 from agent.policies.remediation import RemediationSpec
-from agent.toolkit.text import clean
+from agent.toolkit.text import single_line
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,12 +60,12 @@ def _target_nodes(node_setting: str, node_aliases: Mapping[str, frozenset[str]],
 def _no_target_text(alert: str, spec: RemediationSpec, labels: Mapping[str, str], nodes: tuple[str, ...]) -> str:
     label = spec.node[1:-1]
     problem = f"matches both {' and '.join(nodes)}" if nodes else "matches no node name or address"
-    return f"{spec.name} was not started for {alert} because its label {label} ({clean(labels.get(label, '')) or 'empty'}) {problem}"
+    return f"{spec.name} was not started for {alert} because its label {label} ({single_line(labels.get(label, '')) or 'empty'}) {problem}"
 
 
 def alert_name(labels: Mapping[str, str]) -> str:
     """Return the alert's name, cleaned for display."""
-    return clean(labels.get("alertname", "an alert"))
+    return single_line(labels.get("alertname", "an alert"))
 
 
 def _host(value: str) -> str:

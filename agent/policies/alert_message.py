@@ -9,7 +9,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from agent.toolkit.text import clean, size_text
+from agent.toolkit.text import single_line, size_text
 
 MAX_BYTES = 1 << 20
 """The size limit of one payload, which is enough for about 1,600 alerts."""
@@ -58,7 +58,7 @@ def parse_message(body: bytes) -> AlertMessage:
         raise BadMessage("expected an Alertmanager webhook payload (an object with `alerts`)")
     version = payload.get("version")
     if version not in ("4", 4, "1", 1, None):
-        version_text = "a list or an object" if isinstance(version, list | dict) else clean(str(version), 20)
+        version_text = "a list or an object" if isinstance(version, list | dict) else single_line(str(version), 20)
         raise BadMessage(f"expected version 4 of the Alertmanager webhook payload or version 1 of Grafana's, not {version_text}")
     if len(raw_alerts) > MAX_ALERTS:
         raise BadMessage(f"the payload has {len(raw_alerts):,} alerts; expected at most {MAX_ALERTS:,}")

@@ -12,7 +12,7 @@ from enum import StrEnum
 
 from agent.policies.matchers import Matcher
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.text import as_suffix
+from agent.toolkit.text import single_line
 
 TARGET_NODE = 0
 """As a value in `confirm`: the target node itself must find the check unhealthy."""
@@ -245,7 +245,7 @@ ROWS: tuple[Row, ...] = (
     Row(
         Verdict.GIVE_UP,
         lambda c: _is_first_step(c) and _has_expired(c),
-        lambda c: f"the run could not start within {c.limits.valid_s:g} s{as_suffix(c.evidence.unknown_reason)}",
+        lambda c: f"the run could not start within {c.limits.valid_s:g} s: {single_line(c.evidence.unknown_reason)}".removesuffix(": "),
     ),
     Row(
         Verdict.GIVE_UP,

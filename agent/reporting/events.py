@@ -16,6 +16,7 @@ from typing import Protocol, Self
 from agent.decision.event_kind import EventKind
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
+from agent.toolkit.masking import mask
 
 MAX_EVENTS = 1000
 """The number of events that are kept in memory."""
@@ -116,7 +117,7 @@ class EventLog:
     ) -> Event:
         self._number += 1
         bounded_fields = {name: _truncate(value) for name, value in list(fields.items())[:MAX_FIELDS]}
-        event = Event(self._number, kind, group, epoch, sentence[:MAX_TEXT_LENGTH], self._clock.wall_s(), bounded_fields)
+        event = Event(self._number, kind, group, epoch, mask(sentence)[:MAX_TEXT_LENGTH], self._clock.wall_s(), bounded_fields)
         self._events.append(event)
         for listener in self.listeners:
             listener.put(event)

@@ -19,7 +19,7 @@ from typing import Any
 
 import structlog
 
-from agent.toolkit.secrets import MASK, hide_secrets, is_secret_key
+from agent.toolkit.masking import MASK, is_secret_key, mask
 
 LEVEL_VARIABLE = "QUORATE_LOG_LEVEL"
 LEVELS = {"debug": logging.DEBUG, "info": logging.INFO}
@@ -50,8 +50,9 @@ def sanitize(value: object, depth: int = 0) -> object:
     if isinstance(value, list | tuple | set | frozenset) and depth < MAX_DEPTH:
         return [sanitize(item, depth + 1) for item in list(value)[:MAX_ITEMS]]
     text = str(value)
-    truncated = text if len(text) <= MAX_TEXT_LENGTH else f"{text[:MAX_TEXT_LENGTH]}… ({len(text)} characters)"
-    return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", hide_secrets(truncated))
+    masked = mask(text[: 2 * MAX_TEXT_LENGTH])  # before it is truncated, which could leave a part of a secret
+    truncated = masked if len(text) <= MAX_TEXT_LENGTH else f"{masked[:MAX_TEXT_LENGTH]}… ({len(text)} characters)"
+    return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", truncated)
 
 
 def _is_secret(name: str, value: object) -> bool:
@@ -64,7 +65,9 @@ def _sanitize_event(_logger: object, _method: str, event: EventDict) -> EventDic
     sanitized = sanitize(dict(event))
     assert isinstance(sanitized, dict)
     if isinstance(trace, str):
-        sanitized["exception"] = "\n".join(str(sanitize(line)) for line in trace[-MAX_TEXT_LENGTH:].splitlines())
+        sanitized["exception"] = "\n".join(
+            str(sanitize(line)) for line in mask(trace[-2 * MAX_TEXT_LENGTH :])[-MAX_TEXT_LENGTH:].splitlines()
+        )
     return sanitized
 
 

@@ -13,7 +13,7 @@ from agent.setup.import_result import ImportResult
 from agent.setup.placeholders import MAX_VALUE_LENGTH, REFERENCE, refuse_template
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import is_secret_key
+from agent.toolkit.masking import is_secret_key
 
 ASSIGNMENT = re.compile(r"^[^\S\n]*+(?:export[^\S\n]++)?([A-Za-z_]\w*+)[^\S\n]*+=", re.MULTILINE | re.IGNORECASE)
 _QUOTED = re.compile(r"""[^\S\n]*+(?:'([^']*+)'|"((?:\\.|[^"\\])*+)")[^\S\n]*+(?:#[^\n]*+)?(?:\n|\Z)""", re.DOTALL)

@@ -16,9 +16,14 @@ QuorateError
 
 from __future__ import annotations
 
+from agent.toolkit.masking import mask
+
 
 class QuorateError(Exception):
-    """Base class of all deliberate errors. The message is one line for the operator."""
+    """Base class of all deliberate errors. The message is one line for the operator, without secrets."""
+
+    def __str__(self) -> str:
+        return mask(super().__str__())
 
 
 class ConfigurationError(QuorateError):

@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.masking import remember, secrets_in_headers
 from agent.toolkit.secrets import read_small_file
 
 HEADERS_LIMIT_BYTES = 16384
@@ -18,4 +19,6 @@ def read_headers_file(path: Path) -> dict[str, str]:
     pairs = [line.partition(":") for line in lines if line.strip()]
     if any(not colon or HEADER_NAME.fullmatch(name.strip()) is None or not value.strip().isprintable() for name, colon, value in pairs):
         raise ConfigurationError((f"{path}: expected lines of `Name: value`",))
-    return {name.strip(): value.strip() for name, _, value in pairs}
+    headers = {name.strip(): value.strip() for name, _, value in pairs}
+    remember(path, secrets_in_headers(headers))
+    return headers

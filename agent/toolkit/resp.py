@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 
+from agent.toolkit.masking import mask
+
 MAX_REPLY_BYTES = 8 << 20
 """The longest reply that quorate requests, a Sentinel's list of hundreds of replicas, is below 1 MiB."""
 MAX_DEPTH = 16
@@ -62,7 +64,7 @@ class RespConnection:
         if prefix == ":":
             return int(text)
         if prefix == "-" and depth == 0:
-            raise ErrorReply(text)
+            raise ErrorReply(mask(text))
         if prefix not in ("$", "*") or depth > MAX_DEPTH:
             raise InvalidReply
         length = int(text)

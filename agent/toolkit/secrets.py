@@ -1,4 +1,4 @@
-"""Recognises secret keys and reads secrets from files. A secret is never logged or put in a message.
+"""Reads secrets from files, and has them masked in all messages.
 
 The secret is the first line of its file, without the line ending and without a byte order mark.
 """
@@ -6,44 +6,17 @@ The secret is the first line of its file, without the line ending and without a 
 from __future__ import annotations
 
 import codecs
-import re
 import stat
 from functools import lru_cache, partial
 from pathlib import Path
 
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import open_nonblocking
+from agent.toolkit.masking import remember
 from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.text import size_text
 
 MAX_SECRET_BYTES = 16384
-
-_SECRET_KEY = re.compile(
-    r"(?:pass(?:word|wd|phrase)?|pwd|secret|token|authorization|cookie|header|dsn|api[-_]?key|private[-_]?key)s?$", re.IGNORECASE
-)
-MASK = "********"
-_SECRET_TEXT = re.compile(
-    r"""(?ix) ( \b (?: password | passwd | pwd | token | secret ) \s* [=:] \s* ) ( '(?:[^'\\]|\\.)*' | "[^"]*" | [^\s&,;]+ )
-      | ( \b (?: bearer | basic ) \s+ ) ( [A-Za-z0-9._~+/=-]{8,} )
-      | ( :// [^/\s:@]* : ) ( [^/\s@]+ ) (?= @ )"""
-)
-
-
-def hide_secrets(text: str) -> str:
-    """Return the text with tokens, and passwords in connection strings and URLs, masked."""
-
-    def mask(match: re.Match[str]) -> str:
-        return f"{match[1] or match[3] or match[5]}{MASK}"
-
-    return _SECRET_TEXT.sub(mask, text)
-
-
-def is_secret_key(key: str) -> bool:
-    """Return whether this key holds a secret, whose value must never appear in a message.
-
-    A key such as `password_file` holds only a path, so it does not count.
-    """
-    return _SECRET_KEY.search(key) is not None
 
 
 def read_secret(file: Path, *, trim: bool = False) -> str:
@@ -66,6 +39,7 @@ def read_secret(file: Path, *, trim: bool = False) -> str:
         raise ConfigurationError((f"{file}: invalid UTF-8 text; save the file as UTF-8",))
     if not secret:
         raise ConfigurationError((f"{file}: the first line is empty; expected the secret",))
+    remember(file, (secret,))
     return secret
 
 

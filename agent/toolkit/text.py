@@ -1,9 +1,11 @@
-"""Formats external text, sizes and system errors for messages. Pure."""
+"""Formats external text, sizes and system errors for messages. No I/O is done here."""
 
 from __future__ import annotations
 
 import os
 import re
+
+from agent.toolkit.masking import mask
 
 MAX_LINE_LENGTH = 200
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
@@ -21,7 +23,12 @@ def escape_controls(json_text: str) -> str:
 
 
 def clean(text: str, max_length: int = MAX_LINE_LENGTH) -> str:
-    """Reduce external text to a single printable line of at most `max_length` characters."""
+    """Reduce external text to a single printable line of at most `max_length` characters, without secrets."""
+    return single_line(mask(text[: 10 * max_length]), max_length)
+
+
+def single_line(text: str, max_length: int = MAX_LINE_LENGTH) -> str:
+    """Like `clean`, but nothing is masked. It is for names that are compared or stored, and for pure code."""
     line = " ".join("".join(character if character.isprintable() else " " for character in text[: 10 * max_length]).split())
     return shorten(line, max_length)
 

@@ -23,6 +23,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from agent.configuration.document import Problem, UnreadableDocument, dotted_path, read_document
 from agent.configuration.validation import Section, validate
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.masking import remember
 from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.secrets import read_private_file
 
@@ -110,6 +111,7 @@ def load_tokens(path: Path) -> Tokens:
             f"{path}:{problem.line or document.line(problem.path)}: {dotted_path(problem.path)}: {problem.sentence}" for problem in problems
         )
         raise ConfigurationError(lines or (f"{path} contains no tokens",))
+    remember(path, (entry.token for entry in validated.model.tokens if entry.token is not None))
     return Tokens(tuple((_digest(entry), Bearer(entry.name, frozenset(entry.roles))) for entry in validated.model.tokens))
 
 

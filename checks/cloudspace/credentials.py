@@ -23,6 +23,7 @@ from pydantic import Field, SecretStr, TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.files import open_regular
+from agent.toolkit.masking import remember
 from agent.toolkit.tls import Pem
 from checks.cloudspace.access import Access, CredentialCommand
 from checks.command import output_of
@@ -115,6 +116,7 @@ def _needs_renewal(credentials: Credentials, now_wall_s: float | None) -> bool:
 def _static_credentials(target: str, access: Access) -> Credentials:
     """Build credentials that need no plugin. This is done on each run, because the token and certificate files may have been renewed."""
     token = secret_of("token file", access.token, access.token_file)
+    remember(target, (token.get_secret_value(),) if token else ())
     is_renewed = access.token_file is not None
     token_expiry = expiry_of_token(token.get_secret_value()) if token else None
     certificate_expiry = None if is_renewed else expiry_of_certificate(_read_pem(access.tls.cert))
@@ -142,6 +144,7 @@ async def _run_plugin(target: str, access: Access, command: CredentialCommand, p
         status = _EXEC_CREDENTIAL.validate_json(await output_of(description, command.command, environment, progress)).status
     except ValidationError:
         raise ProbeFailed(Reason.LOCAL, f"{description} did not print an ExecCredential") from None
+    remember(target, (status.token or "",))
     tls = access.tls
     if status.certificate:
         tls = replace(tls, cert=status.certificate.encode(), key=status.key.encode() if status.key else None)

@@ -15,6 +15,7 @@ from pydantic import Field, SecretStr, TypeAdapter, ValidationError, model_valid
 from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.files import open_regular
+from agent.toolkit.masking import remember
 from agent.toolkit.text import clean
 from checks.cloudspace.api_objects import Metadata, ObjectList
 from checks.cloudspace.facts import Leaving, ProviderFacts, ProviderPool
@@ -229,6 +230,7 @@ class Spot(Provider):
             if response.code != 200:
                 raise ProbeFailed(Reason.FAILED, f"the provider's login service returned HTTP {response.code}")
             self._cached_token = refresh_token, parse_json(_TOKEN, response, "the provider's login service").id_token
+            remember((self.target, "ID token"), (self._cached_token[1],))
         return self._cached_token[1]
 
     async def _find_namespace(self, session: HttpSession) -> str:

@@ -18,6 +18,7 @@ import aiohttp
 from pydantic import AfterValidator, Field, SecretStr, TypeAdapter, model_validator
 from yarl import URL
 
+from agent.toolkit.masking import remember, secrets_in_headers
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
 from checks.base import CheckOptions, Level, Result, Status
@@ -168,6 +169,7 @@ edge:
         headers: dict[str, str] = {}
         if self.options.user is not None and password is not None:
             headers["Authorization"] = aiohttp.encode_basic_auth(self.options.user, password.get_secret_value(), "utf-8")
+            remember((self.options.url, self.options.user), secrets_in_headers(headers))
         return headers
 
     async def _probe_liveness(self, progress: Progress) -> Result:

@@ -15,6 +15,7 @@ from typing import Protocol
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.masking import remember
 from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.secrets import MAX_SECRET_BYTES, read_private_file
 
@@ -60,6 +61,7 @@ def load_peer_keys(file: Path) -> PeerKeys:
         raise ConfigurationError(
             (f"{file}:{short_line_number}: expected at least {MIN_KEY_LENGTH} characters; generate a key with `openssl rand -hex 32`",)
         )
+    remember(file, keys)
     return PeerKeys(tuple(key.encode("utf-8") for key in keys))
 
 

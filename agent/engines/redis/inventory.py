@@ -19,7 +19,7 @@ from agent.coordination.peers.keys import load_peer_keys
 from agent.decision.settings import with_settings
 from agent.decision.view import AclUser, Inventory, RedisAccess
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.text import clean
+from agent.toolkit.text import clean, single_line
 from agent.toolkit.threads import in_thread
 
 COMPARED = (
@@ -59,7 +59,7 @@ async def read_access(session: RedisSession, key: bytes | None) -> RedisAccess:
     """Read the server's ACL users and modules. Raises ActionError if the connection fails."""
     modules = None
     try:
-        modules = tuple(sorted(clean(f"{name} {version}") for name, version in await read_modules(session)))
+        modules = tuple(sorted(single_line(f"{name} {version}") for name, version in await read_modules(session)))
         reply = await session.execute("ACL", "LIST")
     except RedisRefused as error:
         return RedisAccess(modules=modules, problem=clean(str(error)))
@@ -89,7 +89,7 @@ def parse_user(line: str, key: bytes | None) -> AclUser:
     tokens = [token for token in rest.replace(" (", " ( ").split(" ") if token not in IGNORED_RULES]
     hashes = sorted(token for token in tokens if token.startswith("#"))
     rules = [sorted(run) for prefix, run in groupby(tokens, key=lambda token: token[:1]) if prefix != "#"]
-    return AclUser(clean(name), _digest(rules), _digest((name, hashes), key) if key is not None and hashes else "")
+    return AclUser(single_line(name), _digest(rules), _digest((name, hashes), key) if key is not None and hashes else "")
 
 
 def _digest(value: object, key: bytes = b"") -> str:

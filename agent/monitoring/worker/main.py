@@ -26,6 +26,8 @@ from agent.monitoring.worker.protocol import LENGTH, Drop, Reply, Run, encode_re
 from agent.monitoring.worker.tracking import OWNER, Tracker, Usage
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.masked_output import masked_output
+from agent.toolkit.masking import mask, remember, secrets_in_variables
 from agent.toolkit.waiting import wait_for_future
 from checks.base import Result, Status
 from checks.findings import Cause
@@ -53,9 +55,10 @@ def main(arguments: list[str]) -> NoReturn:
         if arguments[1] == "validate":
             _validate(*descriptors)
         else:
-            _serve(*descriptors)
+            with masked_output():  # the agent logs this output, but does not know the secrets that only the worker has read
+                _serve(*descriptors)
     except BaseException:  # noqa: BLE001 - includes sys.exit() in a plugin
-        traceback.print_exc()
+        sys.stderr.write(mask(traceback.format_exc()))
         os._exit(1)  # a normal exit would run other checks' code and wait for their threads
     os._exit(0)
 
@@ -74,6 +77,7 @@ def _validate(output: int) -> None:
 
 
 def _serve(channel: int, activity: int) -> None:
+    remember("environment", secrets_in_variables(os.environ))
     faulthandler.enable(activity)
     faulthandler.register(DUMP_STACKS, activity)
     sys.setswitchinterval(0.001)

@@ -17,13 +17,12 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from agent.monitoring.facts import MAX_TEXT, ReceivedFacts, as_json
-from agent.monitoring.probing import Bug, Outcome
+from agent.monitoring.probing import MAX_LOG_LINES, Bug, Outcome, without_secrets
 from checks.base import Facts, Result, Status
 from checks.measuring import Description, Measured, Sample
 
 MAX_REPLY_BYTES = 128 << 10
 MAX_SENTENCE = 2000
-MAX_LOG_LINES = 50
 MAX_PARTS = 200
 LENGTH = struct.Struct("!I")
 """Precedes each request."""
@@ -122,7 +121,8 @@ class Reply:
     def outcome(self) -> Outcome:
         facts = self.cloudspace or self.facts
         result = Result(self.status, self.sentence, self.latency_s, facts, self.log, causes=self.causes, is_alert_only=self.is_alert_only)
-        return Outcome(result, self.bug, measured=Measured(_decode_descriptions(self.descriptions), self.samples, self.omitted_samples))
+        measured = Measured(_decode_descriptions(self.descriptions), self.samples, self.omitted_samples)
+        return Outcome(without_secrets(result), self.bug, measured=measured)  # the worker knows only the secrets of its own checks
 
 
 @cache

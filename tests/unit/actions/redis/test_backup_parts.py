@@ -75,13 +75,16 @@ def test_invalid_env_file_is_rejected(text: str, problem: str) -> None:
 
 def test_restic_error_message_masks_secrets() -> None:
     output = "retrying\nFatal: Head https://ann:hunter2@example.test/config with s3cret: refused\nrest:https://example.test\n"
-    assert failure_message(output, {"AWS_SECRET_ACCESS_KEY": "s3cret"}) == "Head https://***@example.test/config with ***: refused"
+    assert (
+        failure_message(output, {"AWS_SECRET_ACCESS_KEY": "s3cret"})
+        == "Head https://ann:********@example.test/config with ********: refused"
+    )
 
 
 @pytest.mark.parametrize(
     ("output", "failure"),
     [
-        (json.dumps({"message_type": "exit_error", "code": 1, "message": 'Fatal: no key a"<b\nIs there a repository?'}), "no key ***"),
+        (json.dumps({"message_type": "exit_error", "code": 1, "message": 'Fatal: no key a"<b\nIs there a repository?'}), "no key ********"),
         (json.dumps({"message_type": "error", "error": {"message": "disk full"}, "during": "archival"}), "disk full"),
         ("ignoring error for /dump.rdb: bad blob\nignoring error for /dump.rdb: lchown\nFatal: There were 2 errors\n", "bad blob"),
         ('{"message": 1', '{"message": 1'),

@@ -41,7 +41,7 @@ async def test_webhook_receives_json_at_its_node_url_with_headers_from_a_file(tm
     async with receiving() as receiver:
         result = await deliver(webhook(f"{receiver.url}/{{node}}", headers_file=tmp_path / "headers"))
         assert result == DeliveryResult(
-            f"webhook at 127.0.0.1:{receiver.port}", is_delivered=True, sentence="HTTP 200", address_hash="webhook"
+            f"webhook at 127.0.0.1:{receiver.port}", is_delivered=True, sentence="HTTP 200: ok", address_hash="webhook"
         )
         assert receiver.accepted[0]["text"] == "[CRITICAL] main takes &lt;no&gt; writes: pg1 is down"
         assert {"Authorization": "Bearer hunter2", "Content-Type": "application/json"}.items() <= receiver.request_headers[0].items()
@@ -63,7 +63,7 @@ async def test_webhook_url_can_be_read_from_a_file(tmp_path: Path) -> None:
     ("status", "text", "sentence"),
     [
         (500, "no_service", "HTTP 500: no_service"),
-        (404, "nothing at /hooks/hunter2", "HTTP 404"),
+        (404, "nothing at /hooks/hunter2", "HTTP 404: nothing at /hooks/********"),
         (302, "", "HTTP 302, a redirect. Configure the URL that it redirects to"),
         (500, "x" * (2 << 20), f"HTTP 500: {'x' * 199}…"),
     ],

@@ -14,7 +14,7 @@ import structlog
 
 from agent.reporting import log_setup
 from agent.reporting.log_setup import MAX_FIELDS, MAX_TEXT_LENGTH, LineWriter, configure_logging, sanitize
-from agent.toolkit.secrets import MASK, hide_secrets
+from agent.toolkit.masking import MASK, mask
 
 
 class Pipe:
@@ -98,13 +98,13 @@ def test_terminal_log_is_plain_text_with_no_color_set(pipe: Pipe, monkeypatch: p
         ("password = 'hun ter2' user=q", f"password = {MASK} user=q"),
         ("postgres://quorate:hunter2@192.0.2.1/db", f"postgres://quorate:{MASK}@192.0.2.1/db"),
         ("Authorization: Bearer abcdef0123456789", f"Authorization: Bearer {MASK}"),
-        ('{"token": "abc"}', '{"token": "abc"}'),
+        ('{"token": "abc"}', f'{{"token": "{MASK}"}}'),
         ("the password is missing", "the password is missing"),
         ("http://192.0.2.1:8500/v1", "http://192.0.2.1:8500/v1"),
     ],
 )
 def test_secrets_in_texts_are_hidden(text: str, expected: str) -> None:
-    assert hide_secrets(text) == expected
+    assert mask(text) == expected
 
 
 def test_values_under_secret_keys_are_hidden_at_any_depth() -> None:

@@ -3,7 +3,8 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import MAX_SECRET_BYTES, is_secret_key, permission_warning, read_secret
+from agent.toolkit.masking import is_secret_key
+from agent.toolkit.secrets import MAX_SECRET_BYTES, permission_warning, read_secret
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"\nhunter2", b"hunter2\xff", b"hunter2" * 3000, "hunter2".encode("utf-16-le")])

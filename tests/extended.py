@@ -38,6 +38,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/checks/test_cloudspace_spot.py",
         "integration/checks/test_docker.py",
         "integration/checks/test_systemd.py",
+        "integration/setup/test_compose_files.py",
         "integration/setup/test_compose_volumes.py",
         "integration/monitoring/test_ha_status.py",
         "integration/monitoring/test_dns_failures.py::test_unresolvable_name_alerts_but_only_a_dead_service_fails_over",
@@ -70,6 +71,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "unit/actions/proxies/test_nginx.py::test_older_epoch_is_superseded_by_the_running_configuration_even_without_the_file",
     ),
     "the slower cases on real Postgres, Redis and Consul": (
+        "integration/agent/test_secret_masking.py::test_no_secret_reaches",
         "contract/*[consul-with-acl",
         "contract/test_coordinator.py::test_repeatedly_killed_writer_leaves_the_store_consistent_and_writable*[consul",
         "integration/backups/test_archive_gaps.py::test_w",

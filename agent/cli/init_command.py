@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 EXIT_INCOMPLETE = 1
+STACK_OPTIONS = "--monitor, --failover, --no-failover, --project-name and --env-file"
 FROM_HELP = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or an environment file. Repeatable."
 CONSUL_HELP = "URL of a Consul server or agent. Repeatable."
 CONSUL_CONFIG_HELP = "Also write a configuration for Consul servers on these hosts."
@@ -37,6 +38,8 @@ OUTPUT_HELP = f"File to write, with the secrets beside it (default: {DEFAULT_FIL
 MONITOR_HELP = "Monitor the Compose file's services from a sidecar, even if its variables describe a group on other hosts."
 FAILOVER_HELP = "Turn this Postgres service of the Compose file into a failover group."
 NO_FAILOVER_HELP = "Return the Compose file's failover group to a single server."
+PROJECT_NAME_HELP = "The Compose project's name, as for docker compose."
+ENV_FILE_HELP = "An environment file of the Compose project, as for docker compose. Repeatable."
 APPLY_HELP = "Create the roles and pg_hba.conf entries in the local PostgreSQL, or carry out --failover or --no-failover."
 ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 
@@ -63,6 +66,8 @@ def init(
     consul_policy: Annotated[Path | None, typer.Option("--consul-policy", metavar="FILE", help=CONSUL_POLICY_HELP)] = None,
     vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address to assign to the primary.")] = None,
     failover: Annotated[str | None, typer.Option("--failover", metavar="SERVICE", help=FAILOVER_HELP)] = None,
+    project_name: Annotated[str | None, typer.Option("--project-name", metavar="NAME", help=PROJECT_NAME_HELP)] = None,
+    env_files: Annotated[list[Path] | None, typer.Option("--env-file", metavar="FILE", help=ENV_FILE_HELP)] = None,
     *,
     no_failover: Annotated[bool, typer.Option("--no-failover", help=NO_FAILOVER_HELP)] = False,
     monitor: Annotated[bool, typer.Option("--monitor", help=MONITOR_HELP)] = False,
@@ -72,9 +77,9 @@ def init(
 ) -> int:
     """Generate the initial quorate.yaml.
 
-    Detects the local server or imports another tool's configuration, and prompts for the rest. Run it on the primary's host. Existing files
-    are backed up before they are replaced, and a second run changes no password. For a Compose file, it writes checks for all services
-    and an override file with a sidecar.
+    Detects the local server or imports another tool's configuration, and prompts for the rest. Run it on the primary's host. It replaces
+    only files that it has written, and keeps a backup. A second run changes no password. For Compose files, it writes checks for all
+    services and an override file with a sidecar.
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
@@ -84,10 +89,13 @@ def init(
     has_host_options = any((node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel))
     if failover is not None and no_failover:
         raise UsageError("--failover cannot be combined with --no-failover")
-    if _is_for_stack(sources or [], is_requested=monitor or no_failover or failover is not None, has_host_options=has_host_options):
+    is_requested = any((monitor, no_failover, failover is not None, project_name, env_files))
+    if _is_for_stack(sources or [], is_requested=is_requested, has_host_options=has_host_options):
         from agent.cli.init_compose import init_stack  # noqa: PLC0415 - slow, and not always needed
+        from agent.setup.compose.project import read_project  # noqa: PLC0415 - slow, and not always needed
 
-        init_stack((sources or [])[0], output, answers, failover, no_failover=no_failover, apply=apply)
+        project = read_project(sources or [], env_files or [], project_name or "")
+        init_stack(project, output, answers, failover, no_failover=no_failover, apply=apply)
         return 0
     options = assembly.InitOptions(
         node=node or to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
@@ -162,6 +170,7 @@ def _init_hosts(
     """Write the configuration for agents on hosts, and return the exit code."""
     from agent.setup import assembly, detect_postgres  # noqa: PLC0415 - not needed for --help
     from agent.setup.atomic_files import write_if_changed  # noqa: PLC0415 - not needed for --help
+    from agent.setup.own_files import require_replaceable  # noqa: PLC0415 - not needed for --help
 
     draft, server = assembly.discover(options)
     if not yes and sys.stdin.isatty():
@@ -169,6 +178,7 @@ def _init_hosts(
     assembly.complete(draft, options, output.absolute().parent, assembly.asynchronous_groups(output))
     _print_remarks(draft)
     consul_files = _consul_files(draft, consul_config, consul_policy)  # any error here must be raised before a file is written
+    require_replaceable((output, *consul_files))
     is_complete = _write(draft, output, _agent_uid(draft, server))
     for file, text in consul_files.items():
         echo(write_if_changed(file, text, 0o644))
@@ -184,11 +194,11 @@ def _is_for_stack(sources: list[Path], *, is_requested: bool, has_host_options: 
     """Return whether to write a sidecar for a Compose project, instead of a configuration for agents on hosts."""
     from agent.setup.sources import describes_other_hosts, is_compose_file  # noqa: PLC0415 - not needed for --help
 
-    is_possible = len(sources) == 1 and not has_host_options and is_compose_file(sources[0])
+    is_possible = bool(sources) and not has_host_options and all(map(is_compose_file, sources))
     if is_requested and not is_possible:
-        raise UsageError("--monitor, --failover and --no-failover need --from with one Compose file, and no option that describes a host")
-    if is_possible and not is_requested and describes_other_hosts(sources[0]):
-        echo_stderr(f"{sources[0]}: importing the group that its variables describe. To monitor its services instead, add --monitor")
+        raise UsageError(f"{STACK_OPTIONS} need --from with only Compose files, and no option that describes a host")
+    if is_possible and not is_requested and (source := next(filter(describes_other_hosts, sources), None)):
+        echo_stderr(f"{source}: importing the group that its variables describe. To monitor its services instead, add --monitor")
         return False
     return is_possible
 
@@ -243,11 +253,14 @@ def _agent_uid(draft: Draft, server: Server | None) -> int | None:
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     """Write the secrets, then the file that refers to them. Return whether the configuration is complete."""
     from agent.setup.atomic_files import set_owner, write_atomically, write_if_changed  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.own_files import ignore_in_git  # noqa: PLC0415 - slow, and not always needed
     from agent.setup.render import render_configuration  # noqa: PLC0415 - slow, and not always needed
 
     text = render_configuration(draft.keys)
     directory = output.absolute().parent
     created = [path for path in (directory, output) if not path.exists()]
+    for line in ignore_in_git((directory / name for name in draft.secrets), output.absolute(), text):
+        echo(line)
     for name, secret in draft.secrets.items():
         path = directory / name
         if not path.exists():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,9 +12,10 @@ from agent.setup.compose import adoption as adopting
 from agent.setup.compose.catalogue import draft_checks
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.group import ROLES, Adoption
-from agent.setup.compose.project import Project, read_project
+from agent.setup.compose.override import SIDECAR
+from agent.setup.compose.project import Project
 from agent.setup.compose.stack import ADOPTION_FILE, StackFiles, assemble, read_adoption, write_adoption
-from agent.setup.import_result import Keys
+from agent.setup.import_result import Keys, Remark
 from agent.toolkit.errors import UsageError
 from agent.toolkit.text import clean
 
@@ -21,14 +23,15 @@ NOTHING_CHANGED = "Nothing was changed. To proceed, repeat the command with --ap
 
 
 def init_stack(
-    source: Path, output: Path | None, answers_file: Path | None, failover: str | None, *, no_failover: bool, apply: bool
+    project: Project, output: Path | None, answers_file: Path | None, failover: str | None, *, no_failover: bool, apply: bool
 ) -> None:
     """Write the files for the project. Raises QuorateError."""
-    project = read_project(source)
     output = (output or project.files.directory / "quorate" / "quorate.yaml").absolute()
     answers = {} if answers_file is None else read_answers(answers_file)
     draft = draft_checks(project)
     adoption = read_adoption(output)
+    if project.mismatch and (adoption is not None or failover is not None):
+        raise UsageError(f"{project.mismatch}, so starting it with other files could change its services; name the same files with --from")
     if no_failover:
         if adoption is None:
             raise UsageError(f"--no-failover: the project has no failover group ({output.with_name(ADOPTION_FILE)} does not exist)")
@@ -40,18 +43,24 @@ def init_stack(
     elif adoption is None and failover is not None:
         _add_group(project, draft, output, answers, failover, apply=apply)
     else:
-        _monitor(project, draft, assemble(project, draft, output, answers, adoption))
+        _monitor(project, draft, assemble(project, draft, output, answers, adoption), has_group=adoption is not None)
 
 
-def _monitor(project: Project, draft: StackDraft, files: StackFiles) -> None:
-    for remark in draft.remarks:
-        echo_stderr(clean(f"{'warning: ' if remark.is_warning else ''}{remark.setting}: {remark.sentence}", 1000))
+def _monitor(project: Project, draft: StackDraft, files: StackFiles, *, has_group: bool) -> None:
+    _print_remarks(draft.remarks)
+    if project.mismatch:
+        echo_stderr(f"warning: {project.mismatch}, so the checks may not match its services")
     if files.uses_docker_socket:
         echo_stderr("warning: the sidecar mounts Docker's socket for the checks of type docker, and can therefore control this host")
     _write(files)
     echo("checks: " + ", ".join(f"{name} ({check['type']})" for name, check in draft.checks.items()))
-    echo(f"\nIn {project.files.directory}, run: {project.files.command_text} up -d")
+    echo(f"\nIn {project.files.directory}, run: {project.files.command_text} up -d{'' if has_group else f' {SIDECAR}'}")
     echo(f"Then open http://localhost:{files.port}. Sign in with any name, and the token in {files.directory / 'secrets' / 'read.token'}")
+
+
+def _print_remarks(remarks: Iterable[Remark]) -> None:
+    for remark in remarks:
+        echo_stderr(clean(f"{'warning: ' if remark.is_warning else ''}{remark.setting}: {remark.sentence}", 1000))
 
 
 def _write(files: StackFiles) -> None:
@@ -60,6 +69,7 @@ def _write(files: StackFiles) -> None:
 
 
 def _add_group(project: Project, draft: StackDraft, output: Path, answers: Keys, service: str, *, apply: bool) -> None:
+    _print_remarks(remark for remark in project.remarks if remark.is_warning)
     inspection = adopting.inspect(project, service)
     adoption = inspection.adoption
     files = assemble(project, draft, output, answers, adoption)
@@ -73,7 +83,8 @@ def _add_group(project: Project, draft: StackDraft, output: Path, answers: Keys,
     if not apply:
         echo(NOTHING_CHANGED)
         return
-    files.write_secrets()
+    for line in files.write_secrets():
+        echo(line)
     for line in adopting.prepare(project, inspection, {key: files.secrets[f"{key}.password"] for key in ROLES}):
         echo(line)
     write_adoption(output, adoption)

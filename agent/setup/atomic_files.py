@@ -41,6 +41,15 @@ def write_atomically(path: Path, text: str, *, mode: int = 0o600, keeps_backup: 
     return backup
 
 
+def make_public_directory(path: Path) -> None:
+    """Create the directory if necessary, and let all users read it. Raises FileWriteError."""
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+        path.chmod(path.stat().st_mode | 0o055)
+    except OSError as error:
+        raise FileWriteError(f"cannot create {path}: {error.strerror}") from None
+
+
 def has_text(path: Path, text: str) -> bool:
     """Return whether `path` is a readable file with exactly this content."""
     return os.access(path, os.R_OK) and path.is_file() and path.read_bytes() == text.encode()

@@ -49,8 +49,12 @@ def read(path: Path, host: ThisHost) -> dict[str, ImportResult]:
 
 
 def is_compose_file(path: Path) -> bool:
-    """Return whether the file is a Compose file. Raises ConfigurationError if it cannot be read."""
-    return _is_compose(read_text(path, errors="replace").removeprefix("\ufeff").replace("\r", "\n"))
+    """Return whether the file is a Compose file, or a part of one without services. Raises ConfigurationError if it cannot be read."""
+    text = read_text(path, errors="replace").removeprefix("\ufeff").replace("\r", "\n")
+    return (
+        _is_compose(text)
+        or re.search(r"""(?m)(?:^|\A\{)["']?(?:services|include|networks|volumes|secrets|configs)["']? *:""", text) is not None
+    )
 
 
 def describes_other_hosts(path: Path) -> bool:

@@ -7,7 +7,7 @@ import ipaddress
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -17,9 +17,9 @@ from actions.postgres.passwords import matches_stored_hash, scram_verifier
 from agent.setup import postgres_roles
 from agent.setup.compose.command import DockerError, run_compose, run_docker
 from agent.setup.compose.databases import is_postgres, postgres_user
-from agent.setup.compose.group import NETWORK, ROLES, Adoption, sidecar_of
+from agent.setup.compose.group import MEMBER_DROPS, NETWORK, ROLES, Adoption, sidecar_of
 from agent.setup.compose.override import SIDECAR
-from agent.setup.compose.project import Mount, Project, Service, mapping, resolve
+from agent.setup.compose.project import Mount, Project, Service, defining_file, mapping, resolve
 from agent.toolkit.errors import QuorateError, UsageError
 
 NETWORKS = ("192.0.2", "198.51.100", "203.0.113")
@@ -58,12 +58,13 @@ class Inspection:
 class Container:
     """The running container of a service."""
 
-    files: tuple[Path, ...]
+    options: tuple[str, ...]
+    """Those that select the project's files."""
     service: str
     superuser: str
 
     def run(self, *command: str, stdin: str = "", user: str = "") -> str:
-        return run_compose(self.files, "exec", "-T", *(("--user", user) if user else ()), self.service, *command, stdin=stdin)
+        return run_compose(self.options, "exec", "-T", *(("--user", user) if user else ()), self.service, *command, stdin=stdin)
 
     def sql(self, script: str, port: int | None = None) -> str:
         options = ("-v", "ON_ERROR_STOP=1", "-U", self.superuser, "-d", "postgres", *(() if port is None else ("-p", str(port))))
@@ -78,7 +79,7 @@ def inspect(project: Project, name: str) -> Inspection:
         raise UsageError(f"--failover: {name} is not a Postgres service of this project (found: {known})")
     if not project.is_resolved:
         raise AdoptionRefused("--failover needs `docker compose`; run it on the host of the database")
-    container = Container(project.files.original, name, postgres_user(service))
+    container = Container(project.files.original_options, name, postgres_user(service))
     try:
         facts = json.loads(container.sql(_FACTS_QUERY))
         data_dir = facts["settings"]["data_directory"]
@@ -113,8 +114,8 @@ def _project_obstacles(project: Project, service: Service, adoption: Adoption, m
         yield f"{', '.join(users)} also uses its container or its data volume"
     if not service.networks or service.replicas != 1:
         yield "it must have one replica, and no network_mode"
-    if project.files.own_override is not None and service.definition != _without_override(project, service):
-        yield f"{project.files.own_override.name} changes it; move those keys into {project.files.main.name}"
+    if keys := uninherited_keys(project, service):
+        yield f"another file changes its {', '.join(keys)}; move that into {defining_file(project.files, service.name).name}"
     if taken := sorted(project.services.keys() & set(adoption.services)):
         yield f"the project already has a service named {taken[0]}"
     if taken := sorted(project.volumes.keys() & set(adoption.volumes)):
@@ -138,7 +139,7 @@ def has_started(project: Project, adoption: Adoption) -> bool:
 
 def service_names(project: Project) -> list[str]:
     """Return the services of the project with the current override file."""
-    return run_compose(project.files.combined, "config", "--services").split()
+    return run_compose(project.files.combined_options, "config", "--services").split()
 
 
 def _uses(other: Service, service: Service, mount: Mount) -> bool:
@@ -148,13 +149,21 @@ def _uses(other: Service, service: Service, mount: Mount) -> bool:
     return shares_container or inherits_volumes or any(entry.source == mount.source for entry in other.mounts)
 
 
-def _without_override(project: Project, service: Service) -> object:
-    return mapping(resolve((project.files.main,)).get("services")).get(service.name)
+def uninherited_keys(project: Project, service: Service) -> list[str]:
+    """Return the keys that the members would get wrong, because they can extend the service of only one file."""
+    files = project.files
+    file = defining_file(files, service.name)
+    if files.original == (file,) and file.parent == files.directory:
+        return []
+    alone = replace(files, original=(file,), directory=file.parent, env_files=files.env_files or files.default_env_files)
+    inherited = mapping(mapping(resolve(alone, "--no-consistency").get("services")).get(service.name))
+    replaced = (MEMBER_DROPS & service.definition.keys()) | {"restart", "healthcheck", "stop_grace_period"}
+    return sorted(key for key in {*inherited, *service.definition} - replaced if inherited.get(key) != service.definition.get(key))
 
 
 def _is_hidden_by_anonymous_volume(project: Project, adoption: Adoption) -> bool:
     """Return whether a VOLUME of the image lies between the declared mount and the data directory."""
-    container = run_compose(project.files.original, "ps", "--quiet", adoption.service).split()[0]
+    container = run_compose(project.files.original_options, "ps", "--quiet", adoption.service).split()[0]
     targets = [PurePosixPath(mount["Destination"]) for mount in json.loads(run_docker("inspect", "-f", "{{json .Mounts}}", container))]
     holders = [target for target in targets if PurePosixPath(adoption.original_data_dir).is_relative_to(target)]
     return str(max(holders, key=lambda target: len(target.parts), default="")) != adoption.mount_target
@@ -203,7 +212,7 @@ def _free_network() -> str:
 def prepare(project: Project, inspection: Inspection, passwords: Mapping[str, str]) -> Iterator[str]:
     """Create the roles, pg_hba.conf entries and settings without a restart, and yield a message for each. It can be repeated."""
     adoption = inspection.adoption
-    container = Container(project.files.original, adoption.service, adoption.superuser)
+    container = Container(project.files.original_options, adoption.service, adoption.superuser)
     create_roles(container, passwords)
     yield f"created the roles {', '.join(ROLES.values())}"
     roles = [postgres_roles.Role(user, Path(), postgres_roles.PRIVILEGES[key][0]) for key, user in ROLES.items()]
@@ -250,21 +259,23 @@ def _change_file(container: Container, adoption: Adoption, path: str, change: Ca
 
 def stop_group(project: Project, adoption: Adoption, report: Callable[[str], None]) -> None:
     """Stop the group with the first member as its primary, so that the original volume has all data. Raises QuorateError."""
-    files = project.files.combined
+    options = project.files.combined_options
     first, second = adoption.members
     if not _has_data(project, adoption, second):  # the group may be unable to start, and nothing can be lost
-        run_compose(files, "stop", adoption.service, sidecar_of(second), second, timeout_s=STOP_TIMEOUT_S)
+        run_compose(options, "stop", adoption.service, sidecar_of(second), second, timeout_s=STOP_TIMEOUT_S)
         return
-    agent = Container(files, SIDECAR, adoption.superuser)
+    agent = Container(options, SIDECAR, adoption.superuser)
     status = json.loads(agent.run("quorate", "status", adoption.group, "--output", "json"))
     if status["leader"] != first:
         report(f"switching over to {first}, which has the original volume")
-        run_compose(files, "exec", "-T", SIDECAR, "quorate", "switchover", adoption.group, "--to", first, "--yes", timeout_s=STOP_TIMEOUT_S)
+        run_compose(
+            options, "exec", "-T", SIDECAR, "quorate", "switchover", adoption.group, "--to", first, "--yes", timeout_s=STOP_TIMEOUT_S
+        )
     if not status["paused"]:
         agent.run("quorate", "pause", adoption.group, "--yes", "--reason", "the group is being removed")
     report(f"stopping {adoption.service} and {second}")
-    run_compose(files, "stop", adoption.service, sidecar_of(second), second, timeout_s=STOP_TIMEOUT_S)
-    if Container(files, first, adoption.superuser).sql("SELECT pg_is_in_recovery()", adoption.port) != "f":
+    run_compose(options, "stop", adoption.service, sidecar_of(second), second, timeout_s=STOP_TIMEOUT_S)
+    if Container(options, first, adoption.superuser).sql("SELECT pg_is_in_recovery()", adoption.port) != "f":
         restart = f"{project.files.command_text} up -d"
         raise AdoptionRefused(f"{first} is not the primary. Run `{restart}` and `quorate resume {adoption.group}`, then try again")
 
@@ -272,25 +283,25 @@ def stop_group(project: Project, adoption: Adoption, report: Callable[[str], Non
 def _has_data(project: Project, adoption: Adoption, member: str) -> bool:
     control_file = PurePosixPath("/data", member, adoption.relative_dir, "main/global/pg_control")
     command = ("--entrypoint", "sh", adoption.mover, "-c", '[ ! -e "$1" ] || echo found', "-", str(control_file))
-    return run_compose(project.files.combined, "run", "--rm", "--no-deps", "-T", *command).strip() != ""
+    return run_compose(project.files.combined_options, "run", "--rm", "--no-deps", "-T", *command).strip() != ""
 
 
 def release_data(project: Project, adoption: Adoption) -> None:
     """Stop what is left of the group, and put the first member's data where the image expects it. It can be repeated."""
-    files = project.files.combined
-    run_compose(files, "stop", adoption.service, *adoption.services, timeout_s=STOP_TIMEOUT_S)
+    options = project.files.combined_options
+    run_compose(options, "stop", adoption.service, *adoption.services, timeout_s=STOP_TIMEOUT_S)
     directory = PurePosixPath("/data", adoption.members[0], adoption.relative_dir)
-    run_compose(files, "run", "--rm", "--no-deps", "-T", adoption.mover, "release", str(directory), timeout_s=STOP_TIMEOUT_S)
-    run_compose(files, "rm", "--force", "--stop", SIDECAR, adoption.service, *adoption.services, timeout_s=STOP_TIMEOUT_S)
+    run_compose(options, "run", "--rm", "--no-deps", "-T", adoption.mover, "release", str(directory), timeout_s=STOP_TIMEOUT_S)
+    run_compose(options, "rm", "--force", "--stop", SIDECAR, adoption.service, *adoption.services, timeout_s=STOP_TIMEOUT_S)
 
 
 def start_original(project: Project, adoption: Adoption) -> None:
     """Start the stack with the original service, and wait until that accepts writes. Raises DockerError."""
-    files = project.files.combined
-    run_compose(files, "up", "--detach", timeout_s=START_TIMEOUT_S)
+    options = project.files.combined_options
+    run_compose(options, "up", "--detach", timeout_s=START_TIMEOUT_S)
     with contextlib.suppress(DockerError):  # an unused network does no harm
         run_docker("network", "rm", f"{project.name}_{NETWORK}")
-    container = Container(files, adoption.service, adoption.superuser)
+    container = Container(options, adoption.service, adoption.superuser)
     container.run("bash", "-c", 'for _ in {1..100}; do pg_isready -q -p "$1" && break; sleep 0.5; done', "-", str(adoption.port))
     if container.sql("SELECT pg_is_in_recovery()", adoption.port) != "f":
         raise DockerError(f"{adoption.service} has started, but does not accept writes; read its log")

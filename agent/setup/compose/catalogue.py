@@ -14,6 +14,7 @@ from agent.setup.compose.databases import database_check
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.project import Project, Service, mapping
 from agent.setup.import_result import Keys
+from agent.toolkit.masking import mask
 
 IMAGE_PORTS = {
     **dict.fromkeys(("mysql", "mariadb", "percona"), 3306),
@@ -122,5 +123,7 @@ def health_request(service: Service, reachable_ports: tuple[int, ...]) -> tuple[
     except ValueError:
         return None
     if url.hostname not in (*_LOCAL_HOSTS, service.name) or url.username or port not in reachable_ports:
+        return None
+    if mask(url.geturl()) != url.geturl():  # a secret must not be copied into quorate.yaml
         return None
     return port, (url.path or "/") + (f"?{url.query}" if url.query else "")

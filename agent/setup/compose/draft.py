@@ -6,11 +6,9 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from agent.setup.compose.interpolation import escape
+from agent.setup.compose.override import SECRETS_DIR
 from agent.setup.compose.project import Service
 from agent.setup.import_result import Keys, Remark, Value, to_name
-
-SECRETS_DIR = "/etc/quorate/secrets"
-"""Where the sidecar has its copies of the secrets."""
 
 
 @dataclass(slots=True)

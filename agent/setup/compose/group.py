@@ -11,12 +11,11 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar
 
-from agent.setup.compose.command import MARKER
-from agent.setup.compose.draft import SECRETS_DIR
 from agent.setup.compose.interpolation import escape
-from agent.setup.compose.override import API_PORT, SIDECAR, Definition, Layout, Replace, agent_service
+from agent.setup.compose.override import API_PORT, SECRETS_DIR, SIDECAR, Definition, Layout, Replace, agent_service
 from agent.setup.compose.project import Service
 from agent.setup.import_result import Keys, to_name
+from agent.setup.own_files import MARKER
 
 NETWORK = "quorate"
 ROLES = {"monitor": "quorate", "replication": "quorate_replication", "rewind": "quorate_rewind"}
@@ -26,6 +25,7 @@ WITNESS_OCTET = 10
 PROXY_HEALTH_PORT = 8404
 PROXY_KEEPS = frozenset({"container_name", "depends_on", "expose", "hostname", "labels", "logging", "networks", "ports", "profiles"})
 """The keys of the original service that stay with the proxy. Except for `logging` and `profiles`, the members do not inherit them."""
+MEMBER_DROPS = (PROXY_KEEPS - {"logging", "profiles"}) | {"command"}
 _PROXY_HEALTHCHECK = (
     f"exec 3<>/dev/tcp/127.0.0.1/{PROXY_HEALTH_PORT} && printf 'HEAD / HTTP/1.0\\r\\n\\r\\n' >&3 && head -n 1 <&3 | grep -q ' 200 '"
 )
@@ -174,7 +174,7 @@ def _mover(adoption: Adoption, layout: Layout, sources: Mapping[str, str]) -> De
 
 def _member(adoption: Adoption, original: Service, compose_file: str, layout: Layout, member: str, source: str) -> Definition:
     networks: Definition = {name: {} for name in original.networks}
-    return _removed(original, (PROXY_KEEPS - {"logging", "profiles"}) | {"command"}) | {
+    return _removed(original, MEMBER_DROPS) | {
         "extends": {"file": escape(compose_file), "service": adoption.service},
         "hostname": member,
         "entrypoint": ["bash", "/quorate-database"],

@@ -8,10 +8,11 @@ import io
 import tarfile
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 import agent
-from agent.setup.compose.command import MARKER
+from agent.setup.own_files import MARKER
 from agent.toolkit import shipped
 
 ARCHIVE = "source.tar.gz"
@@ -31,6 +32,7 @@ class BuildContext:
         return f"quorate:{agent.__version__}-{hashlib.sha256(self.archive).hexdigest()[:8]}-{uid}"
 
 
+@cache
 def build_context() -> BuildContext:
     """Return the build context. The same files always give the same archive."""
     dockerfile = (shipped.directory() / "Dockerfile").read_text(encoding="utf-8")

@@ -9,14 +9,15 @@ from typing import Any
 
 import yaml
 
-from agent.setup.compose.command import MARKER
-from agent.setup.compose.draft import SECRETS_DIR
+from agent.setup.own_files import MARKER
 
 SIDECAR = "quorate"
 """The name of the monitoring sidecar's service, and of its node."""
 API_PORT = 8480
 DOCKER_SOCKET = "/var/run/docker.sock"
 MOUNT_POINT = "/etc/quorate/stack"
+SECRETS_DIR = "/etc/quorate/secrets"
+"""Where the sidecar has its copies of the secrets."""
 HEADER = f"{MARKER}, which replaces this file when it runs again. See docs/compose.md.\n"
 Definition = dict[str, Any]
 

@@ -1,4 +1,4 @@
-"""Reads a Compose project into one form, whichever syntax its file uses. Compose itself resolves the file if it is installed."""
+"""Reads a Compose project into one form, whichever syntax its files use. Compose itself resolves them if it is installed."""
 
 from __future__ import annotations
 
@@ -6,21 +6,32 @@ import contextlib
 import os
 import re
 import shlex
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
 from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
-from agent.setup import variables
-from agent.setup.compose.command import ComposeFiles, DockerError, find_files, is_compose_available, run_compose
+from agent.setup.compose.command import DockerError, is_compose_available, run_compose
+from agent.setup.compose.files import (
+    ComposeFiles,
+    habitual_files,
+    is_among,
+    matches,
+    named_files,
+    read_variables,
+    running_files,
+    select_files,
+)
 from agent.setup.compose.interpolation import interpolate_tree
-from agent.setup.import_result import ImportResult, Remark
+from agent.setup.compose.merging import merge
+from agent.setup.import_result import Remark
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.text import clean
+from agent.toolkit.masking import remember, secrets_in_variables
 
 MAX_SERVICES = 200
 MAX_MOUNTED_FILES = 20
+_TAG = re.compile(r"(?<=[:-] )!(?:reset|override)\b")
 _PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:-[0-9]+)?(?:/tcp)?")
 _PUBLISHED_PORT = re.compile(r"(?:.*:)?([0-9]{1,5}):[^:]+")
 
@@ -91,41 +102,67 @@ class Project:
     is_resolved: bool
     """Compose has resolved the file."""
     remarks: list[Remark] = field(default_factory=list)
+    mismatch: str = ""
+    """Says how the containers were started, if that differs from `files`."""
 
 
-def read_project(path: Path) -> Project:
-    """Read the project of this Compose file. Raises ConfigurationError."""
-    path = path.absolute()
-    environment = _read_variables(path.with_name(".env")) | dict(os.environ)
-    files = find_files(path, has_file_variable="COMPOSE_FILE" in environment)
+def read_project(sources: Sequence[Path], env_files: Sequence[Path] = (), name: str = "") -> Project:
+    """Read the project to which these Compose files belong. Raises QuorateError."""
     is_resolved = is_compose_available()
+    named = named_files(sources, env_files, name)
+    habitual = habitual_files(named)
     remarks: list[Remark] = []
-    if is_resolved:
-        tree = resolve(files.original)
-        remarks += _inactive_services(path, tree)
-    else:
-        tree = mapping(interpolate_tree(_parse(path, read_text(path)), environment))
-        remarks += _unresolved_parts(files, tree)
+    running = None
+    try:
+        running = running_files(named) if is_resolved else None
+    except DockerError as error:
+        remarks.append(Remark("docker ps", f"cannot find out with which files the stack was started: {error}", is_warning=True))
+    files = select_files(named, habitual, running)
+    remarks += _omitted_files(files, habitual)
+    environment = files.file_variables | dict(os.environ)
+    remember(files.directory, secrets_in_variables(environment))
+    tree = resolve(files) if is_resolved else _merged(files, environment, remarks)
+    remarks += _inactive_services(files, tree) if is_resolved else _unresolved_parts(files, tree)
     definitions = mapping(tree.get("services"))
     if not 0 < len(definitions) <= MAX_SERVICES:
-        raise ConfigurationError((f"{path}: expected 1 to {MAX_SERVICES} services under `services`",))
+        raise ConfigurationError((f"{files.main}: expected 1 to {MAX_SERVICES} services under `services`",))
     services = {
-        name: _service(name, mapping(definition), mapping(tree.get("configs")), path.parent, environment)
-        for name, definition in definitions.items()
+        service: _service(service, mapping(definition), mapping(tree.get("configs")), files.directory, environment)
+        for service, definition in definitions.items()
         if is_resolved or not mapping(definition).get("profiles")
     }
-    name = str(environment.get("COMPOSE_PROJECT_NAME") or tree.get("name") or path.parent.name)
+    remember(files, (secret for service in services.values() for secret in secrets_in_variables(service.environment)), services)
+    name = files.name or str(environment.get("COMPOSE_PROJECT_NAME") or tree.get("name") or files.directory.name)
     name = re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-") or "default"
-    return Project(name, files, services, mapping(tree.get("volumes")), is_resolved, remarks)
+    if running is not None and not named.name and resolve(replace(files, name="")).get("name") == name:
+        files = replace(files, name="")
+    mismatch = "" if running is None or matches(files, running) else f"the stack was started with `{running.original_command_text}`"
+    return Project(name, files, services, mapping(tree.get("volumes")), is_resolved, remarks, mismatch)
 
 
-def resolve(files: tuple[Path, ...]) -> dict[str, Tree]:
-    """Return the files as Compose resolves them. Raises ConfigurationError."""
+def resolve(files: ComposeFiles, *options: str) -> dict[str, Tree]:
+    """Return the user's files as Compose resolves them. Raises ConfigurationError."""
     try:
-        text = run_compose(files, "config")
+        text = run_compose(files.original_options, "config", *options)
     except DockerError as error:
-        raise ConfigurationError((f"{files[0]}: `docker compose config` rejects the file: {error}",)) from None
-    return mapping(interpolate_tree(_parse(files[0], text), {}))  # Compose prints each $ as $$
+        raise ConfigurationError((f"`{files.original_command_text} config` fails in {files.directory}: {error}",)) from None
+    return mapping(interpolate_tree(_parse(files.main, text), {}))  # Compose prints each $ as $$
+
+
+def defining_file(files: ComposeFiles, service: str) -> Path:
+    """Return the first file that has this service. One that is included counts as part of the main file."""
+    return next((file for file in files.original if service in _declared_services(file)), files.main)
+
+
+def _merged(files: ComposeFiles, environment: Mapping[str, str], remarks: list[Remark]) -> dict[str, Tree]:
+    tree: Tree = {}
+    for file in files.original:
+        text = read_text(file)
+        if file != files.main and _TAG.search(text):
+            remarks.append(Remark(file.name, "ignored, because its tags need `docker compose`, which is not installed", is_warning=True))
+        else:
+            tree = merge(tree, interpolate_tree(_parse(file, text), environment))
+    return mapping(tree)
 
 
 def _parse(path: Path, text: str) -> dict[str, Tree]:
@@ -135,17 +172,27 @@ def _parse(path: Path, text: str) -> dict[str, Tree]:
         raise ConfigurationError((f"{path}: line {error.line}: {error.sentence}",)) from None
 
 
-def _inactive_services(path: Path, resolved: Mapping[str, Tree]) -> Iterator[Remark]:
+def _declared_services(file: Path) -> dict[str, Tree]:
     with contextlib.suppress(ConfigurationError):
-        for name in mapping(_parse(path, read_text(path)).get("services")):
-            if name not in mapping(resolved.get("services")):
-                yield Remark(name, "not monitored, because its profile is not active; to include it, set COMPOSE_PROFILES")
+        return mapping(_parse(file, _TAG.sub("", read_text(file))).get("services"))
+    return {}
+
+
+def _omitted_files(files: ComposeFiles, habitual: ComposeFiles) -> Iterator[Remark]:
+    """Yield a warning for each file that a plain `docker compose` loads, but `init` does not."""
+    for file in habitual.original:
+        if not is_among(file, files.original):
+            yield Remark(file.name, "not read, although Compose loads it by default; if the stack uses it, add --from", is_warning=True)
+
+
+def _inactive_services(files: ComposeFiles, resolved: Mapping[str, Tree]) -> Iterator[Remark]:
+    for name in dict.fromkeys(name for file in files.original for name in _declared_services(file)):
+        if name not in mapping(resolved.get("services")):
+            yield Remark(name, "not monitored, because its profile is not active; to include it, set COMPOSE_PROFILES")
 
 
 def _unresolved_parts(files: ComposeFiles, tree: Mapping[str, Tree]) -> Iterator[Remark]:
     sentence = "ignored, because `docker compose` is not installed here"
-    if files.own_override is not None:
-        yield Remark(files.own_override.name, sentence, is_warning=True)
     if "include" in tree:
         yield Remark("include", sentence, is_warning=True)
     for name, definition in mapping(tree.get("services")).items():
@@ -158,21 +205,12 @@ def _unresolved_parts(files: ComposeFiles, tree: Mapping[str, Tree]) -> Iterator
             yield Remark(name, "not monitored, because it belongs to a profile")
 
 
-def _read_variables(path: Path) -> dict[str, str]:
-    if not path.is_file():
-        return {}
-    try:
-        return variables.read_file(read_text(path, errors="replace").removeprefix("\ufeff").replace("\r\n", "\n"), ImportResult())
-    except ConfigurationError as error:
-        raise ConfigurationError((f"{path}: {clean(error.problems[0], 400)}",)) from None
-
-
 def _service(
     name: str, definition: Mapping[str, Tree], configs: Mapping[str, Tree], directory: Path, inherited: Mapping[str, str]
 ) -> Service:
     environment: dict[str, str] = {}
     for entry in _items(definition.get("env_file")):
-        environment |= _read_variables(directory / str(mapping(entry).get("path", entry)))
+        environment |= read_variables(directory / str(mapping(entry).get("path", entry)))
     deploy = mapping(definition.get("deploy"))
     replicas = str(deploy.get("replicas") or definition.get("scale") or "1")
     ports = [*_items(definition.get("ports")), *_items(definition.get("expose"))]
@@ -183,6 +221,7 @@ def _service(
         for path, config in config_files.items()
         if (file := mapping(configs.get(config)).get("file"))
     )
+    volumes = {mount.target: mount for entry in _items(definition.get("volumes")) if (mount := _mount(entry, directory))}
     return Service(
         name=name,
         definition=definition,
@@ -195,7 +234,7 @@ def _service(
         healthcheck=_healthcheck(mapping(definition.get("healthcheck"))),
         networks=() if definition.get("network_mode") else tuple(map(str, networks if isinstance(networks, dict) else _items(networks))),
         replicas=int(replicas) if re.fullmatch("[0-9]{1,4}", replicas) else 1,
-        mounts=(*(_mount(entry, directory) for entry in _items(definition.get("volumes"))), *config_mounts),
+        mounts=(*volumes.values(), *config_mounts),
         inline_files={path: str(mapping(configs.get(config)).get("content") or "") for path, config in config_files.items()},
         secrets=_references(definition.get("secrets"), "/run/secrets"),
     )

@@ -13,17 +13,18 @@ from typing import cast
 from agent.configuration.document import read_foreign_document
 from agent.configuration.loader import parse, read_text
 from agent.setup.assembly import overlay
-from agent.setup.atomic_files import write_atomically, write_if_changed
+from agent.setup.atomic_files import has_text, make_public_directory, write_atomically, write_if_changed
 from agent.setup.compose import group, image
 from agent.setup.compose.adoption import data_mount
-from agent.setup.compose.command import MARKER, DockerError, is_generated, run_compose
-from agent.setup.compose.draft import SECRETS_DIR, StackDraft
+from agent.setup.compose.command import DockerError, run_compose
+from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.group import Adoption
 from agent.setup.compose.interpolation import escape
-from agent.setup.compose.override import API_PORT, DOCKER_SOCKET, SIDECAR, Definition, Layout, render_override, sidecar_service
-from agent.setup.compose.project import Project
+from agent.setup.compose.override import API_PORT, DOCKER_SOCKET, SECRETS_DIR, SIDECAR, Definition, Layout, render_override, sidecar_service
+from agent.setup.compose.project import Project, defining_file
 from agent.setup.draft import subsections
 from agent.setup.import_result import Keys
+from agent.setup.own_files import MARKER, ignore_in_git, require_replaceable
 from agent.setup.render import render_configuration
 from agent.toolkit import shipped
 from agent.toolkit.clock import SystemClock
@@ -41,26 +42,50 @@ GROUP_SECRETS = ("peer.key", *(f"{key}.password" for key in group.ROLES))
 class StackFiles:
     """The files for one project, before they are written."""
 
-    directory: Path
+    output: Path
     port: int
     context: image.BuildContext
     uses_docker_socket: bool
     texts: dict[Path, str] = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
+    """The generated secrets. A file that exists is not written again."""
+    passwords: dict[str, str] = field(default_factory=dict)
+    """The services' own passwords."""
 
-    def write_secrets(self) -> None:
-        for name, secret in self.secrets.items():
-            write_if_changed(self.directory / "secrets" / name, f"{secret}\n", 0o600)
+    @property
+    def directory(self) -> Path:
+        return self.output.parent
+
+    def require_replaceable(self) -> None:
+        """Raise ConfigurationError if `write` would replace a file of the user's."""
+        changed = [path for path, text in self.texts.items() if not has_text(path, text) and not _is_earlier_script(path, text)]
+        dockerfile = self.directory / "image" / "Dockerfile"
+        require_replaceable((*changed, dockerfile if os.path.lexists(dockerfile) else dockerfile.with_name(image.ARCHIVE)))
+
+    def write_secrets(self) -> Iterator[str]:
+        if not self.directory.exists() or not any(self.directory.iterdir()):
+            make_public_directory(self.directory)  # the agent runs as another user
+        elif self.directory.stat().st_mode & 0o005 != 0o005:
+            yield f"warning: the sidecar runs as another user, and may be unable to read {self.directory}; run chmod o+rx on it"
+        directory = self.directory / "secrets"
+        yield from ignore_in_git((directory / name for name in (*self.secrets, *self.passwords)), self.output, self.texts[self.output])
+        missing = {name: secret for name, secret in self.secrets.items() if not os.path.lexists(directory / name)}
+        for name, secret in (missing | self.passwords).items():
+            write_if_changed(directory / name, f"{secret}\n", 0o600)
 
     def write(self) -> Iterator[str]:
         """Write all files, the override file last, and yield a message for each that the user may want to read."""
-        self.write_secrets()
+        yield from self.write_secrets()
         yield f"wrote the secrets to {self.directory / 'secrets'}"
         for name, content in (("Dockerfile", self.context.dockerfile.encode()), (image.ARCHIVE, self.context.archive)):
             write_atomically(self.directory / "image" / name, content.decode("utf-8", "surrogateescape"), mode=0o644, keeps_backup=False)
-        self.directory.chmod(self.directory.stat().st_mode | 0o055)  # the agent runs as another user
         for path, text in self.texts.items():
             yield write_if_changed(path, text, 0o644)
+
+
+def _is_earlier_script(path: Path, text: str) -> bool:
+    """Return whether the file is this script as release 0.3.0 wrote it, without the marker."""
+    return text.startswith("#!") and path.is_file() and read_text(path, errors="replace").split("\n")[1:2] == text.split("\n")[2:3]
 
 
 def read_adoption(output: Path) -> Adoption | None:
@@ -82,8 +107,6 @@ def assemble(
     """Return the validated files. `removed` is a group to take out of the existing configuration. Raises ConfigurationError."""
     if SIDECAR in project.services:
         raise ConfigurationError((f"{project.files.main}: the project already has a service named {SIDECAR}",))
-    if project.files.override.exists() and not is_generated(project.files.override):
-        raise ConfigurationError((f"{project.files.override} exists and was not written by quorate; rename it",))
     existing = _read_existing(output)
     keys = _configuration(draft, copy.deepcopy(existing), adoption, removed)
     overlay(keys, answers)
@@ -91,14 +114,14 @@ def assemble(
     parse(text, str(output), os.environ)
     published = {port for service in project.services.values() for port in service.published_ports}
     uses_socket = any(check.get("type") == "docker" for check in subsections(keys, "checks").values())
-    files = StackFiles(output.parent, next(port for port in count(API_PORT) if port not in published), image.build_context(), uses_socket)
-    files.secrets = _secrets(output.parent / "secrets", adoption) | draft.passwords
+    files = StackFiles(output, next(port for port in count(API_PORT) if port not in published), image.build_context(), uses_socket)
+    files.secrets = _secrets(output.parent / "secrets", adoption)
+    files.passwords = draft.passwords
     files.texts[output] = text
-    if not output.with_name(".gitignore").exists():
-        files.texts[output.with_name(".gitignore")] = "/secrets/\n"
     if adoption is not None:
         files.texts |= {output.with_name(name): content for name, content in _group_files(adoption).items()}
     files.texts[project.files.override] = _override(project, draft, output, files, adoption)
+    files.require_replaceable()
     return files
 
 
@@ -145,18 +168,17 @@ def _secrets(directory: Path, adoption: Adoption | None) -> dict[str, str]:
         name: read_secret(directory / name) if (directory / name).exists() else "".join(clock.nonce() for _ in range(4))
         for name in (*GENERATED_SECRETS, *(() if adoption is None else GROUP_SECRETS))
     }
-    if not (directory / "tokens.yaml").exists():
-        entries = (f'  - {{name: {role}, roles: [{role}], token: "{secrets[f"{role}.token"]}"}}' for role in ("operator", "read"))
-        secrets["tokens.yaml"] = "\n".join(("tokens:", *entries))
-    return secrets
+    entries = (f'  - {{name: {role}, roles: [{role}], token: "{secrets[f"{role}.token"]}"}}' for role in ("operator", "read"))
+    return secrets | {"tokens.yaml": "\n".join(("tokens:", *entries))}
 
 
 def _group_files(adoption: Adoption) -> Mapping[str, str]:
     consul = (shipped.directory() / "config/compose/consul.hcl").read_text(encoding="utf-8").partition("\n")[2]
+    script = (shipped.directory() / "config/container/quorate-database").read_text(encoding="utf-8")
     return {
         "haproxy.cfg": group.haproxy_configuration(adoption),
         "consul.hcl": f"{MARKER}.\n" + consul.replace('"consul', '"quorate-consul'),
-        "quorate-database": (shipped.directory() / "config/container/quorate-database").read_text(encoding="utf-8"),
+        "quorate-database": script.replace("\n", f"\n{MARKER}.\n", 1),
     }
 
 
@@ -174,7 +196,8 @@ def _override(project: Project, draft: StackDraft, output: Path, files: StackFil
             raise ConfigurationError((f"{project.files.main}: the service {adoption.service} and its volume must stay in the file",))
         source = _relative(project, Path(mount.source)) if mount.is_bind else mount.source
         sidecar["networks"][group.NETWORK] = {"ipv4_address": adoption.address(SIDECAR)}
-        sections["services"] |= group.group_services(adoption, original, project.files.main.name, layout, source)
+        file = os.path.relpath(defining_file(project.files, adoption.service), project.files.directory)
+        sections["services"] |= group.group_services(adoption, original, file, layout, source)
         sections["volumes"] |= {name: {} for name in adoption.volumes}
         sections["networks"] = {group.NETWORK: group.network_definition(adoption)}
     text = render_override(sections)
@@ -185,7 +208,7 @@ def _override(project: Project, draft: StackDraft, output: Path, files: StackFil
 
 def _validate_override(project: Project, text: str) -> None:
     try:
-        run_compose((*project.files.original, Path("-")), "config", "--quiet", stdin=text)
+        run_compose((*project.files.original_options, "-f", "-"), "config", "--quiet", stdin=text)
     except DockerError as error:
         sentence = f"Compose rejects the override file, so nothing was written: {error}. A failover group needs Compose 2.24.4 or later"
         raise ConfigurationError((sentence,)) from None

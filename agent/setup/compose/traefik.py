@@ -11,6 +11,7 @@ from agent.configuration.document import Tree, UnreadableDocument, read_foreign_
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.project import Service
 from agent.setup.import_result import Keys
+from agent.toolkit.masking import mask
 
 CONFIG_FILES = ("/etc/traefik/traefik.yml", "/etc/traefik/traefik.yaml", "/traefik.yml", "/traefik.yaml")
 _MATCHER = re.compile(r"(!?\w+)\(\s*[`\"]([^`\"]*)[`\"][^)]*\)")
@@ -76,7 +77,7 @@ def _route_check(proxy: Service, labels: Mapping[str, str], router: str, backend
     uses_tls = uses_tls or any(key.startswith(f"entrypoints.{entry_point}.http.tls") for key in settings)
     host = matchers.get("Host", "localhost")
     path = matchers.get("Path") or matchers.get("PathPrefix") or "/"
-    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", host) or not re.fullmatch(r"/[\w./~-]*", path):
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", host) or not re.fullmatch(r"/[\w./~-]*", path) or mask(host + path) != host + path:
         return None
     health_path = "/" + str(backend_check.get("url", "")).partition("//")[2].partition("/")[2]
     is_known = backend_check["type"] == "http" and "Path" not in matchers and health_path.startswith(path)

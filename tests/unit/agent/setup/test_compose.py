@@ -25,7 +25,7 @@ def without_docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def init(file: Path) -> None:
-    init_stack(file, None, None, None, no_failover=False, apply=False)
+    init_stack(read_project([file]), None, None, None, no_failover=False, apply=False)
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def init(file: Path) -> None:
 def test_protocol_is_used_only_if_the_file_proves_how_to_speak_it(tmp_path: Path, service: dict, expected: str) -> None:
     (tmp_path / ".env").write_text("POSTGRES_PASSWORD=inherited\n")
     (tmp_path / "compose.yaml").write_text("services:\n  one: " + json.dumps(service))
-    check = draft_checks(read_project(tmp_path / "compose.yaml")).checks["one"]
+    check = draft_checks(read_project([tmp_path / "compose.yaml"])).checks["one"]
     kind, _, port = expected.partition(" ")
     assert check["type"] == kind
     assert port in json.dumps(check)
@@ -97,3 +97,14 @@ def test_invalid_file_writes_nothing(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationError, match=r"compose\.yaml: line \d"):
         init(tmp_path / "compose.yaml")
     assert [path.name for path in tmp_path.iterdir()] == ["compose.yaml"]
+
+
+def test_files_of_compose_file_are_merged_without_compose(tmp_path: Path) -> None:
+    base = {"image": "postgres", "environment": ["POSTGRES_USER=shop", "PGPORT=1"], "command": ["sleep", "1"]}
+    production = {"environment": {"PGPORT": "5433", "POSTGRES_PASSWORD": "x"}, "command": ["postgres"]}
+    (tmp_path / "compose.yaml").write_text("services:\n  db: " + json.dumps(base))
+    (tmp_path / "prod.yaml").write_text("services:\n  db: " + json.dumps(production))
+    (tmp_path / ".env").write_text("COMPOSE_FILE=compose.yaml:prod.yaml:compose.quorate.yaml\n")
+    project = read_project([tmp_path / "compose.yaml"])
+    assert draft_checks(project).checks["db"]["dsn"] == "host=db port=5433 user=shop dbname=postgres"
+    assert project.files.command_text == "docker compose -f compose.yaml -f prod.yaml -f compose.quorate.yaml"

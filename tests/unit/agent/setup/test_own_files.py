@@ -1,0 +1,83 @@
+"""Each form of `quorate init` in a user's Git repository."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from agent.cli.main import run
+
+GIT = shutil.which("git")
+FILES = {
+    ".gitignore": ".env\nanswers.yaml\npatroni.yml\n!*.token",
+    ".env": "DB_PASSWORD=Sesame-1\nHEALTH=Sesame-2\nHOOK_SECRET=Sesame-3\n",
+    "answers.yaml": "notifications: {team: {webhook: {url: 'https://example.test/Sesame-4'}}}\n",
+    "patroni.yml": "scope: shop\nname: pg1\npostgresql: {connect_address: '192.0.2.11:5432', data_dir: /srv/pg, "
+    "authentication: {replication: {username: repl, password: Sesame-5}}}\n",
+    "compose.yaml": """\
+services:
+  db: {image: postgres, environment: {POSTGRES_PASSWORD: "${DB_PASSWORD}"}}
+  web: {image: a, expose: [80], healthcheck: {test: "curl -f http://localhost/up?t=${HEALTH}"}}
+  proxy: {image: traefik}
+  hook: {image: a, expose: [80], labels: ["traefik.http.routers.a.rule=Path(`/${HOOK_SECRET}`)"]}
+""",
+}
+STACK = "--from compose.yaml"
+HOSTS = "--from patroni.yml --yes --member pg2=192.0.2.12 --witness w=192.0.2.13 --output quorate.yaml"
+
+
+@pytest.fixture(autouse=True)
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path))  # without Docker
+    for name, text in FILES.items():
+        Path(name).write_text(text, encoding="utf-8")
+
+
+def contents() -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in Path().rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("answers", ["", "--answers answers.yaml"])
+@pytest.mark.parametrize("arguments", [STACK, f"{STACK} --output quorate.yaml", HOSTS])
+def test_git_would_commit_no_secret(arguments: str, answers: str) -> None:
+    subprocess.run([GIT, "init", "--quiet"], check=True, timeout=60)
+    assert run(["init", *arguments.split(), *answers.split()]) == 0
+    for directory in Path().rglob("secrets"):
+        (directory / "own").write_text("Sesame-7", encoding="utf-8")
+    Path(".env").write_text(FILES[".env"].replace("Sesame-1", "Sesame-6"), encoding="utf-8")
+    assert run(["init", *arguments.split()]) == 0  # leaves backups
+    added = subprocess.check_output([GIT, "ls-files", "--others", "--exclude-standard"], text=True, timeout=60).split()
+    secrets = [b"Sesame", *(path.read_bytes().strip() for pattern in ("*.token", "*.key", "*.password") for path in Path().rglob(pattern))]
+    assert [name for name in added if any(secret in Path(name).read_bytes() for secret in secrets)] == []
+    assert answers or "quorate.yaml" in [Path(name).name for name in added]
+    assert Path(".gitignore").read_text(encoding="utf-8").startswith(FILES[".gitignore"])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "name"),
+    [
+        (f"{STACK} --output quorate.yaml", "image/Dockerfile"),
+        (f"{STACK} --output quorate.yaml", "image/source.tar.gz"),
+        (STACK, "quorate/quorate.yaml"),
+        (f"{STACK} --project-name live", "compose.quorate.yaml"),
+        (HOSTS, "quorate.yaml"),
+        (f"{HOSTS} --consul-config consul.hcl", "consul.hcl"),
+        (f"{HOSTS} --consul-policy policy.hcl", "policy.hcl"),
+    ],
+)
+def test_users_file_is_not_replaced_and_nothing_is_written(arguments: str, name: str) -> None:
+    Path(name).parent.mkdir(exist_ok=True)
+    Path(name).write_text("defaults: {every: 9s}  # ours\n", encoding="utf-8")
+    before = contents()
+    assert run(["init", *arguments.split()]) == 78
+    assert contents() == before
+
+
+def test_users_directory_keeps_its_mode() -> None:
+    Path().chmod(0o700)
+    assert run(["init", *STACK.split(), "--output", "quorate.yaml"]) == 0
+    assert Path().stat().st_mode & 0o777 == 0o700

@@ -275,6 +275,8 @@ def member_view(name: str, value: MemberValue, heartbeat: SeenHeartbeat) -> Memb
         last_write_wall_s=value.last_write_wall_s,
         storage=value.storage,
         rebuild=value.rebuild,
+        outdated_data=value.outdated_data,
+        is_position_uncertain=value.is_position_uncertain,
     )
 
 
@@ -325,6 +327,8 @@ def heartbeat_value(member: MemberView, beat: int, armed_fences: tuple[str, ...]
         last_write_wall_s=member.last_write_wall_s,
         storage=member.storage,
         rebuild=member.rebuild,
+        outdated_data=member.outdated_data,
+        is_position_uncertain=member.is_position_uncertain,
         version=member.version,
     )
 

@@ -86,6 +86,8 @@ class MemberValue:
     last_write_wall_s: float | None = None
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None
+    outdated_data: str = ""
+    is_position_uncertain: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,7 @@ from agent.decision.election.votes import local_vote
 from agent.decision.engine_contract import RejoinStep
 from agent.decision.lease import RESERVED_LSN, CountedVote, LeaseRecord, Position, Promotion
 from agent.decision.operator.intents import next_finished_intent
-from agent.decision.replication.divergence import may_have_extra_writes
+from agent.decision.replication.divergence import EMPTY_POSITION, may_have_extra_writes
 from agent.decision.routing.vips import pending_role_change
 from agent.decision.view import ServiceState
 from agent.decision.wording import service_name
@@ -140,7 +140,7 @@ def fence_hung(ctx: Context) -> tuple[Command, ...]:
 
 
 def fence_to_release_lease(ctx: Context) -> tuple[Command, ...]:
-    cause = safeguards.promotion_failure_cause(ctx) or safeguards.step_down_cause(ctx)
+    cause = safeguards.promotion_failure_cause(ctx) or safeguards.step_down_cause(ctx) or safeguards.inability_cause(ctx)
     releases_lease = has_outdated_data(ctx)
     return fence(cause, releases_lease=releases_lease, position=ctx.view.service.position if releases_lease else None)(ctx)
 
@@ -150,7 +150,7 @@ def has_outdated_data(ctx: Context) -> bool:
 
     The result is stored in the fence command, because a server no longer shows how much data it has once it is stopped.
     """
-    return ctx.data_loss is not None and not ctx.data_loss.is_inconclusive
+    return bool(ctx.outdated_data)
 
 
 def stop(cause: str, *, immediate: bool = False) -> Callable[[Context], tuple[Command, ...]]:
@@ -176,11 +176,11 @@ def promote(ctx: Context) -> tuple[Command, ...]:
     assert ctx.held_lease is not None
     reserved = safeguards.reserved_timeline(ctx)
     known_promotions = tuple(p for p in ctx.held_lease.record.promotions if p.timeline != reserved)
-    if reserved is not None and ctx.held_lease.record.overrides and all(p.timeline < reserved - 1 for p in known_promotions):
-        known_promotions = (
-            *known_promotions,
-            Promotion(0, "", reserved - 1, 0, RESERVED_LSN),
-        )  # a recovered record may lack the promotions before it
+    is_after_a_gap = reserved is not None and reserved > (ctx.view.service.position or EMPTY_POSITION).timeline + 1
+    may_lack_promotions = is_after_a_gap or bool(ctx.held_lease.record.overrides)
+    if reserved is not None and may_lack_promotions and all(p.timeline < reserved - 1 for p in known_promotions):
+        # A record that replaces a lost one lacks the promotions before it.
+        known_promotions = (*known_promotions, Promotion(0, "", reserved - 1, 0, RESERVED_LSN))
     return (PromoteService(ctx.held_lease.epoch, initial_sync_names(ctx), known_promotions, records.may_start_alone(ctx)),)
 
 
@@ -198,7 +198,8 @@ def start(ctx: Context) -> tuple[Command, ...]:
         and position is not None
         and position.timeline < last_override.timeline
     )
-    return (StartService(conditions.current_epoch(ctx), isolated=is_chosen or ctx.may_have_diverged),)
+    is_history_unknown = ctx.held_lease is None and ctx.view.coordination.went_back
+    return (StartService(conditions.current_epoch(ctx), isolated=is_chosen or is_history_unknown or ctx.may_have_diverged),)
 
 
 def stop_replication(ctx: Context) -> tuple[Command, ...]:

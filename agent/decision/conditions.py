@@ -222,7 +222,7 @@ def can_take_lease(ctx: Context) -> bool:
     """
     if not ctx.is_lease_free or (ctx.record is not None and ctx.record.is_cleanly_released and not ctx.has_seen_other_voters):
         return False
-    return ctx.may_try(TakeLease) and not safeguards.takeover_blockers(ctx) and is_takeover_due(ctx)
+    return ctx.may_try(TakeLease) and not ctx.outdated_data and not safeguards.takeover_blockers(ctx) and is_takeover_due(ctx)
 
 
 def is_writable_without_lease(ctx: Context) -> bool:
@@ -362,12 +362,14 @@ def _may_be_saving_the_only_copy(ctx: Context) -> bool:
 
 
 def must_fence_failed_promotion(ctx: Context) -> bool:
-    """Return whether the leader cannot make its service the primary and another member is eligible.
+    """Return whether the leader cannot make its service the primary, and either another member is eligible or it never will.
 
     The service is fenced so that the lease can be released. Otherwise this leader would block the group.
     """
     if not ctx.has_valid_lease or ctx.record is None or is_paused(ctx):
         return False
+    if ctx.state is ServiceState.STANDBY and safeguards.inability_cause(ctx):
+        return not is_renewal_late(ctx)  # otherwise the lease could not be released
     if ctx.state is ServiceState.STANDBY:
         has_failed = bool(safeguards.promotion_failure_cause(ctx) or ctx.view.service.unhealthy_reason)
     else:
@@ -603,9 +605,8 @@ def must_stop_receiving(ctx: Context) -> bool:
         return False
     if ctx.held_lease is not None:
         service = ctx.view.service
-        may_be_replaying = (
-            ctx.engine.survives_a_crash and ctx.data_loss is not None and service.stopped_for_epoch is None and not is_paused(ctx)
-        )
+        needs_final_position = ctx.engine.survives_a_crash and (ctx.data_loss is not None or ctx.keeps_sync_set)
+        may_be_replaying = needs_final_position and service.stopped_for_epoch is None and not is_paused(ctx)
         return service.upstream is not None or service.receiving or may_be_replaying
     return ctx.engine.has_data and ctx.is_lease_free and ctx.record is not None and ctx.view.service.stopped_for_epoch != ctx.record.epoch
 
@@ -630,11 +631,19 @@ def must_restart(ctx: Context) -> bool:
 
 
 def may_start(ctx: Context) -> bool:
-    """Return whether a member that does not hold the lease may start its stopped service read-only."""
+    """Return whether a member that does not hold the lease may start its stopped service read-only.
+
+    If the coordinator has lost data, a pause may be unknown. A start that has failed is still retried, so that a repair shows in `status`.
+    """
     is_down = ctx.is_member and ctx.state is ServiceState.DOWN and ctx.view.service.initialised and ctx.held_lease is None
-    is_allowed = not is_paused(ctx) and not ctx.view.coordination.went_back and not ctx.debts_to_confirm
+    is_allowed = not is_paused(ctx) and (_has_failed_to_start(ctx) or not ctx.view.coordination.went_back) and not ctx.debts_to_confirm
     is_possible = not ctx.view.service.is_waiting_for_disk and ctx.may_try(StartService)
     return is_down and is_allowed and is_possible and not _waits_for_a_promotion(ctx)
+
+
+def _has_failed_to_start(ctx: Context) -> bool:
+    last_start = ctx.view.outcomes.get(StartService.stored_as)
+    return last_start is not None and not last_start.ok
 
 
 def _waits_for_a_promotion(ctx: Context) -> bool:

@@ -254,9 +254,20 @@ class Context:
     @once
     def data_loss(self) -> Loss | None:
         """Return what the leader's restarted service has lost, or None if it has lost nothing or already accepts writes."""
-        if self.held_lease is None or self.state not in (ServiceState.STANDBY, ServiceState.DOWN):
+        return None if self.held_lease is None else self._data_loss_under(self.held_lease.record)
+
+    @once
+    def outdated_data(self) -> str:
+        """Return why the local data can never be promoted under the lease that this node holds or has released, or an empty string."""
+        loss = self.data_loss
+        record = self.record
+        if record is not None and self.was_released and record.holder == self.view.node and self.state is ServiceState.STANDBY:
+            loss = self._data_loss_under(record)
+        return "" if loss is None or loss.is_inconclusive else loss.sentence
+
+    def _data_loss_under(self, record: LeaseRecord) -> Loss | None:
+        if self.state not in (ServiceState.STANDBY, ServiceState.DOWN):
             return None
-        record = self.held_lease.record
         candidates = () if self.record is None else self.forecast_ranking.order
         override = self.pending_override(record)
         position = self.view.service.position
@@ -264,11 +275,20 @@ class Context:
             return None  # the service is restarted first, and compared then
         if override is not None and position is not None and self.state is ServiceState.STANDBY:
             if position < override.position:
-                return Loss("it has less data than when the operator chose it", is_inconclusive=True)
+                may_be_replaying = self.engine.survives_a_crash and self.view.service.stopped_for_epoch is None
+                return Loss("it has less data than when the operator chose it", is_inconclusive=may_be_replaying)
             if self.engine.survives_a_crash or position == override.position:
                 return None  # the operator has accepted this loss
         crash_loss = self.engine.loss(self.view.service, quorum.last_heartbeats(self.view, self.now), record)
         return crash_loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
+
+    @property
+    def keeps_sync_set(self) -> bool:
+        """Return whether this leader's service is read-only, and a sync set from before its restart may still be in force."""
+        held_lease = self.held_lease
+        if held_lease is None or self.state is not ServiceState.STANDBY:
+            return False
+        return bool(held_lease.record.sync_set) or any(attempt.record.sync_set for attempt in held_lease.attempts)
 
     def pending_override(self, record: LeaseRecord) -> Override | None:
         """Return the operator's `failover` or `recover` that chose this node, or None if there is none or its promotion is recorded."""
@@ -583,9 +603,14 @@ class Context:
         """Return the ranking of the members that could take over if the leader released the lease now."""
         assert self.record is not None
         replicas = self.view.service.replicas if self.held_lease is not None else ()
-        record = candidate.record_for_release(self.record, self.view.node, self.view.service)
+        record = self.record_for_release(self.record)
         earlier_lsn = recent_positions.earlier_lsn(self.memory.leader_lsns, self.group.renew_s, self.now)
         return candidate.forecast_ranking(self.group, record, self.members_before_fence, replicas, self.engine, self.now, earlier_lsn)
+
+    def record_for_release(self, record: LeaseRecord) -> LeaseRecord:
+        """Return the record with the sync set that applies if this node releases or reacquires its lease."""
+        record = candidate.record_for_release(record, self.view.node, self.view.service)
+        return replace(record, sync_set=()) if self.memory.is_sync_set_bypassed and record.sync_set else record
 
     @property
     def members_before_fence(self) -> Mapping[str, MemberView]:
@@ -631,9 +656,9 @@ class Context:
         not_running = {
             m.name for m in reachable_members if m.state in candidate.NOT_RUNNING_STATES and m.name not in self.view.service.sync_names
         }
-        group = durability.with_delayed_as_nosync(
-            candidate.with_only_candidate(self.group, self.target_awaiting_sync), self.view.members, not_running
-        )
+        excluded_names = not_running.union(self.view.service.impersonated)  # only a running standby can report its delay
+        group = candidate.with_only_candidate(self.group, self.target_awaiting_sync)
+        group = durability.with_delayed_as_nosync(group, self.view.members, excluded_names)
         if self.is_handing_over:  # a standby in the preferred site would replace the successor in the sync set
             group = replace(group, sites=None)
         shutting_down = {

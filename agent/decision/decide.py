@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from agent.decision import forecast, rules, safeguards, sites, timers
+from agent.decision import forecast, records, rules, safeguards, sites, timers
 from agent.decision.command import Command, Resource
 from agent.decision.context import Context
 from agent.decision.diagnosis import diagnose
@@ -101,6 +101,7 @@ def _updated_memory(ctx: Context) -> Memory:
         situation=memory.situation,
         situation_since=memory.situation_since,
         sync_missing_since=_sync_missing_since(ctx),
+        is_sync_set_bypassed=records.is_sync_set_bypassed(ctx),
         unwritable_since=since(
             held_lease is not None and not is_writable and not safeguards.is_restart_timeout_suspended(ctx), memory.unwritable_since
         ),

@@ -20,6 +20,7 @@ class EventKind(StrEnum):
     SITUATION_CHANGED = "situation.changed"
     LEASE_TAKEN = "lease.taken"
     LEASE_VACATED = "lease.vacated"
+    SYNC_SET_BYPASSED = "sync_set.bypassed"
     SERVICE_DIED = "service.died"
     SERVICE_FENCED = "service.fenced"
     SERVICE_FENCED_REMOTELY = "service.fenced_remotely"

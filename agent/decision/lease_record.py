@@ -196,6 +196,13 @@ class LeaseRecord:
     """None if the engine has no durable position, or if the writer predates this field. Older agents ignore it."""
     overrides: tuple[Override, ...] = ()
     """The latest forced failovers and recoveries, the newest last. See divergence.py."""
+    has_unprotected_commits: bool = False
+    """Whether the primary's settings may have let it acknowledge commits that the sync set lacks. Older agents ignore it."""
+
+    @property
+    def last_timeline(self) -> int:
+        """Return the highest timeline that was used or reserved, or 0 if there is none."""
+        return max((promotion.timeline for promotion in self.promotions), default=0)
 
     @property
     def last_recovery(self) -> Override | None:
@@ -244,6 +251,8 @@ def encode_record(record: LeaseRecord) -> bytes:
         value["protocol"] = NEWEST_VERSION
     else:
         del value["overrides"]
+    if not record.has_unprotected_commits:
+        del value["has_unprotected_commits"]
     return json.dumps(value, separators=(",", ":"), default=lambda nested: [*_fields_of(nested).values()]).encode()
 
 
@@ -302,6 +311,7 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
         shared="" if is_version_1 else _text(raw["shared"]),
         acknowledged=_acknowledged_of(raw.get("acknowledged")),
         overrides=tuple(_override_of(_list(o)) for o in _list(raw.get("overrides", []))),
+        has_unprotected_commits=_boolean(raw.get("has_unprotected_commits", False)),
     )
 
 

@@ -1,4 +1,4 @@
-"""The state that the core keeps between decisions. Everything else is in the view. Losing it in a restart is harmless."""
+"""The state that the core keeps between decisions. Everything else is in the view. A restart of the agent loses it."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ class Memory:
     situation_since: Instant | None = None
     sync_missing_since: Instant | None = None
     """The last sign of life of a standby that commits wait for, if it is not streaming or has not replied since."""
+    is_sync_set_bypassed: bool = False
+    """Whether commits were seen not to wait for the sync set, until no lease record that may be in force has that set."""
     unwritable_since: Instant | None = None
     """Since when this node has held the lease while its service accepts no writes. A crash loop counts as one outage."""
     lease_free_since: Instant | None = None

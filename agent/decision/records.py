@@ -9,8 +9,8 @@ from agent.decision.context import Context
 from agent.decision.election import candidate, cooldown, quorum
 from agent.decision.election.quorum import is_fresh
 from agent.decision.group import Durability, FenceLayer
-from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Debt, LeaseRecord, LeaseState, Position, Promotion
-from agent.decision.replication import acknowledged
+from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
+from agent.decision.replication import acknowledged, durability
 from agent.decision.safeguards import must_yield_to_votes, reserved_timeline, resume_refusal, should_pause, switchover_target
 from agent.decision.view import IntentKind, ServiceState
 
@@ -92,6 +92,7 @@ def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
         acknowledged=None if becomes_sync else ctx.record.acknowledged,
         paused=ctx.record.paused and bool(resume_refusal(ctx)),
         overrides=ctx.record.overrides,
+        has_unprotected_commits=ctx.record.has_unprotected_commits,
     )
 
 
@@ -105,7 +106,7 @@ def _inherited_sync_set(ctx: Context) -> tuple[str, ...] | None:
     assert ctx.record is not None
     if ctx.record.sync_set is None:
         return () if ctx.group.durability is Durability.SYNC else None
-    return ctx.record.sync_set if ctx.record.holder == ctx.view.node else ()
+    return ctx.record.sync_set if ctx.record.holder == ctx.view.node and not ctx.memory.is_sync_set_bypassed else ()
 
 
 def _members_with_all_writes(ctx: Context) -> tuple[str, ...]:
@@ -114,7 +115,7 @@ def _members_with_all_writes(ctx: Context) -> tuple[str, ...]:
     If a leader reacquires its own lease and was never promoted under it, the list from its previous epoch is kept.
     """
     assert ctx.record is not None
-    record = candidate.record_for_release(ctx.record, ctx.view.node, ctx.view.service)
+    record = ctx.record_for_release(ctx.record)
     return () if record.sync_set is None else tuple(sorted({record.holder, *record.sync_set}))
 
 
@@ -131,7 +132,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
     """Return the record that releases the lease. For a switchover, it names the target and the primary's final position."""
     assert ctx.held_lease is not None
     target = switchover_target(ctx)
-    record = candidate.record_for_release(ctx.held_lease.record, ctx.view.node, ctx.view.service)
+    record = ctx.record_for_release(ctx.held_lease.record)
     if ctx.engine.has_data and not ctx.engine.survives_a_crash:  # the others must not wait for data that is known to be lost
         record = replace(record, wrote_to=candidate.last_leader_position(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now))
     return replace(
@@ -152,13 +153,16 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
 def renewed_record(ctx: Context) -> LeaseRecord:
     """Return the lease record for the next renewal: the last confirmed record, with all changes that are due."""
     assert ctx.held_lease is not None
+    record = ctx.held_lease.record
+    wanted = wanted_record(ctx)
+    is_primary = ctx.state is ServiceState.PRIMARY
     return replace(
-        wanted_record(ctx),
+        wanted,
         incarnation=ctx.view.incarnation,
         sequence=ctx.held_lease.last_sequence + 1,
         nonce="",
         wrote_to=_wrote_to(ctx),
-        acknowledged=acknowledged.next_position(ctx.held_lease.record, ctx.view.service, ctx.engine),
+        acknowledged=acknowledged.next_position(record, ctx.view.service, ctx.engine) if is_primary else wanted.acknowledged,
     )
 
 
@@ -180,7 +184,9 @@ def wanted_record(ctx: Context) -> LeaseRecord:
         voters=voters,
         votes_needed=quorum.votes_needed(len(voters)),
         sync_set=_sync_set(ctx, record),
-        had_all=() if ctx.state is ServiceState.PRIMARY else record.had_all,
+        had_all=() if _may_have_been_promoted(ctx, record) else record.had_all,
+        acknowledged=_acknowledged_before_promotion(ctx, record),
+        has_unprotected_commits=acknowledged.has_unprotected_commits(record, ctx.view.service),
         promotions=_promotions(ctx, record),
         paused=_pause_flag(ctx, record),
         debts=ctx.pending_debts,
@@ -188,6 +194,18 @@ def wanted_record(ctx: Context) -> LeaseRecord:
         forced_epochs=_forced_epochs(ctx, record),
         shared=_shared_settings(ctx, record),
     )
+
+
+def _may_have_been_promoted(ctx: Context, record: LeaseRecord) -> bool:
+    """Return whether the service is the primary, or has lost data and with it any trace of a promotion."""
+    service = ctx.view.service
+    is_restored = service.stopped_for_epoch is not None and candidate.is_behind_acknowledged(service, record)
+    return ctx.state is ServiceState.PRIMARY or is_restored
+
+
+def _acknowledged_before_promotion(ctx: Context, record: LeaseRecord) -> Acknowledged | None:
+    is_ready = ctx.keeps_sync_set and ctx.view.service.stopped_for_epoch is not None and ctx.data_loss is None
+    return acknowledged.before_promotion(record, ctx.view.service) if is_ready else record.acknowledged
 
 
 def _replace_if_changed(record: LeaseRecord, **wanted_values: object) -> LeaseRecord:
@@ -264,6 +282,8 @@ def _sync_set(ctx: Context, record: LeaseRecord) -> tuple[str, ...] | None:
 
     It never grows while the service's synchronous standbys are being changed, because what the service reports is about to be out of date.
     """
+    if ctx.memory.is_sync_set_bypassed and record.sync_set is not None:
+        return ()
     plan = ctx.sync_plan
     if ctx.state is not ServiceState.PRIMARY or ctx.record is None or not plan.changes_record:
         return record.sync_set
@@ -318,11 +338,26 @@ def guaranteed_standbys(ctx: Context) -> frozenset[str]:
     """
     held_lease = ctx.held_lease
     last_read = ctx.record if ctx.record is not None and (held_lease is None or ctx.record.epoch == held_lease.epoch) else None
-    records = [last_read, *([] if held_lease is None else [held_lease.record, *(a.record for a in held_lease.attempts)])]
+    return _own_standbys(ctx).union(() if last_read is None else last_read.sync_set or ())
+
+
+def _own_standbys(ctx: Context) -> frozenset[str]:
+    """Return the standbys in the sync sets of this node's confirmed record, and of those that it has sent since."""
+    held_lease = ctx.held_lease
+    records = [] if held_lease is None else [held_lease.record, *(attempt.record for attempt in held_lease.attempts)]
     records += [
         flight.command.record for flight in ctx.view.in_flight if isinstance(flight.command, RenewLease | VacateLease | BootstrapGroup)
     ]
-    return frozenset(name for record in records if record is not None for name in record.sync_set or ())
+    return frozenset(name for record in records for name in record.sync_set or ())
+
+
+def is_sync_set_bypassed(ctx: Context) -> bool:
+    """Return whether this node's primary was seen not to wait for a sync set that may still be in force."""
+    if ctx.held_lease is None and not ctx.is_holder_by_record:
+        return False
+    standbys = guaranteed_standbys(ctx) if ctx.held_lease is None else _own_standbys(ctx)
+    was_bypassed = ctx.memory.is_sync_set_bypassed and bool(guaranteed_standbys(ctx))
+    return was_bypassed or durability.is_bypassed(standbys, ctx.view.service)
 
 
 def _promotions(ctx: Context, record: LeaseRecord) -> tuple[Promotion, ...]:
@@ -356,7 +391,9 @@ def _with_reservation(ctx: Context, epoch: int, promotions: tuple[Promotion, ...
     position = ctx.view.service.position
     if position is None:
         return promotions
-    timeline = max([position.timeline, ctx.view.service.archived_timeline, *(p.timeline for p in promotions)]) + 1
+    states = () if promotions else (member.epoch_state for member in ctx.view.members.values())
+    remembered = (state.timeline for state in states if state is not None and state.epoch)  # by a witness, from a lease that was lost
+    timeline = max([position.timeline, ctx.view.service.archived_timeline, *remembered, *(p.timeline for p in promotions)]) + 1
     return _trimmed((*promotions, Promotion(epoch, ctx.view.node, timeline, position.timeline, RESERVED_LSN)))
 
 

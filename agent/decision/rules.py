@@ -111,7 +111,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _lease(
         "give-up",
-        "The local service is fenced and another member is eligible. Release the lease, so that failover need not wait for expiry.",
+        "The local service is fenced, and another member is eligible or this one cannot serve. Release the lease.",
         vips.can_release_lease,
         command_builders.release_lease,
     ),
@@ -223,7 +223,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _service(
         "fence-failed-promotion",
-        "The service cannot be promoted here and another member is eligible. Fence it, so that the lease can be released.",
+        "The service cannot be promoted here, and another member is eligible or waiting cannot help. Fence it to release the lease.",
         conditions.must_fence_failed_promotion,
         command_builders.fence_to_release_lease,
     ),

@@ -6,10 +6,12 @@ from typing import cast
 
 from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
-from agent.decision.election.candidate import is_ready_for_switchover
+from agent.decision.election.candidate import is_behind_acknowledged, is_ready_for_switchover
 from agent.decision.election.quorum import is_fresh
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import CAUSE_KILLED, LeaseState
+from agent.decision.replication import acknowledged
+from agent.decision.replication.divergence import keeps_failing_to_start
 from agent.decision.view import IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
@@ -54,6 +56,7 @@ def promotion_blockers(ctx: Context) -> tuple[str, ...]:
         ),
         (ctx.state is not ServiceState.STANDBY, f"the service is {ctx.state.value}"),
         (ctx.data_loss is not None, "" if ctx.data_loss is None else ctx.data_loss.sentence),
+        (exposes_unrecorded_commits(ctx), "the record does not yet show the commits that the promotion would make visible"),
         (ctx.view.service.receiving or ctx.view.service.upstream is not None, "the service still replicates from an earlier epoch"),
         (
             ctx.has_valid_lease and lease_remaining_s(ctx) <= ctx.group.terms.fence_budget_s,
@@ -61,6 +64,15 @@ def promotion_blockers(ctx: Context) -> tuple[str, ...]:
         ),
     ]
     return tuple(sentence for applies, sentence in reasons if applies)
+
+
+def exposes_unrecorded_commits(ctx: Context) -> bool:
+    """Return whether a promotion could show commits to clients that a member of the sync set lacks while it is still eligible."""
+    if ctx.held_lease is None or not ctx.keeps_sync_set:
+        return False
+    record = ctx.held_lease.record
+    service = ctx.view.service
+    return service.stopped_for_epoch is None or acknowledged.before_promotion(record, service) != record.acknowledged
 
 
 def reserved_timeline(ctx: Context) -> int | None:
@@ -170,7 +182,7 @@ def release_cause(ctx: Context) -> str:
     """Return why this leader should release the lease, or an empty string if it should keep it.
 
     The lease is released only after the service is proven fenced, because the next leader promotes without waiting. It is released only if
-    another member is eligible.
+    another member is eligible, or if this one cannot serve at all.
     """
     if (
         ctx.held_lease is None
@@ -187,7 +199,7 @@ def release_cause(ctx: Context) -> str:
     if switchover_target(ctx) is not None:
         return CAUSE_SHUTDOWN if ctx.is_shutting_down else CAUSE_SWITCHOVER
     if not ctx.forecast_ranking.order:
-        return ""
+        return inability_cause(ctx)
     if ctx.is_past_deadline:
         return "" if would_leave_the_site(ctx) else f"{CAUSE_KILLED} because the lease expired"
     if must_yield_to_votes(ctx):
@@ -196,6 +208,28 @@ def release_cause(ctx: Context) -> str:
     if fence.releases_lease and fence.epoch == ctx.held_lease.epoch:
         return f"{CAUSE_KILLED} because {fence.cause}"
     return step_down_cause(ctx) or promotion_failure_cause(ctx) or (CAUSE_CRASHED if fails_over_on_crash(ctx) else "")
+
+
+def inability_cause(ctx: Context) -> str:
+    """Return why this leader gives up after restart_timeout although no other member is eligible, or an empty string.
+
+    It would otherwise keep the lease until an operator repairs it, and `quorate failover` needs a free lease. A server that is still
+    recovering is waited for. So is one whose promotion fails, because it would be elected again at once.
+    """
+    if ctx.held_lease is None or not ctx.engine.has_data or len(ctx.group.members) < 2 or not has_exceeded_restart_timeout(ctx):
+        return ""
+    if missing := missing_fences_for_promotion(ctx):
+        return f"required fencing is not available: {', '.join(missing)}"
+    if ctx.state is ServiceState.STANDBY:
+        # The members that were eligible before it must be off the record first, because a stopped server no longer shows its loss.
+        is_recorded = not (ctx.held_lease.record.had_all and is_behind_acknowledged(ctx.view.service, ctx.held_lease.record))
+        return ctx.outdated_data if is_recorded else ""
+    if ctx.state is not ServiceState.DOWN or not ctx.is_fenced_since_crash:
+        return ""
+    fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command)
+    if fence.position is not None and fence.epoch == ctx.held_lease.epoch:
+        return f"{CAUSE_KILLED} because {fence.cause}"
+    return "the service does not start" if keeps_failing_to_start(ctx.view) or ctx.view.service.is_waiting_for_disk else ""
 
 
 def fails_over_on_crash(ctx: Context) -> bool:
@@ -274,8 +308,8 @@ def promotion_failure_cause(ctx: Context) -> str:
         return "promotion keeps failing"
     if missing_fences_for_promotion(ctx):
         return f"required fencing is not available: {', '.join(missing_fences_for_promotion(ctx))}"
-    if ctx.data_loss is not None and not ctx.data_loss.is_inconclusive and not _should_reload_first(ctx):
-        return ctx.data_loss.sentence
+    if ctx.outdated_data and not _should_reload_first(ctx):
+        return ctx.outdated_data
     if has_exceeded_restart_timeout(ctx):
         return f"the service did not accept writes for {ctx.group.restart_timeout_s:g} s"
     return ""
@@ -283,12 +317,7 @@ def promotion_failure_cause(ctx: Context) -> str:
 
 def _has_restarted_with_less_data(ctx: Context) -> bool:
     """Return whether a restarted Redis has less data than another member. Waiting cannot bring it back, so no back-off applies here."""
-    return (
-        ctx.state is ServiceState.STANDBY
-        and not ctx.engine.survives_a_crash
-        and ctx.data_loss is not None
-        and not ctx.data_loss.is_inconclusive
-    )
+    return ctx.state is ServiceState.STANDBY and not ctx.engine.survives_a_crash and bool(ctx.outdated_data)
 
 
 def _should_reload_first(ctx: Context) -> bool:

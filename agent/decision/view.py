@@ -210,6 +210,10 @@ class ServiceView:
     sync_effective_lsn: int | None = None
     """An LSN that was read after `sync_names` took effect. A standby that has flushed it has everything acknowledged before then."""
     replicas: tuple[Replica, ...] = ()
+    impersonated: tuple[str, ...] = ()
+    """The members under whose names another client streams from this primary. Such a client can release commits in their place."""
+    has_unprotected_commits: bool = False
+    """Whether its settings let a commit be acknowledged before it is on the disks of the primary and the synchronous standby."""
     promoted_timelines: tuple[tuple[int, int], ...] = ()
     """The (epoch, timeline) of each promotion of this node, as stored on its disk."""
     unhealthy_reason: str = ""
@@ -428,6 +432,8 @@ class MemberView:
     system_identifier: str | None = None
     problem: str = ""
     """Why it reports that it should be elected only if no other member is eligible. Empty if it has no problem."""
+    outdated_data: str = ""
+    """Why the current or last leader can never be promoted with the data that it has, or empty."""
     paused_epoch: int | None = None
     """The epoch whose pause this node has seen."""
     vips: tuple[VipView, ...] = ()
@@ -456,6 +462,8 @@ class MemberView:
     """The name under which its service replicates. If empty, as it always is from older agents, it is the node's name."""
     is_reloaded: bool = False
     """Whether its service started from its own append-only file."""
+    is_position_uncertain: bool = False
+    """Whether `position` is only a lower bound, because that file was not closed by a clean stop."""
     is_append_only: bool = False
     """Whether its service has an append-only file."""
     is_delayed: bool = False

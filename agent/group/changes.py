@@ -147,6 +147,8 @@ def stable_service_fields(service: ServiceView) -> tuple[object, ...]:
         service.sealed,
         service.sync_names,
         service.sync_effective_lsn,
+        service.impersonated,
+        service.has_unprotected_commits,
         service.promoted_timelines,
         service.unhealthy_reason,
         service.restart_reason,

@@ -152,6 +152,7 @@ def restore_saved_state(runtime_state: GroupRuntimeState, state: GroupState, now
     known.
     """
     runtime_state.own_vote = state.vote
+    runtime_state.saved_timeline = state.last_timeline
     runtime_state.joined_epoch = state.joined_epoch or state.highest.epoch
     runtime_state.undecided_takeover_index = None if state.takeover is None else state.takeover.over_index
     if (sites := runtime_state.group.sites) is not None and sites.active is not None:

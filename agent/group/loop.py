@@ -227,8 +227,7 @@ class GroupLoop:
         self.view = view
         self.decision = decision
         self._runtime_state.sync_wait = decision.sync_wait
-        loss = decision.context.data_loss
-        self._runtime_state.loss = "" if loss is None or loss.is_inconclusive else loss.sentence
+        self._runtime_state.outdated_data = decision.context.outdated_data
         if decision.context.diverged != self._runtime_state.diverged:
             self._runtime_state.diverged = decision.context.diverged
             self._publish_soon()
@@ -394,7 +393,12 @@ class GroupLoop:
         record = runtime_state.reading.lease.record if runtime_state.reading is not None else None
         if record is not None and not runtime_state.went_back:
             is_leader = runtime_state.held_lease is not None  # the leader has every write anyway, and must not wait for a slow disk
-            await self.context.persistent_state.note_seen(record.epoch, record.sequence, None if is_leader else guaranteed_fields(record))
+            if is_leader:
+                await self.context.persistent_state.note_seen(record.epoch, record.sequence)
+            else:
+                await self.context.persistent_state.note_seen(
+                    record.epoch, record.sequence, guaranteed_fields(record), record.last_timeline
+                )
             runtime_state.joined_epoch = self.context.persistent_state.state.joined_epoch or runtime_state.joined_epoch
         await save_settled_vote(runtime_state, self.context.persistent_state)
         await clear_lost_mark_if_safe(runtime_state, self.context.persistent_state, self._clock.now())

@@ -117,8 +117,8 @@ class GroupRuntimeState:
     took_writes: bool = False
     sync_wait: SyncWait | None = None
     """The unresponsive standbys for which the local service's commits are waiting, as of the last iteration."""
-    loss: str = ""
-    """Why this leader's data rules out its promotion, as of the last iteration."""
+    outdated_data: str = ""
+    """Why the data of this current or last leader rules out its promotion, as of the last iteration."""
     restart_reason: str = ""
     """Why this standby's service must be restarted, or "" if no restart is requested."""
     is_agent_starting: bool = False
@@ -136,6 +136,8 @@ class GroupRuntimeState:
     """The identity of the coordinator in use."""
     last_record: LeaseRecord | None = None
     """The last record that was trusted. It outlives the loss of the coordinator."""
+    saved_timeline: int = 0
+    """The highest timeline that the state directory showed as used or reserved when the agent started."""
     joined_epoch: int = 0
     diverged: Divergence | None = None
     """How the local data has diverged, as of the last iteration."""
@@ -425,15 +427,18 @@ class GroupRuntimeState:
         record = self.last_record
         held_lease = self.held_lease
         epoch = max(self.highest_seen.epoch, self.highest_reported.epoch)
-        timelines = [service.archived_timeline, 0 if service.position is None else service.position.timeline]
+        timelines = [self.saved_timeline, service.archived_timeline, 0 if service.position is None else service.position.timeline]
         timelines += [timeline for _, timeline in self.own_timelines[-1:]]
         timelines += [] if record is None else [promotion.timeline for promotion in record.promotions]
+        record_of_epoch = record if record is not None and record.epoch == epoch else None
+        acknowledged = None if record_of_epoch is None or record_of_epoch.holder != self.node else record_of_epoch.acknowledged
+        was_promoted = bool(self.own_timelines) and self.own_timelines[-1][0] == epoch
         return NodeEpochState(
             epoch,
             max(timelines),
             self.group.nodes if record is None else tuple(sorted({*self.group.nodes, *record.voters})),
-            wrote_to=record.wrote_to if record is not None and record.epoch == epoch else None,
-            was_primary=bool(self.own_timelines) and self.own_timelines[-1][0] == epoch,
+            wrote_to=None if record_of_epoch is None else record_of_epoch.wrote_to,
+            was_primary=was_promoted or (acknowledged is not None and acknowledged.node == self.node),
             leads=held_lease is not None and held_lease.epoch == epoch and not held_lease.record.paused,
             went_back=self.went_back,
             is_empty=not service.initialised and ENGINES[self.group.engine].has_data,
@@ -473,9 +478,10 @@ class GroupRuntimeState:
             problem=duplicate_warning
             or shutdown_message
             or service.pending_restore
-            or self.loss
+            or self.outdated_data
             or service.unhealthy_reason
             or self._fencing_problem(),
+            outdated_data=self.outdated_data,
             paused_epoch=record.epoch if record is not None and record.paused else None,
             vips=tuple(VipView(vip.name, vip.present, vip.conflicting_mac, sentence=vip.sentence) for vip in self.vips),
             endpoints=self.endpoints,
@@ -506,6 +512,7 @@ class GroupRuntimeState:
             receiving=service.receiving,
             stopped_for_epoch=service.stopped_for_epoch,
             is_reloaded=service.is_reloaded,
+            is_position_uncertain=service.is_reloaded and not service.is_position_final,
             is_append_only=service.is_append_only,
             is_delayed=service.is_delayed,
             warning=service.warning,

@@ -91,8 +91,7 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
     objections = {
         name: basic_objections[name] or (_not_final_objection(members[name], record) if engine.has_data else None) for name in group.members
     }
-    final_positions = (_position(members[name]) for name in group.members if not objections[name])
-    best_position = max([last_leader_position(group, record, members, engine, now), *final_positions])
+    best_position = max([last_leader_position(group, record, members, engine, now), *_positions_to_respect(basic_objections, members)])
     for name in group.members:
         if not objections[name]:
             objections[name] = _data_loss_objection(members[name], record) or _lag_objection(
@@ -106,6 +105,11 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
     }
     order = sorted(failed_promotions, key=lambda n: (failed_promotions[n], n == released_by, _sort_key(members[n], group, record)))
     return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
+
+
+def _positions_to_respect(objections: Mapping[str, Objection | None], members: Mapping[str, MemberView]) -> list[Position]:
+    """Return the positions of the possible candidates. One that is slow to report its final position has at least its last reported."""
+    return [_position(members[name]) for name, objection in objections.items() if objection is None]
 
 
 def pending_reload_objection(member: MemberView, eligible: list[MemberView], best_lsn: int, record: LeaseRecord) -> Objection | None:
@@ -214,7 +218,7 @@ def record_for_release(record: LeaseRecord, node: str, service: ServiceView) -> 
     """
     if record.holder != node or record.sync_set is None or not record.had_all:
         return record
-    if service.position is None or service.state not in NOT_WRITABLE_STATES or _is_behind_acknowledged(service, record):
+    if service.position is None or service.state not in NOT_WRITABLE_STATES or is_behind_acknowledged(service, record):
         return record
     epoch_promotions = [p for p in record.promotions if (p.epoch, p.node) == (record.epoch, record.holder)]
     if not epoch_promotions or not all(p.is_reserved and p.timeline > service.position.timeline for p in epoch_promotions):
@@ -222,7 +226,7 @@ def record_for_release(record: LeaseRecord, node: str, service: ServiceView) -> 
     return replace(record, sync_set=tuple(name for name in record.had_all if name != record.holder))
 
 
-def _is_behind_acknowledged(service: ServiceView, record: LeaseRecord) -> bool:
+def is_behind_acknowledged(service: ServiceView, record: LeaseRecord) -> bool:
     """Return whether a running standby is behind the acknowledged position. The position of a stopped server is only a lower bound."""
     if service.state is not ServiceState.STANDBY or service.position is None or record.acknowledged is None:
         return False
@@ -256,6 +260,8 @@ def _objection(
         return Objection(ObjectionKind.SERVICE, state_text(group.engine, member.state))
     if member.diverged is not None:
         return Objection(ObjectionKind.HISTORY, f"diverged: {member.diverged.sentence}")
+    if member.outdated_data and name == record.holder:
+        return Objection(ObjectionKind.HISTORY, member.outdated_data)
     if mismatch := shared_settings_mismatch(record, member):
         return Objection(ObjectionKind.TERMS, mismatch)
     if not _satisfies_durability(name, record):
@@ -289,7 +295,7 @@ def forced_failover_objection(
 
     A forced failover accepts data of unknown age, but not a diverged history.
     """
-    member = replace(members[name], problem="", is_delayed=False)
+    member = replace(members[name], problem="", outdated_data="", is_delayed=False)
     has_unknown_age = member.position is not None and member.position.timeline == 0
     record = replace(record, sync_set=None, promotions=() if has_unknown_age else record.promotions)
     candidacy = Candidacy(is_in_standby_site=group.members[name].is_in_standby_site)

@@ -143,7 +143,7 @@ class NodeEpochState:
     wrote_to: Position | None = None
     """The leader's last recorded position in `epoch`."""
     was_primary: bool = False
-    """Whether its own service was promoted in `epoch`."""
+    """Whether its own service is the last that accepted writes, up to `epoch`."""
     leads: bool = False
     """Whether it holds the lease of `epoch`, and that lease is not paused."""
     went_back: bool = False

@@ -4,6 +4,9 @@ Holding the lease, or being in the sync set, shows what a member once had, not w
 which commits may have been acknowledged: what the synchronous standby has flushed or, without one, what the primary has flushed. Every
 eligible member had reached that position, and a crash cannot take it away. A member that is behind it has lost data.
 
+A restart makes the commits that were still waiting visible to clients. So a leader that keeps its sync set records the end of its own WAL
+before it is promoted again, and throughout a pause, in which an operator may restart it. A standby is eligible again once it has that WAL.
+
 The position is as old as the last renewal. Later writes are protected by a second test: the last primary must not be behind a live standby.
 """
 
@@ -24,7 +27,7 @@ def next_position(record: LeaseRecord, service: ServiceView, engine: Engine) -> 
     position = service.position
     if service.state is not ServiceState.PRIMARY or position is None or not (engine.has_data and engine.survives_a_crash):
         return record.acknowledged
-    sync_standbys = {*(record.sync_set or ()), *service.sync_names}
+    sync_standbys = () if record.paused else {*(record.sync_set or ()), *service.sync_names}
     flushed_lsns = [min((r.flushed_lsn for r in service.replicas if r.name == name), default=0) for name in sync_standbys]
     flushed_everywhere_lsn = min([position.lsn, *flushed_lsns])
     previous_lsn = 0 if record.acknowledged is None else _retained_lsn(record.acknowledged, service)
@@ -33,6 +36,26 @@ def next_position(record: LeaseRecord, service: ServiceView, engine: Engine) -> 
         position.timeline,
         max(previous_lsn, flushed_everywhere_lsn) if engine.is_recoverable(flushed_everywhere_lsn) else previous_lsn,
     )
+
+
+def before_promotion(record: LeaseRecord, service: ServiceView) -> Acknowledged | None:
+    """Return the acknowledged position, raised to everything that clients can read once this standby is promoted."""
+    position = service.position
+    previous = record.acknowledged
+    if position is None or (previous is not None and previous.lsn >= position.lsn):
+        return previous
+    return Acknowledged(record.holder if previous is None else previous.node, position.timeline, position.lsn)
+
+
+def has_unprotected_commits(record: LeaseRecord, service: ServiceView) -> bool:
+    """Return whether the sync set may lack acknowledged commits. After the settings are corrected, it has to catch up first."""
+    if service.state is not ServiceState.PRIMARY:
+        return record.has_unprotected_commits
+    has_caught_up = record.wrote_to is None or all(
+        any(replica.name == name and replica.flushed_lsn >= record.wrote_to.lsn for replica in service.replicas)
+        for name in record.sync_set or ()
+    )
+    return service.has_unprotected_commits or (record.has_unprotected_commits and not has_caught_up)
 
 
 def lost_bytes(acknowledged: Acknowledged, primary: ServiceView) -> int:

@@ -14,6 +14,9 @@ fails before C has caught up; C is promoted; and writes of the first epoch are l
 A leader that reacquires its own lease keeps the set. Nothing has been acknowledged since, and its commits wait for that set from the start.
 Otherwise, if it could not promote (for example with a full disk), no other member would ever be eligible.
 
+The set is also emptied if commits are seen not to wait for it: because the names were changed by hand, or because another client streams
+under a member's name. The standby then qualifies again like any other.
+
 When a standby's host fails without closing its connection, Postgres reports it as streaming until wal_sender_timeout, 60 s by default. So
 the agent watches the standby's replies:
 
@@ -93,19 +96,25 @@ class SyncWait:
         return f"no response from synchronous standby {', '.join(self.standbys)} (commits wait up to {timeout_s:g} s)"
 
 
-def with_delayed_as_nosync(group: GroupSpec, members: Mapping[str, MemberView], starting: Collection[str] = ()) -> GroupSpec:
-    """Return the group's specification with `nosync` set on delayed standbys and on the members in `starting`.
-
-    The members in `starting` have not yet reported whether they are delayed.
-    """
+def with_delayed_as_nosync(group: GroupSpec, members: Mapping[str, MemberView], excluded_names: Collection[str] = ()) -> GroupSpec:
+    """Return the group's specification with `nosync` set on delayed standbys and on the members in `excluded_names`."""
     excluded = {
-        name: replace(candidacy, nosync=True) for name, candidacy in group.members.items() if name in starting or _is_delayed(members, name)
+        name: replace(candidacy, nosync=True)
+        for name, candidacy in group.members.items()
+        if name in excluded_names or _is_delayed(members, name)
     }
     return replace(group, members={**group.members, **excluded}) if excluded else group
 
 
 def _is_delayed(members: Mapping[str, MemberView], name: str) -> bool:
     return name in members and members[name].is_delayed
+
+
+def is_bypassed(sync_set: Collection[str], service: ServiceView) -> bool:
+    """Return whether the primary can acknowledge a commit that a member of the sync set lacks."""
+    if service.state is not ServiceState.PRIMARY or NO_STANDBY in service.sync_names:
+        return False
+    return any(name not in service.sync_names or name in service.impersonated for name in sync_set)
 
 
 def names_without_standby(group: GroupSpec) -> tuple[str, ...]:

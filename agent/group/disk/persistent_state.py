@@ -42,20 +42,21 @@ class PersistentGroupState:
         """The failsafe acknowledgement that is on disk whatever the outcome of any unfinished write."""
         self._saved_guarantees: tuple[object, ...] | None = None
 
-    async def note_seen(self, epoch: int, sequence: int, guarantees: tuple[object, ...] | None = None) -> None:
+    async def note_seen(self, epoch: int, sequence: int, guarantees: tuple[object, ...] | None = None, timeline: int = 0) -> None:
         """Save the highest lease epoch and sequence that this node has seen (its high-water mark).
 
         The file is synced to disk only if the epoch is new or `guarantees` have changed. Those changes must survive a crash, so that a
         restore of the coordinator is detected. A coordinator restored to before a change of the sync set would elect a member that lacks
         acknowledged writes. A coordinator restored to before a pause or an increase of the timeouts would let a running leader be presumed
-        dead.
+        dead. A higher `timeline` is synced too, so that its number is not used again if the coordinator is lost.
         """
         mark = HighWaterMark(epoch, sequence)
         highest = self.state.highest
         if mark <= highest:
             return
         has_changed = guarantees is not None and guarantees != self._saved_guarantees
-        await self._save(lambda state: _with_seen_record(state, mark), durable=epoch > highest.epoch or has_changed)
+        is_durable = epoch > highest.epoch or has_changed or timeline > self.state.seen_timeline
+        await self._save(lambda state: _with_seen_record(state, mark, timeline), durable=is_durable)
         if has_changed:
             self._saved_guarantees = guarantees
 
@@ -214,13 +215,14 @@ class PersistentGroupState:
                 self._promise_on_disk = state.promise
 
 
-def _with_seen_record(state: GroupState, mark: HighWaterMark) -> GroupState:
+def _with_seen_record(state: GroupState, mark: HighWaterMark, timeline: int) -> GroupState:
     """Return the state with `mark` as the highest lease epoch and sequence seen, if it is higher than the previous value.
 
     A pending takeover is dropped once its epoch has been reached, because it has then either committed or never will.
     """
     is_takeover_decided = state.takeover is not None and mark.epoch >= state.takeover.epoch
-    return replace(_with_high_water_mark(state, mark), takeover=None if is_takeover_decided else state.takeover)
+    takeover = None if is_takeover_decided else state.takeover
+    return replace(_with_high_water_mark(state, mark), takeover=takeover, seen_timeline=max(state.seen_timeline, timeline))
 
 
 def _with_high_water_mark(state: GroupState, mark: HighWaterMark) -> GroupState:

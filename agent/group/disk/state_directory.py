@@ -6,8 +6,8 @@ sequence) has its own file, written without fsync, so a power failure can lose o
 A missing or corrupt file yields a state marked `lost`, never a crash or a guess. A vote then counts as outstanding until a withdrawal has
 committed, and the caller clears the mark. Each state records the boot, machine and incarnation that wrote it.
 
-Version 0.1 regards a state with an unknown field as corrupt. To allow a downgrade, newer fields are written only once they are in use. The
-two that always are, `joined_epoch` and a lease record's `acknowledged`, have their own files.
+Version 0.1 regards a state with an unknown field as corrupt. To allow a downgrade, newer fields are written only once they are in use.
+Those that always are, `joined_epoch`, `seen_timeline` and a lease record's `acknowledged`, have their own files.
 """
 
 from __future__ import annotations
@@ -39,7 +39,10 @@ MAX_PROMOTIONS = 1000
 SAVE_TIMEOUT_S = 5.0
 HIGH_WATER_TIMEOUT_S = 0.2
 """The timeout for saving only the high-water mark. Each renewal waits for it before arming the watchdog, and a disk may hang."""
-NEWER_FIELDS = ("joined_epoch", "recovered_epoch", "site", "move_epoch", "acknowledged", "overrides")
+NEWER_FIELDS = (
+    *("joined_epoch", "recovered_epoch", "site", "move_epoch", "seen_timeline"),
+    *("acknowledged", "overrides", "has_unprotected_commits"),
+)
 """The fields of a state and of its lease records that version 0.1 does not know."""
 
 
@@ -114,6 +117,14 @@ class GroupState:
     """See `View.move_epoch`."""
     writer: Writer | None = None
     """The process that wrote this state, or None if it has never been saved."""
+    seen_timeline: int = 0
+    """The highest timeline in another node's lease record."""
+
+    @property
+    def last_timeline(self) -> int:
+        """The highest timeline that this state shows as used or reserved."""
+        own_timelines = (promotion.timeline for promotion in self.own_promotions)
+        return max([self.seen_timeline, *own_timelines, *(record.last_timeline for record in self.kept_records)])
 
 
 class StateDirectory:
@@ -154,13 +165,14 @@ class StateDirectory:
         high_water = self._read_high_water(group)
         try:
             state = loads(GroupState, self._file(group).read_bytes())
-            joined_epoch = max(state.joined_epoch, self._read_joined_epoch(group))
+            joined_epoch = max(state.joined_epoch, _read_number(self._joined_file(group)))
+            seen_timeline = _read_number(self._timeline_file(group))
         except FileNotFoundError:
             return GroupState(highest=high_water, lost=True)
         except (OSError, CodecError):
             self._report_reset(group, "is corrupt")
             return GroupState(highest=high_water, lost=True)
-        state = replace(state, highest=max(state.highest, high_water), joined_epoch=joined_epoch)
+        state = replace(state, highest=max(state.highest, high_water), joined_epoch=joined_epoch, seen_timeline=seen_timeline)
         state = replace(state, kept_records=self._with_acknowledged(group, state.kept_records))
         if state.writer is None or state.writer.machine != self.writer.machine:
             self._report_reset(group, "was written on another machine")
@@ -227,12 +239,6 @@ class StateDirectory:
         except (OSError, CodecError):
             return HighWaterMark()
 
-    def _read_joined_epoch(self, group: str) -> int:
-        try:
-            return loads(int, self._joined_file(group).read_bytes())
-        except FileNotFoundError:
-            return 0
-
     def _with_acknowledged(self, group: str, records: tuple[LeaseRecord, ...]) -> tuple[LeaseRecord, ...]:
         try:
             by_nonce = loads(dict[str, Acknowledged], self._acknowledged_file(group).read_bytes())
@@ -241,17 +247,14 @@ class StateDirectory:
         return tuple(replace(record, acknowledged=by_nonce.get(record.nonce, record.acknowledged)) for record in records)
 
     def _write_separate_fields(self, group: str, state: GroupState) -> None:
-        """Write `joined_epoch` and the acknowledged positions, which are stored in separate files.
+        """Write the fields that are stored in separate files.
 
-        Only a changed `joined_epoch` needs an fsync. The acknowledged positions need none, because the saved lease records that they belong
-        to are used only within the same boot.
+        The acknowledged positions need no fsync, because the saved lease records that they belong to are used only within the same boot.
         """
         if by_nonce := {record.nonce: record.acknowledged for record in state.kept_records if record.acknowledged is not None}:
             replace_file(self._acknowledged_file(group), dumps(by_nonce), durable=False)
-        with contextlib.suppress(OSError, CodecError):
-            if self._read_joined_epoch(group) == state.joined_epoch:
-                return
-        replace_file(self._joined_file(group), dumps(state.joined_epoch), durable=True)
+        _write_number(self._joined_file(group), state.joined_epoch)
+        _write_number(self._timeline_file(group), state.seen_timeline)
 
     def close(self) -> None:
         """Unlock the directory."""
@@ -269,14 +272,32 @@ class StateDirectory:
     def _joined_file(self, group: str) -> Path:
         return self.path / "groups" / f"{group}.joined.json"
 
+    def _timeline_file(self, group: str) -> Path:
+        return self.path / "groups" / f"{group}.timeline.json"
+
     def _acknowledged_file(self, group: str) -> Path:
         return self.path / "groups" / f"{group}.acknowledged.json"
 
 
+def _read_number(file: Path) -> int:
+    try:
+        return loads(int, file.read_bytes())
+    except FileNotFoundError:
+        return 0
+
+
+def _write_number(file: Path, number: int) -> None:
+    """Write the number durably, unless the file has it already."""
+    with contextlib.suppress(OSError, CodecError):
+        if _read_number(file) == number:
+            return
+    replace_file(file, dumps(number), durable=True)
+
+
 def _encode(state: GroupState) -> bytes:
     """Encode the state file, omitting the fields that have their own files and the newer fields that are not in use."""
-    records = tuple(replace(record, acknowledged=None) for record in state.kept_records)
-    fields: Any = to_json(replace(state, joined_epoch=0, kept_records=records))
+    records = tuple(replace(record, acknowledged=None, has_unprotected_commits=False) for record in state.kept_records)
+    fields: Any = to_json(replace(state, joined_epoch=0, seen_timeline=0, kept_records=records))
     for json_object in (fields, *fields["kept_records"]):
         for name in NEWER_FIELDS:
             if not json_object.get(name):

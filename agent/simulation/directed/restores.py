@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from agent.decision.group import Durability, OnCrash
+from agent.decision.operator.order import OrderKind, OrderRequest
 from agent.decision.view import IntentKind
 from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed
@@ -151,3 +152,22 @@ def resume_with_pending_restore(scenario: Scenario) -> Script:
     if scenario.record is None or not scenario.record.paused or not holder.watchdog.state or not holder.watchdog.state.suspended:
         scenario.world.invariants.fail("pause-disarms", "the pause ended although a restore was pending")
     holder.database.has_pending_restore = False
+
+
+@directed("restored-holder-releases", family="restore", plan=default_plan(60.0, members=SPEC_WITH_WITNESS.members, witnesses=("h3",)))
+def restored_leader_has_no_successor(scenario: Scenario) -> Script:
+    """A leader without a synchronous standby is restored. It can never be promoted, so it must leave the lease to an operator."""
+    yield from scenario.wait_until_stable()
+    holder, standby, witness = scenario.hosts_by_role()
+    snapshot = _snapshot(holder)
+    yield 2.0
+    standby.power_off()
+    yield 8.0
+    holder.restore(snapshot, with_state=False)
+    for host in (holder, standby):
+        host.power_on()
+    yield 30.0
+    request = scenario.world.operator.advised_request(witness)
+    is_released = scenario.record is not None and scenario.record.is_cleanly_released
+    scenario.expect(is_released, "progress-after-heal", "a member that cannot be promoted keeps the lease")
+    scenario.expect(request == OrderRequest(OrderKind.FAILOVER, standby.name), "progress-after-heal", f"status names {request}")

@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decision import safeguards
+from agent.decision.context import Context
 from agent.decision.election import candidate
 from agent.decision.engine_contract import Engine, Loss
 from agent.decision.lease import LeaseRecord
 from agent.decision.replication import acknowledged
 from agent.decision.view import View
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere
+from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
 from agent.toolkit.instant import Instant
 
 
@@ -21,7 +22,11 @@ def without_acknowledged_position(patch: Patch) -> Patch:
     The acknowledged position would otherwise prevent the violation that the mutant's schedule expects. The rule that `patch` removes is
     still needed: it alone protects writes after that position, and older agents record no position.
     """
-    return patch_all(patch, patch_everywhere(acknowledged.next_position, lambda *_: None))
+    return patch_all(
+        patch,
+        patch_everywhere(acknowledged.next_position, lambda *_: None),
+        patch_everywhere(acknowledged.before_promotion, lambda *_: None),
+    )
 
 
 @mutant("restored-leader-promotes", family="restore", violates="no-acknowledged-loss", schedule="leader-restored")
@@ -45,7 +50,7 @@ def standbys_are_ignored() -> Patch:
 @mutant("restored-holder-never-led", family="restore", violates="no-acknowledged-loss", schedule="promotion-restored-away")
 def restored_leader_seems_never_promoted() -> Patch:
     """Restored data without a promotion is accepted as proof that the leader never acknowledged a write."""
-    return patch_everywhere(candidate._is_behind_acknowledged, lambda _service, _record: False)
+    return patch_everywhere(candidate.is_behind_acknowledged, lambda _service, _record: False)
 
 
 @mutant("restored-leader-does-not-wait", family="restore", violates="no-acknowledged-loss", schedule="restored-in-async")
@@ -63,3 +68,19 @@ def restored_leader_does_not_wait_for_standbys() -> Patch:
 def resumes_despite_pending_restore() -> Patch:
     """A resume ends the pause although a point-in-time restore is pending."""
     return patch_everywhere(safeguards.resume_refusal, lambda _: "")
+
+
+@mutant("restored-holder-stays", family="restore", violates="progress-after-heal", schedule="restored-holder-releases")
+def leader_that_cannot_serve_keeps_the_lease() -> Patch:
+    """A leader that can never be promoted keeps the lease while no other member is eligible."""
+    return patch_everywhere(safeguards.inability_cause, lambda _: "")
+
+
+@mutant("restored-holder-returns", family="restore", violates="progress-after-heal", schedule="restored-holder-releases")
+def outdated_leader_is_elected_again() -> Patch:
+    """A leader that has released the lease because of its outdated data is eligible again."""
+
+    def outdated_data(ctx: Context) -> str:
+        return "" if ctx.data_loss is None or ctx.data_loss.is_inconclusive else ctx.data_loss.sentence
+
+    return patch_member(Context, "outdated_data", property(outdated_data))

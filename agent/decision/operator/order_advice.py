@@ -15,7 +15,8 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.operator import order_checks
 from agent.decision.operator.order import OrderKind, OrderRequest
 from agent.decision.operator.order_checks import reachable_nodes
-from agent.decision.operator.order_plan import OrderPlan, context_for_order, has_the_newest_data, plan, was_last_primary
+from agent.decision.operator.order_loss import has_the_newest_data, is_empty, was_last_primary
+from agent.decision.operator.order_plan import OrderPlan, context_for_order, plan
 from agent.decision.replication.divergence import EMPTY_POSITION
 from agent.decision.view import MemberView, ServiceState
 from agent.toolkit.instant import observer_elapsed_s
@@ -185,7 +186,7 @@ def _best_member(ctx: Context, candidacies: Mapping[str, Candidacy]) -> str | No
     the most data. A delayed standby comes last, because a promotion destroys the earlier state that it is kept for.
     """
     present = (member for name, member in reachable_nodes(ctx).items() if name in candidacies and not member.pending_restore)
-    members = [member for member in present if member.epoch_state is None or not member.epoch_state.is_empty]
+    members = [member for member in present if not is_empty(member)]
     newest = max((member.position for member in members if member.position is not None and member.diverged is None), default=EMPTY_POSITION)
 
     def sort_key(member: MemberView) -> tuple[object, ...]:

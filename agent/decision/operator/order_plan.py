@@ -7,8 +7,7 @@ is not carried out.
 from __future__ import annotations
 
 import hashlib
-import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from agent.decision import sites
@@ -19,18 +18,22 @@ from agent.decision.lease import LeaseState, Position
 from agent.decision.operator import order_checks
 from agent.decision.operator.order import DataLoss, Order, OrderKind, OrderRequest, Refusal
 from agent.decision.operator.order_checks import reachable_nodes, running_primary
+from agent.decision.operator.order_loss import (
+    RUNNING_STATES,
+    estimate_loss,
+    has_the_newest_data,
+    is_empty,
+    is_lossless,
+    known_extra_bytes,
+    other_members,
+)
 from agent.decision.replication import durability
-from agent.decision.replication.acknowledged import missing_bytes
-from agent.decision.replication.divergence import extra_bytes, is_on_same_timeline
+from agent.decision.replication.divergence import extra_bytes
 from agent.decision.view import MemberView, ServiceState, Storage
-from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.text import size_text
 
 EPOCH_MARGIN = 1000
 """Added to the epoch of a recovery, because nodes that are assumed down may have begun epochs that no other node knows."""
-MAX_CLOCK_SKEW_S = 3600.0
-"""A commit time that is further than this in the future is not shown."""
-RUNNING_STATES = (ServiceState.STANDBY, ServiceState.PRIMARY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +95,7 @@ def _plan_failover(ctx: Context, request: OrderRequest, wall_s: float) -> OrderP
         return OrderPlan(request, refusal=refusal)
     assert ctx.record is not None
     target = ctx.view.members[request.node]
-    loss = _estimate_loss(ctx, target, wall_s) if ctx.engine.has_data else None
+    loss = estimate_loss(ctx, target, wall_s) if ctx.engine.has_data else None
     order = Order(request, ctx.record.epoch, loss, _replayed_position(target), nonce=ctx.record.nonce)
     steps = (f"Promote {target.name}, although it is not eligible: {ctx.ranking.reasons[target.name]}.", *_follow_up_steps(ctx, order))
     return OrderPlan(request, order, steps=steps, warnings=(*_promotion_warnings(ctx, target), *_strict_warning(ctx, order)))
@@ -125,7 +128,7 @@ def _promotion_warnings(ctx: Context, target: MemberView) -> Iterator[str]:
     if target.is_delayed:
         yield f"{target.name} is a delayed standby. It replays all its WAL before the promotion, so save what you need from it first."
     if target.state is ServiceState.STANDBY and running_primary(ctx) is None:
-        for member in _other_members(ctx, reachable_nodes(ctx), target):
+        for member in other_members(ctx, reachable_nodes(ctx), target):
             if member.state is ServiceState.STANDBY and extra_bytes(member, target) > extra_bytes(target, member):
                 yield f"{member.name} has {size_text(extra_bytes(member, target))} that {target.name} lacks. Consider --to {member.name}."
 
@@ -136,136 +139,12 @@ def _strict_warning(ctx: Context, order: Order) -> Iterator[str]:
         return
     target = ctx.view.members[order.request.node]
     group = durability.with_delayed_as_nosync(ctx.group, ctx.view.members)
-    standbys = (member for member in _other_members(ctx, reachable_nodes(ctx), target) if group.members[member.name].may_be_synchronous)
+    standbys = (member for member in other_members(ctx, reachable_nodes(ctx), target) if group.members[member.name].may_be_synchronous)
     if order.copy_all or not any(order.loss is None or not extra_bytes(member, target) for member in standbys):
         yield (
             f"Commits on {target.name} will wait, because the group is in strict mode and no member can be its synchronous standby."
             " Start or rebuild one, or set sync_timeout to a duration on every member and reload."
         )
-
-
-# ------------------------------------------------------------------ data loss
-
-
-def _other_members(ctx: Context, nodes: Mapping[str, MemberView], target: MemberView) -> list[MemberView]:
-    """Return the members other than `target` whose data is compared with the target's to estimate a loss.
-
-    Diverged members are left out, because their extra writes were abandoned earlier and remain on those members.
-    """
-    return [member for name, member in nodes.items() if name != target.name and name in ctx.group.members and member.diverged is None]
-
-
-def _missing_bytes(ctx: Context, target: MemberView, *, restored: bool = False) -> int:
-    """Return how many bytes `target` is known to lack, compared with the member that is furthest ahead of it.
-
-    The comparison includes unreachable members, and the last recorded position of the last leader.
-    """
-    epoch = order_checks.highest_epoch(ctx)
-    recorded = [epoch_state.wrote_to for epoch_state in order_checks.epoch_states(ctx) if epoch_state.epoch == epoch]
-    recorded += [member.leader_wrote_to for member in reachable_nodes(ctx).values()]
-    members = _other_members(ctx, ctx.view.members, target)
-    if has_the_newest_data(ctx, target) and not restored:  # its reported position may be out of date
-        members = [member for member in members if not is_on_same_timeline(member, target)]
-        recorded = []
-    beyond_target = [extra_bytes(member, target) for member in members]
-    beyond_target += [_bytes_behind(target, position) for position in recorded if position is not None]
-    return max([0, *beyond_target])
-
-
-def _bytes_behind(target: MemberView, position: Position) -> int:
-    switch_lsn = next((branch.switch_lsn for branch in target.history if branch.timeline == position.timeline), None)
-    return position.lsn - (switch_lsn or (0 if target.position is None else target.position.lsn))
-
-
-def _estimate_loss(ctx: Context, target: MemberView, wall_s: float, *, restored: bool = False) -> DataLoss:
-    """Return what promoting the target may lose. Each message begins with the target's name."""
-    record = ctx.record
-    is_trusted = not order_checks.is_untrusted(ctx)
-    if is_trusted and not restored and record is not None and target.name in (record.sync_set or ()) and not missing_bytes(target, record):
-        return DataLoss(f"{target.name} may lack only writes that were acknowledged without it, because it is the synchronous standby")
-    if record is not None and target.system_identifier != record.system_identifier and target.position is not None:
-        return DataLoss(f"{target.name} has another system identifier, so its data cannot be compared. Whatever it lacks is lost")
-    lost_bytes = None if target.position is None else _missing_bytes(ctx, target, restored=restored) or None
-    size_message = (
-        f"{target.name} lacks at least {size_text(lost_bytes)}" if lost_bytes else f"{target.name} may lack writes that no node has seen"
-    )
-    if restored:
-        return DataLoss(f"{size_message}. Everything after the restore point is lost", lost_bytes)
-    complete_until = complete_until_wall_s(ctx, target, wall_s)
-    if complete_until is None or not 0 < complete_until < wall_s + MAX_CLOCK_SKEW_S:
-        return DataLoss(f"{size_message}. The time of its last write is unknown", lost_bytes)
-    sentence = f"{size_message}. Any writes after {_time_of_day(complete_until)} are lost"
-    lost_s = longest_loss_s(ctx, wall_s - complete_until)
-    return DataLoss(sentence if lost_s is None else f"{sentence} (up to {lost_s:.0f} s of them)", lost_bytes, complete_until, lost_s)
-
-
-def complete_until_wall_s(ctx: Context, target: MemberView, wall_s: float) -> float | None:
-    """Return the wall-clock time up to which `target` has every write, or None if that is unknown.
-
-    Postgres reports the time of a commit. Redis reports only when it last received data, which may have been written long before. So the
-    time from Redis is used only if the replica has reached the position in the last lease renewal, and this node knows when that renewal
-    happened.
-    """
-    since = target.last_write_wall_s
-    if since is None or ctx.engine.survives_a_crash:
-        return since
-    record = ctx.record
-    observed_lease = ctx.view.lease.observed_lease
-    if record is None or observed_lease is None or record.wrote_to is None or target.position is None or order_checks.is_untrusted(ctx):
-        return None
-    was_promoted = any(promotion.epoch == record.epoch and not promotion.is_reserved for promotion in record.promotions)
-    is_current = record.state is LeaseState.HELD and was_promoted and target.position >= record.wrote_to
-    reads_since = ctx.view.coordination.connected_since
-    saw_the_renewal = reads_since is not None and observer_elapsed_s(reads_since, observed_lease.since) >= record.terms.ttl_s
-    if not is_current or not saw_the_renewal:
-        return None
-    return min(since, wall_s - ctx.lease_unchanged_s) - record.terms.ttl_s
-
-
-def longest_loss_s(ctx: Context, age_s: float) -> float | None:
-    """Return an upper bound, in seconds, for the period whose writes are lost.
-
-    Return None if the loss may still grow, or the clocks disagree. `age_s` is the age of the member's data. The period does not end with
-    the last lease renewal, because a primary keeps accepting writes after that in failsafe mode, in a pause, and when only the link between
-    sites fails.
-    """
-    record = ctx.record
-    has_leader = record is not None and record.state is LeaseState.HELD and record.holder in reachable_nodes(ctx)
-    if has_leader or running_primary(ctx) is not None or age_s < 0:
-        return None
-    return float(math.ceil(age_s + ctx.group.renew_s))
-
-
-def _time_of_day(wall_s: float) -> str:
-    minutes, second = divmod(int(wall_s), 60)
-    return f"{minutes // 60 % 24:02d}:{minutes % 60:02d}:{second:02d} UTC"
-
-
-def has_the_newest_data(ctx: Context, member: MemberView) -> bool:
-    """Return whether the member was the last primary and cannot have lost anything since.
-
-    While it is not running, its reported position is only a lower bound.
-    """
-    is_complete = was_last_primary(ctx, member) and ctx.engine.survives_a_crash and member.state is not ServiceState.STANDBY
-    return member.state is ServiceState.PRIMARY or is_complete
-
-
-def was_last_primary(ctx: Context, member: MemberView) -> bool:
-    epoch_state = member.epoch_state
-    return epoch_state is not None and epoch_state.was_primary and epoch_state.epoch == order_checks.highest_epoch(ctx)
-
-
-def _is_lossless(ctx: Context, target: MemberView) -> bool:
-    """Predict whether promoting the target loses nothing. The target verifies this later with the final positions."""
-    others = _other_members(ctx, reachable_nodes(ctx), target)
-    primary = running_primary(ctx)
-    source = primary if primary is not None and target.receiving and target.upstream == primary.name else target
-    if has_the_newest_data(ctx, source):
-        return all(is_on_same_timeline(member, source) or not extra_bytes(member, source) for member in others)
-    are_positions_known = all(
-        m.state is ServiceState.STANDBY or (m.epoch_state is not None and m.epoch_state.is_empty) for m in (target, *others)
-    )
-    return are_positions_known and not any(member.is_reloaded for member in others) and not _missing_bytes(ctx, target)
 
 
 # ------------------------------------------------------------------ recover
@@ -290,15 +169,16 @@ def _plan_recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderP
         return OrderPlan(request, Order(request, epoch, nodes=nodes, keeps_primary=True), steps=steps)
     is_stuck = target.state is ServiceState.STARTING and ctx.engine.survives_a_crash and not has_the_newest_data(ctx, target)
     copy_all = ctx.engine.has_data and (request.restored or is_stuck or (target.diverged is not None and not target.diverged.may_rewind))
-    is_lossless = not ctx.engine.has_data or (has_no_options and not copy_all and _is_lossless(ctx, target))
-    running = tuple(member.name for member in _other_members(ctx, reachable_nodes(ctx), target) if member.state in RUNNING_STATES)
+    is_compared = ctx.engine.has_data and has_no_options and not copy_all
+    has_evidence = not ctx.engine.has_data or (is_compared and is_lossless(ctx, target))
+    loss = None if has_evidence else estimate_loss(ctx, target, wall_s, restored=request.restored)
     order = Order(
         request,
         _recovery_epoch(ctx, request, wall_s),
-        None if is_lossless else _estimate_loss(ctx, target, wall_s, restored=request.restored),
+        loss,
         _replayed_position(target),
         nodes=nodes,
-        awaited=running if is_lossless and ctx.engine.has_data else (),
+        awaited=_members_to_compare(ctx, target, loss) if is_compared else (),
         copy_all=copy_all,
     )
     warnings = (
@@ -308,6 +188,21 @@ def _plan_recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderP
         *_backup_warning(ctx, order),
     )
     return OrderPlan(request, order, steps=tuple(_recovery_steps(ctx, order)), warnings=warnings)
+
+
+def _members_to_compare(ctx: Context, target: MemberView, loss: DataLoss | None) -> tuple[str, ...]:
+    """Return the members whose final positions the recovery verifies, so that it gives up no data that its plan did not show.
+
+    The position of a stopped server is only a lower bound, so it is started for that.
+    """
+    others = other_members(ctx, reachable_nodes(ctx), target)
+    running = [member for member in others if member.state in RUNNING_STATES]
+    if loss is None:
+        return tuple(member.name for member in running)
+    stopped = [member for member in others if member.state is ServiceState.DOWN and not is_empty(member) and not member.pending_restore]
+    if running_primary(ctx) is not None or not (stopped or target.state is ServiceState.DOWN):
+        return ()
+    return tuple(sorted(member.name for member in (*running, *stopped) if not known_extra_bytes(ctx, member, target)))
 
 
 def _recovery_epoch(ctx: Context, request: OrderRequest, wall_s: float) -> int:
@@ -353,6 +248,8 @@ def _recovery_steps(ctx: Context, order: Order) -> Iterator[str]:
         yield f"Stop the primary on {primary.name} cleanly. Clients are disconnected."
     if order.copy_all:
         yield f"Start {node} read-only from its own files, without the WAL archive."
+    if stopped := [name for name in order.awaited if ctx.view.members[name].state is ServiceState.DOWN]:
+        yield f"Start {', '.join(stopped)} read-only."
     if order.awaited:
         yield f"Verify that {node} has everything that the other running members have, and give up if it does not."
     ends_pause = ", which ends the pause" if ctx.record is not None and ctx.record.paused else ""
@@ -415,7 +312,7 @@ def _discarded_data(target: MemberView, leader: MemberView, *, is_deleted_first:
     if target.diverged is not None:
         sentence = f"{target.name} loses its present data, although {target.diverged.sentence}"
         return DataLoss(sentence, target.diverged.extra_bytes)
-    if target.epoch_state is not None and target.epoch_state.is_empty:
+    if is_empty(target):
         return None
     if not (target.receiving and target.upstream == leader.name):
         return DataLoss(f"{target.name} loses its present data. It is not streaming, so it may have writes that {leader.name} lacks")

@@ -30,8 +30,9 @@ from agent.decision.election import quorum
 from agent.decision.lease import MAX_OVERRIDES, RESERVED_LSN, Debt, LeaseRecord, Override, Promotion
 from agent.decision.operator import order_checks
 from agent.decision.operator.order import ABANDON_AFTER_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S, OpenOrder, Order, OrderKind
+from agent.decision.operator.order_loss import bytes_behind_record, was_last_primary
 from agent.decision.replication.divergence import EMPTY_POSITION, MAX_FAILED_STARTS, extra_bytes
-from agent.decision.view import Branch, Outcome, ServiceState
+from agent.decision.view import Branch, MemberView, Outcome, ServiceState
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.text import size_text
 
@@ -200,9 +201,16 @@ def other_nodes_obstacle(ctx: Context) -> str:
             continue
         if member is None or member.consent != order.identity:
             return f"{name} has not consented" + ("" if member is None or not member.last_error else f" ({member.last_error})")
-        if name in order.awaited and member.stopped_for_epoch != order.epoch:
+        if name in order.awaited and member.stopped_for_epoch != order.epoch and not _does_not_start(ctx, member):
             return f"{name} has not reported its final position" + (f" ({member.last_error})" if member.last_error else "")
     return ""
+
+
+def _does_not_start(ctx: Context, member: MemberView) -> bool:
+    """Return whether to continue without comparing a member that fails to start. The operator must have accepted an unknown loss."""
+    assert ctx.recovery is not None
+    is_failing = member.state is not ServiceState.STANDBY and bool(member.last_error)
+    return is_failing and ctx.recovery.order.loss is not None and observer_elapsed_s(ctx.recovery.seen_at, ctx.now) >= ABANDON_AFTER_S
 
 
 def _recovery_obstacle(ctx: Context) -> str:
@@ -242,14 +250,20 @@ def _recovery_failure(ctx: Context, open_order: OpenOrder) -> str:
 
 
 def unplanned_loss(ctx: Context, order: Order) -> str:
-    """Return a message if another member has data that this node lacks, or else an empty string.
-
-    This verifies an order that the operator confirmed as losing no data.
-    """
-    local_member = ctx.view.members[ctx.view.node]
+    """Return a message if the final positions show a loss that the plan did not, or else an empty string."""
+    members = ctx.view.members
+    local_member = members[ctx.view.node]
     for name in order.awaited:
-        if (extra := extra_bytes(ctx.view.members[name], local_member)) > 0:
-            return f"{name} has {size_text(extra)} that {local_member.name} lacks, and the plan showed no loss"
+        if (extra := extra_bytes(members[name], local_member)) > 0:
+            return f"{name} has {size_text(extra)} that {local_member.name} lacks, which the plan did not show"
+    if order.loss is not None or not ctx.engine.has_data:
+        return ""
+    last_primaries = [members[name] for name in order.awaited if was_last_primary(ctx, members[name])]
+    if uncertain := [member.name for member in last_primaries if member.is_position_uncertain]:
+        return f"{uncertain[0]} did not stop cleanly and may have writes that {local_member.name} lacks, and the plan showed no loss"
+    for member in (local_member, *(last_primaries if ctx.engine.survives_a_crash else ())):
+        if missing := bytes_behind_record(ctx, member):
+            return f"{member.name} lacks {size_text(missing)} that the last primary had written, and the plan showed no loss"
     return ""
 
 

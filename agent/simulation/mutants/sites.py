@@ -9,7 +9,7 @@ from agent.decision.context import Context
 from agent.decision.election import candidate, succession
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord
-from agent.decision.operator import order_advice, order_plan
+from agent.decision.operator import order_advice, order_loss, order_plan
 from agent.decision.operator.order import OrderRequest
 from agent.decision.replication import durability
 from agent.decision.view import MemberView, View
@@ -222,13 +222,13 @@ def identifies_only_with_a_new_session() -> Patch:
 @mutant("loss-ends-with-the-lease", family="sites", violates=TRUE_LOSS_BOUND, schedule="link-fails-first")
 def loss_bound_ends_at_last_renewal() -> Patch:
     """The estimate of the data loss assumes that the primary accepted no writes after the last lease renewal that was seen."""
-    return patch_everywhere(order_plan.longest_loss_s, lambda ctx, age_s: age_s - ctx.lease_unchanged_s + ctx.group.renew_s)
+    return patch_everywhere(order_loss.longest_loss_s, lambda ctx, age_s: age_s - ctx.lease_unchanged_s + ctx.group.renew_s)
 
 
 @mutant("loss-begins-with-the-link", family="sites", violates=TRUE_LOSS_BOUND, schedule="site-lost-with-lag")
 def loss_bound_begins_at_link_failure() -> Patch:
     """The estimate of the data loss assumes that a Redis replica was up to date when it last received data."""
-    return patch_everywhere(order_plan.complete_until_wall_s, lambda _ctx, target, _wall_s: target.last_write_wall_s)
+    return patch_everywhere(order_loss.complete_until_wall_s, lambda _ctx, target, _wall_s: target.last_write_wall_s)
 
 
 @mutant("failed-first-move-stays", family="sites", violates=PROGRESS_AFTER_HEAL, schedule="first-move-interrupted")

@@ -67,7 +67,7 @@ def with_engine(plan: Plan, engine: EngineName) -> Plan:
         return plan
     rng = Random(f"{engine.value} {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
     plan = replace(plan, runs_before=None)
-    spec = replace(plan.spec, engine=engine.value, durability=Durability.ASYNC)
+    spec = replace(plan.spec, engine=engine.value, durability=Durability.ASYNC, is_strict=False)
     if engine is EngineName.REDIS:
         return replace(plan, spec=spec, saves_every_s=rng.choice((None, 2.0, 10.0)), appends=rng.random() < 0.4)
     if rng.random() < 0.5:

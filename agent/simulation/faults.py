@@ -321,17 +321,23 @@ def lose_state(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def restore_disk(world: World, host: Host, fault: FaultEvent) -> None:
-    """Restore a member's volume from a snapshot, which includes the state directory in half of the cases.
+    """Restore a member's volume from a snapshot, which includes the state directory in half of the cases."""
+    _restore(world, host, fault, with_state=fault.pick < 0.5)
 
-    The snapshot is older than the last lease renewal. A restore of a newer snapshot can be detected only while a standby with more data is
-    up.
-    """
-    record = world.invariants.lease_in(world.consul.store.snapshot())
+
+def restore_data(world: World, host: Host, fault: FaultEvent) -> None:
+    """Restore a member's data directory from a snapshot, but not its state directory."""
+    _restore(world, host, fault, with_state=False)
+
+
+def _restore(world: World, host: Host, fault: FaultEvent, *, with_state: bool) -> None:
+    """Restore a snapshot from before the last lease renewal. A newer one can be detected only while a standby with more data is up."""
+    record = world.invariants.last_record
     if record is None or record.acknowledged is None:
         return
     older = [snapshot for snapshot in host.snapshots if len(snapshot.log) < record.acknowledged.lsn]
     if older:
-        host.restore(world.rng.choice(older), with_state=fault.pick < 0.5)
+        host.restore(world.rng.choice(older), with_state=with_state)
         world.after(fault.length_s + 2, host.power_on)
 
 

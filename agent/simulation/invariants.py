@@ -4,29 +4,30 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.intents import StoredIntent
 from agent.coordination.values import VoteValue, decode, decode_lease
 from agent.decision.command import IntentOutcome
-from agent.decision.group import Durability
 from agent.decision.lease import LeaseRecord, LeaseState, lease_key, member_key, order_key
-from agent.decision.view import IntentKind, ServiceState
+from agent.decision.view import IntentKind
 from agent.simulation.losses import Losses
 from agent.simulation.plan import GROUP
+from agent.simulation.writes import Writes
 from agent.toolkit.instant import has_passed
 
 if TYPE_CHECKING:
     from agent.simulation.agent_process import AgentProcess
     from agent.simulation.consul import Commit
     from agent.simulation.host import Host
-    from agent.simulation.postgres import Database
     from agent.simulation.world import World
 
 DESCRIPTIONS: Mapping[str, str] = {
     "single-writer": "two hosts never accept client writes at the same time",
-    "no-acknowledged-loss": "a promoted member has every acknowledged write in sync, and all but max_lag and the latest in async; "
+    "no-acknowledged-loss": "in sync, a promoted member has every write that was acknowledged or was read on a primary; "
+    "in async, it lacks at most max_lag and one lease period; "
     "strict mode acknowledges no commit without a standby; "
     "a primary that restarts empty never wipes the other members",
     "no-silent-loss": "an override gives up only the writes that its plan showed, and a member that has them keeps them until reinit",
@@ -45,9 +46,6 @@ _LEADER_ORDER_KEY = order_key(GROUP, "leader")
 VIP_SLACK_S = 1.3
 """How long a VIP may outlive its lease: the lifetime is rounded up to whole seconds, and the kernel removes it a little late."""
 
-
-MAX_UNREPORTED_WRITES = 80
-"""In `async` mode, the most writes that a leader can accept without reporting them: about one ttl, at ten writes a second."""
 MAX_HEARTBEAT_AGE_S = 25.0
 """A voter whose heartbeat is older must not count towards a quorum. It allows for three renewal periods and the slowest takeover."""
 
@@ -67,8 +65,6 @@ class Invariants:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._acknowledged_writes: set[int] = set()
-        """Every write that was acknowledged to a client."""
         self._highest_written: tuple[int, float] = (0, 0)
         self._timelines: dict[int, tuple[str, int]] = {}
         """The host and the epoch that created each timeline."""
@@ -84,6 +80,9 @@ class Invariants:
         self.first_violation: InvariantViolation | None = None
         """The first violation of the run."""
         self.losses = Losses(world)
+        self.writes = Writes(world)
+        self.last_record: LeaseRecord | None = None
+        """The last lease that was written, even if Consul has lost it since."""
         self.has_overrides = False
         self.tolerates_split_brain = False
         self.tolerates_any_loss = False
@@ -129,7 +128,7 @@ class Invariants:
         if not self.tolerates_split_brain:
             self._check_no_other_leader(host)
         self.losses.given_up.difference_update(host.database.log)
-        self._check_no_lost_writes(host)
+        self.writes.check_new_primary(host)
         self._check_holds_epoch(host, requester)
 
     def _check_new_timeline(self, host: Host, epoch: int) -> None:
@@ -161,33 +160,11 @@ class Invariants:
                     "fence-before-promote", f"{host.name} was promoted while {other.name} holds epoch {held_lease.epoch} by its own clocks"
                 )
 
-    def _check_no_lost_writes(self, host: Host) -> None:
-        spec = self._world.plan.spec
-        missing = self._acknowledged_writes.difference(host.database.log)
-        if spec.durability is not Durability.SYNC:
-            self._acknowledged_writes -= missing
-            if host.database.may_lose_data_on_restart:
-                return  # writes that were only in memory are lost in a crash, so no candidate can be required to have them
-        allowed_loss = 0 if spec.durability is Durability.SYNC else spec.max_lag_bytes + MAX_UNREPORTED_WRITES
-        if len(missing) > allowed_loss:
-            self.fail("no-acknowledged-loss", f"{host.name} was promoted without {len(missing)} acknowledged writes")
-
     def _check_holds_epoch(self, host: Host, requester: AgentProcess) -> None:
         record = self.lease_in(self._world.consul.store.snapshot())
         epoch = _epoch_of(requester)
         if record is not None and record.epoch == epoch and record.holder != host.name:
             self.fail("quorate-action", f"{host.name} was promoted in epoch {epoch}, which is {record.holder}'s")
-
-    def on_writes_acknowledged(self, database: Database, writes: list[int]) -> None:
-        """Record that these writes were acknowledged to clients, and check that strict mode had a standby for them."""
-        if database.state is ServiceState.PRIMARY and not self.tolerates_any_loss:
-            if database.host is self.wrongly_assumed_down:
-                self.losses.given_up.update(writes)
-            else:
-                self._acknowledged_writes.update(writes)
-            is_adopted = not self.promotions and database.effective_lsn is None  # it still has its settings from before the agents
-            if database.host.spec.is_strict and not database.sync_names and not is_adopted:
-                self.fail("no-acknowledged-loss", f"{database.host.name} acknowledged a commit without a standby in strict mode")
 
     def on_full_resync(self, host: Host, source: Host, *, source_restarted_empty: bool) -> None:
         """Check the invariants when `host` discards its data for a full copy from `source`.
@@ -199,20 +176,15 @@ class Invariants:
             self.fail("no-acknowledged-loss", f"{host.name} replaced its data with that of {source.name}, which came back empty")
 
     def has_complete_candidate(self) -> bool:
-        """Return whether any member that the lease record makes eligible still has every acknowledged write.
-
-        The member must also have reached the acknowledged position in the lease record.
-        """
+        """Return whether any member that the lease record makes eligible still has the data that it requires."""
         record = self.lease_in(self._world.consul.store.snapshot())
-        if record is None or record.sync_set is None or record.acknowledged is None:
+        if record is None or record.acknowledged is None:
             return True
-        eligible = [self._world.hosts[name].database for name in (record.holder, *record.sync_set, *record.had_all)]
-        usable = (database for database in eligible if database.initialised)  # an interrupted rewind leaves nothing that can be started
-        return any(database.lsn >= record.acknowledged.lsn and self._acknowledged_writes <= set(database.log) for database in usable)
+        return any(self.writes.can_be_elected(host.database, record) for host in self._world.members if host.name in record.voters)
 
     def final_check(self, host: Host) -> None:
         """Check that the final primary lacks no acknowledged write."""
-        self._check_no_lost_writes(host)
+        self.writes.check_new_primary(host)
 
     # ------------------------------------------------------------------ pauses
 
@@ -273,8 +245,10 @@ class Invariants:
         self._track_pause(commit)
         for voter in self._world.voters:
             heartbeat_key = member_key(GROUP, voter.name)
-            if after.entries.get(heartbeat_key) is not before.entries.get(heartbeat_key):
+            heartbeat = after.entries.get(heartbeat_key)
+            if heartbeat is not before.entries.get(heartbeat_key):
                 self._last_heartbeat_s[voter.name] = self._world.now_s
+                self.writes.on_heartbeat(voter, b"" if heartbeat is None else heartbeat.value)
         key = lease_key(GROUP)
         old = before.entries.get(key)
         new = after.entries.get(key)
@@ -286,11 +260,12 @@ class Invariants:
         previous = self.lease_in(before)
         if record is None:
             return
+        self.last_record = record
         self._paused_holder = record.holder if record.paused else ""
         written = (record.epoch, record.sequence)
         if previous is None:
             self._highest_written = min(self._highest_written, (self._highest_saved_epoch(), math.inf))
-            self._forget_erased_timelines()
+            self._forget_erased_timelines(record)
         is_recreated = previous is None and written == self._highest_written  # the key was deleted and recreated, with a different nonce
         if written <= self._highest_written and not is_recreated:
             description = f"epoch {record.epoch}, sequence {record.sequence}"
@@ -303,9 +278,10 @@ class Invariants:
         if override is not None:
             self.has_overrides = True
             self._timelines = {timeline: owner for timeline, owner in self._timelines.items() if owner[0] not in override.assumed_down}
-            self._acknowledged_writes -= self.losses.on_override(commit, override, self._acknowledged_writes)
+            self.writes.acknowledged -= self.losses.on_override(commit, override, self.writes.acknowledged)
         is_new = self._holders.get(record.epoch) != record.holder
         self._holders[record.epoch] = record.holder
+        self.writes.on_lease_written(commit, record, begins_epoch=is_new)
         is_rewritten_for_order = not is_new and commit.before.entries.get(_LEADER_ORDER_KEY) is not commit.after.entries.get(
             _LEADER_ORDER_KEY
         )
@@ -323,15 +299,11 @@ class Invariants:
         disks = [host.disk for host in self._world.voters]
         return max(max(disk.high_water.epoch, 0 if disk.state is None else disk.state.highest.epoch) for disk in disks)
 
-    def _forget_erased_timelines(self) -> None:
-        """Allow the reuse of timelines that are above every member's data and every promotion that a member has saved.
-
-        Once the lease key is gone, nothing else shows that such a timeline was used.
-        """
-        members = self._world.members
-        states = [host.disk.state for host in members if host.disk.state is not None]
-        saved = [promotion.timeline for state in states for promotion in state.own_promotions]
-        highest = max([*saved, *(host.database.timeline for host in members)])
+    def _forget_erased_timelines(self, new_record: LeaseRecord) -> None:
+        """Allow the reuse of timelines that no node's data or state directory shows, because nothing else does once the key is gone."""
+        states = [host.disk.state for host in self._world.voters if host.disk.state is not None]
+        earlier = (replace(s, kept_records=tuple(r for r in s.kept_records if r.epoch != new_record.epoch)) for s in states)
+        highest = max([*(state.last_timeline for state in earlier), *(host.database.timeline for host in self._world.members)])
         self._timelines = {timeline: owner for timeline, owner in self._timelines.items() if timeline <= highest}
 
     def _check_quorum(self, commit: Commit, previous: LeaseRecord, record: LeaseRecord) -> None:

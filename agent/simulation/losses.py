@@ -52,15 +52,24 @@ class Losses:
         if order.position is not None and override.position < order.position:
             world.invariants.fail(NO_SILENT_LOSS, f"{override.node} took epoch {override.epoch} with less data than the plan showed")
         missing = acknowledged.difference(chosen.log)
-        if order.loss is None and not chosen.may_lose_data_on_restart:
-            for host in world.members:
-                if host.database.initialised and not missing.isdisjoint(host.database.log):
-                    world.invariants.fail(NO_SILENT_LOSS, f"the plan showed no loss, but {override.node} lacks writes that {host.name} has")
-        if order.loss is not None:
+        if order.loss is None:
+            self._check_lossless(chosen, missing)
+        else:
             self._check_bounds(order.loss, missing)
         self.given_up |= missing
         self.may_discard.clear()
         return missing
+
+    def _check_lossless(self, chosen: Database, missing: set[int]) -> None:
+        """Check a plan that showed no loss. A Redis that crashes during the recovery may take writes with it that no node has heard of."""
+        world = self._world
+        is_crash_loss = (
+            chosen.may_lose_data_on_restart
+            and len(missing) <= world.invariants.writes.max_unreported
+            and all(missing.isdisjoint(host.database.log) for host in world.members)
+        )
+        if missing and not is_crash_loss:
+            world.invariants.fail(NO_SILENT_LOSS, f"the plan showed no loss, but {chosen.host.name} lacks {len(missing)} writes")
 
     def _check_bounds(self, loss: DataLoss, missing: set[int]) -> None:
         """Check that the lost writes lie in the period that was shown to the operator.
@@ -81,13 +90,13 @@ class Losses:
     def on_overwrite(self, host: Host, source: Database) -> None:
         """Check that replacing the data of `host` with that of `source` discards no write that must be kept until `reinit`.
 
-        A restarted Redis is exempt, because only a lower bound of its position is known. A rewind is checked as soon as it begins to write,
-        because even an interrupted rewind leaves the data unreadable.
+        Writes in files that were set aside are not discarded. A rewind is checked as soon as it begins to write, because even an
+        interrupted rewind leaves the data unreadable.
         """
         if not host.database.initialised:
             return
-        lost = self.given_up.intersection(host.database.log).difference(source.log)
-        if lost and host.name not in self.may_discard and not getattr(host.database, "is_reloaded", False):
+        lost = self.given_up.intersection(host.database.log).difference(source.log, host.database.preserved_writes)
+        if lost and host.name not in self.may_discard:
             self._world.invariants.fail(
                 NO_SILENT_LOSS, f"{host.name} discarded {len(lost)} writes that the operator had not given up there"
             )

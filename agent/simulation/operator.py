@@ -36,8 +36,6 @@ class Operator:
         self._world = world
         self._last_active_s: dict[str, float] = {}
         """When each site last had a primary, a paused leader or an open recovery."""
-        self._repaired: set[str] = set()
-        """The members whose append-only file was repaired manually."""
 
     def watch_sites(self) -> None:
         """Record which sites have a primary, a paused leader or an open recovery."""
@@ -86,7 +84,7 @@ class Operator:
             host = world.rng.choice(world.voters)
             request = self.advised_request(host)
             if OrderKind.RECOVER in kinds:
-                self._repair_damaged_files(request)
+                self._repair_damaged_file()
             if request is not None and request.kind in kinds and self._are_assumptions_true(request):
                 cancel_after_s = world.rng.uniform(0.0, MAX_CANCEL_DELAY_S) if world.rng.random() < cancel_share else None
                 self.run_order(
@@ -99,25 +97,17 @@ class Operator:
 
         check_status()
 
-    def _repair_damaged_files(self, request: OrderRequest | None) -> None:
+    def _repair_damaged_file(self) -> None:
         """Repair one damaged append-only file manually, as `status` advises when no quorate command can help.
 
-        That is the case if every member's file is damaged, or if any is damaged before the bootstrap. If the repaired member stays down, as
-        it does while the coordinator is not trusted, the operator also repairs the member that the advised command names.
+        That is the case if every member's file is damaged, or if any is damaged before the bootstrap.
         """
         world = self._world
-        servers = {host.name: host.database for host in world.members if isinstance(host.database, RedisServer)}
-        damaged = [name for name, server in servers.items() if server.is_unloadable]
-        failing = [name for name, server in servers.items() if name in damaged or (name in self._repaired and not server.is_running)]
+        servers = [host.database for host in world.members if isinstance(host.database, RedisServer)]
+        damaged = [server for server in servers if server.is_unloadable]
         if damaged and (len(damaged) == len(servers) or not world.highest_epoch):
-            name = damaged[0]
-        elif request is not None and request.node in damaged and len(failing) == len(servers):
-            name = request.node
-        else:
-            return
-        servers[name].is_unloadable = False
-        self._repaired.add(name)
-        world.needs_operator = True
+            damaged[0].is_unloadable = False
+            world.needs_operator = True
 
     @staticmethod
     def advised_request(host: Host) -> OrderRequest | None:

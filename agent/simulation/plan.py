@@ -14,6 +14,8 @@ from agent.decision.lease import RATE_ERROR, Terms
 from agent.simulation.network import NetworkConditions
 
 GROUP = "pg-main"
+STEP_S = 0.1
+"""The interval between two client writes, and between two steps of replication."""
 WARM_UP_S = 4.0
 """The time that the group gets to start before the first fault."""
 FAULT_PHASE_S = 60.0
@@ -79,11 +81,10 @@ class Plan:
 
 RARE_KINDS = ("restore_snapshot", "delete_key")
 RARE_SHARE = 0.15
-"""Faults that often need an operator are drawn in few runs, so that most runs have to heal by themselves.
-
-The nodes detect a restored Consul by their saved state. If their state directories are lost or restored too, nothing can detect it. That
-combination is not supported, and is never drawn.
-"""
+"""Faults that often need an operator are drawn in few runs, so that most runs have to heal by themselves."""
+STRICT_SHARE = 0.3
+MAX_LAG_CHOICES = (10, 10, 40, 10**9)
+"""In writes. Ten are written each second."""
 TIMEOUT_CHOICES = (
     *((Terms(5.0, 0.5), 1.0),) * 6,
     (Terms(8.0, 0.8), 2.0),
@@ -134,6 +135,12 @@ def draw_spec(rng: Random) -> GroupSpec:
     )
 
 
+def _with_loss_limits(spec: GroupSpec, seed: int) -> GroupSpec:
+    rng = Random(f"limits {seed}")  # noqa: S311 - a simulation is seeded, not secret
+    is_strict = rng.random() < STRICT_SHARE and spec.durability is Durability.SYNC
+    return replace(spec, is_strict=is_strict, max_lag_bytes=rng.choice(MAX_LAG_CHOICES))
+
+
 def draw_network_conditions(rng: Random) -> NetworkConditions:
     if rng.random() < 0.4:
         return NetworkConditions(loss=0.0, copies=0.0, slow=0.01)
@@ -159,10 +166,8 @@ def draw(seed: int, kinds: tuple[str, ...], drift: float = RATE_ERROR) -> Plan:
     """
     rng = Random(seed)  # noqa: S311 - a simulation is seeded, not secret
     available_kinds = [kind for kind in kinds if kind not in RARE_KINDS or rng.random() < RARE_SHARE]
-    if "restore_snapshot" in available_kinds:
-        available_kinds = [kind for kind in available_kinds if kind not in ("lose_state", "restore_disk")]
     used_kinds = tuple(sorted(rng.sample(available_kinds, rng.randint(2, max(2, len(available_kinds) * 2 // 3)))))
-    spec = draw_spec(rng)
+    spec = _with_loss_limits(draw_spec(rng), seed)
     has_extreme_drift = rng.random() < 0.5
     rates = {
         name: (1 + (rng.choice((-drift, drift)) if has_extreme_drift else rng.uniform(-drift, drift)), 1 + rng.uniform(-drift, drift))

@@ -89,6 +89,12 @@ class Database:
     senders: dict[str, WalSender] = field(default_factory=dict)
     acknowledged_lsn: int = 0
     """How many writes of `log` have been acknowledged to clients."""
+    preserved_writes: set[int] = field(default_factory=set)
+    """The writes in the files that were set aside before its data was replaced."""
+    is_unread: bool = False
+    """Whether no client has read the writes that it had when it became the primary, which include commits that were waiting."""
+    impersonated: tuple[str, ...] = ()
+    """The members under whose names another client streams, and confirms every write at once."""
     generation: int = 0
     """A counter that increases whenever its processes start or are killed."""
     checkpoint: int = 1
@@ -186,6 +192,7 @@ class Database:
         self.acknowledged_lsn = self.lsn
         if was_primary:
             self.upstream = None
+            self.is_unread = True
 
     def become_primary(self, timeline: int) -> None:
         """Switch to a new timeline as the primary. Standbys that streamed from it keep their walsenders."""
@@ -197,6 +204,7 @@ class Database:
         self.upstream = None
         self.receiving = False
         self.acknowledged_lsn = self.checkpoint = self.lsn
+        self.is_unread = True
 
     def end_promotion(self, timeline: int, *, is_requester_running: bool) -> str:
         """Finish a promotion, and return a message for the trace.
@@ -275,9 +283,10 @@ class Database:
 
     def acknowledgeable_lsn(self) -> int:
         """Return the position that all synchronous standbys have flushed."""
-        if not all(name in self.senders for name in self.sync_names):
+        awaited = [name for name in self.sync_names if name not in self.impersonated]
+        if not all(name in self.senders for name in awaited):
             return self.acknowledged_lsn
-        return min([self.lsn, *(self.senders[name].flushed_lsn for name in self.sync_names)])
+        return min([self.lsn, *(self.senders[name].flushed_lsn for name in awaited)])
 
 
 class Replication:
@@ -357,10 +366,14 @@ class Replication:
                 del database.senders[name]
 
     def acknowledge(self, database: Database) -> None:
-        """Acknowledge the writes that are safe, if the server is serving clients."""
+        """Let clients read what is visible, and acknowledge the writes that are safe, if the server is serving clients."""
         if not database.host.serves_clients:
             return
+        writes = self._world.invariants.writes
+        if database.is_unread:
+            database.is_unread = False
+            writes.on_read(database, database.log[: database.acknowledged_lsn])
         safe_lsn = database.acknowledgeable_lsn()
         if safe_lsn > database.acknowledged_lsn:
-            self._world.invariants.on_writes_acknowledged(database, database.log[database.acknowledged_lsn : safe_lsn])
+            writes.on_acknowledged(database, database.log[database.acknowledged_lsn : safe_lsn])
             database.acknowledged_lsn = safe_lsn

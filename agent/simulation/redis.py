@@ -64,12 +64,12 @@ class RedisServer(Database):
     """The role that the agent has recorded for this process, for the watchdog."""
     recorded_positions: list[Position] = field(default_factory=list)
     """The positions that the agent recorded for the append-only file, oldest first."""
+    final_position: Position | None = None
+    """The position at which it last shut down as the primary."""
     is_reloaded: bool = False
     """Whether its data was loaded from the append-only file, which gives it a new replication ID."""
     is_unloadable: bool = False
     """Whether the append-only file is damaged, so that it cannot start."""
-    preserved_writes: set[int] = field(default_factory=set)
-    """The writes in the files that were set aside before a full synchronisation."""
     received_s: float | None = None
     """When this process last had a link to its primary, in world time."""
 
@@ -99,10 +99,14 @@ class RedisServer(Database):
         return self.recorded_position or self.position
 
     def has_diverged_from(self, promotions: Iterable[Promotion]) -> bool:
-        """Return whether it has writes past the point at which a later timeline began."""
-        timeline = self.known_position.timeline
-        later = [promotion for promotion in promotions if not promotion.is_reserved and promotion.timeline > timeline]
-        return any(self.lsn > promotion.switch_lsn for promotion in later)
+        """Return whether it has writes past the point at which the newest timeline, or an ancestor of it, began."""
+        by_timeline = {promotion.timeline: promotion for promotion in promotions if not promotion.is_reserved}
+        ancestor = by_timeline.pop(max(by_timeline, default=0), None)
+        while ancestor is not None and ancestor.timeline > self.known_position.timeline:
+            if self.lsn > ancestor.switch_lsn:
+                return True
+            ancestor = by_timeline.pop(ancestor.parent_timeline, None)
+        return False
 
     @property
     def _is_append_only(self) -> bool:
@@ -127,6 +131,7 @@ class RedisServer(Database):
 
     def shut_down(self) -> None:
         """Save once more, if periodic saves are enabled."""
+        self.final_position = self.position if self.is_writable and self.timeline else None
         if self.host.world.plan.saves_every_s is not None and not self.is_full:
             self.save()
 
@@ -301,6 +306,7 @@ class SimulatedRedisAdapter(SimulatedService):
             state,
             position=database.known_position,
             is_reloaded=database.is_reloaded,
+            is_position_final=database.is_reloaded and database.known_position == database.final_position,
             history=database.history if database.timeline else (),
             upstream=database.upstream,
             receiving=database.receiving,
@@ -319,7 +325,13 @@ class SimulatedRedisAdapter(SimulatedService):
             raise ActionError(self._start_error)
 
     async def stop(self, guard: Guard) -> Position | None:
+        server = self._database
+        assert isinstance(server, RedisServer)
+        server.final_position = None if server.is_running else server.final_position
         self._stopped_at = await super().stop(guard)
+        if self._world.plan.appends and server.final_position is not None:
+            self._last_primary_position = server.final_position
+            self._record_position()
         return self._stopped_at
 
     async def keep_files(self) -> Path | None:

@@ -92,6 +92,7 @@ class SimulatedService:
             sync_names=database.sync_names if is_responding else (),
             is_delayed=database.is_delayed and state is ServiceState.STANDBY,
             sync_effective_lsn=database.effective_lsn,
+            impersonated=database.impersonated if state is ServiceState.PRIMARY else (),
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
             unhealthy_reason=disk_problem or outdated_reason,
             restart_reason=outdated_reason,

@@ -26,12 +26,10 @@ from agent.simulation.host import Host
 from agent.simulation.invariants import Invariants, InvariantViolation
 from agent.simulation.network import Network
 from agent.simulation.operator import Operator
-from agent.simulation.plan import GROUP, WARM_UP_S, FaultEvent, Plan
+from agent.simulation.plan import GROUP, STEP_S, WARM_UP_S, FaultEvent, Plan
 from agent.simulation.redis import RedisServer
 from agent.simulation.store import StoreBackup
 
-STEP_S = 0.1
-"""The interval between two client writes, and between two steps of replication."""
 HEALED_WITHIN_S = 90.0
 BACKUP_INTERVAL_S = 5.0
 MAX_EVENTS = 2_000_000

@@ -12,6 +12,7 @@ import gc
 from agent.simulation import run
 from agent.simulation.directed import (
     adoption,
+    bypass,
     data,
     delayed_requests,
     failsafe,
@@ -21,6 +22,7 @@ from agent.simulation.directed import (
     pauses,
     promotions,
     reconfiguration,
+    recoveries,
     redis,
     restarts,
     restores,
@@ -44,8 +46,10 @@ _MODULES = (
     restarts,
     promotions,
     adoption,
+    bypass,
     pauses,
     orders,
+    recoveries,
     restores,
     shutdowns,
     sites,

@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from agent.decision.group import Durability
+from agent.decision.operator.order import OrderKind, OrderRequest
 from agent.decision.view import IntentKind
 from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import default_plan, directed
@@ -158,3 +159,54 @@ def crash_between_heartbeats(scenario: Scenario) -> Script:
     yield from scenario.wait_until(lambda: holder.database.is_running or scenario.record is None or scenario.record.holder != holder.name)
     is_released = scenario.record is not None and (scenario.record.is_cleanly_released or scenario.record.holder != holder.name)
     scenario.expect(is_released, PROGRESS_AFTER_HEAL, "clients wait for the primary to load its data, although the replicas are current")
+
+
+@directed("repaired-without-consul", family="orders", plan=append_only_plan)
+def one_damaged_file_is_repaired(scenario: Scenario) -> Script:
+    """Every append-only file is damaged and Consul is wiped. An operator repairs the member that `status` would name last."""
+    yield from scenario.wait_until_stable()
+    holder, _, third = scenario.hosts_by_role()
+    yield 2.0
+    for host in scenario.world.members:
+        scenario.inject_fault("damage_data", host)
+    yield 12.0
+    scenario.inject_fault("wipe_consul", holder)
+    yield 8.0
+    _server(third).is_unloadable = False
+    yield 15.0
+    request = scenario.world.operator.advised_request(holder)
+    scenario.expect(request and request.node == third.name, PROGRESS_AFTER_HEAL, f"status names {request}")
+
+
+@directed("best-replica-is-slow", family="late", plan=partial(_plan, appends=False))
+def replica_with_most_data_reports_late(scenario: Scenario) -> Script:
+    """The primary's host dies with its data. The only current replica is slow to report its final position."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [third.name])
+    yield 15.0
+
+    def stall(host: Host) -> None:
+        if host is candidate:
+            host.disk.stalled_until_s = scenario.world.now_s + 2.0
+
+    scenario.at_step("StopReceiving", "stop_receiving", stall)
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "no replica was promoted")
+
+
+@directed("redis-crashes-in-a-recovery", family="orders", plan=append_only_plan)
+def primary_crashes_during_a_lossless_recovery(scenario: Scenario) -> Script:
+    """The primary crashes after a recovery was confirmed as lossless. Its file has writes beyond its last recorded position."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    scenario.inject_fault("wipe_consul", holder)
+    yield 7.0
+    scenario.world.operator.run_order(candidate, OrderRequest(OrderKind.RECOVER, candidate.name))
+    holder.kill_agent(restart_s=1.0)
+    yield 0.3
+    scenario.partition(holder.name, [candidate.name, third.name])
+    yield 0.3
+    holder.kill_service("it crashed")
+    scenario.reconnect(holder.name, [candidate.name, third.name])
+    yield 15.0

@@ -152,3 +152,40 @@ def set_nosync_on_the_synchronous_standby(scenario: Scenario) -> Script:
     for host in scenario.world.voters:
         reconfigure_host(scenario.world, host.name, replace(host.spec, members=members))
     yield from _expect_excluded_from_sync_set(scenario, holder, standby, third)
+
+
+@directed("strict-primary-restarts", family="strict", plan=STRICT_PAIR_PLAN)
+def restart_with_waiting_commits(scenario: Scenario) -> Script:
+    """The primary restarts while commits wait for an absent standby.
+
+    Clients can read those commits afterwards. The primary's host then dies, and the standby returns without them.
+    """
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
+    standby.power_off()
+    yield scenario.rng.uniform(4.0, 6.0)
+    holder.kill_service("it crashed")
+    yield from scenario.expect_primary("the only member was not restarted")
+    yield scenario.rng.uniform(0.15, 2.0)
+    holder.power_off()
+    standby.power_on()
+    yield 20.0
+
+
+@directed("strict-restart-in-a-pause", family="strict", plan=STRICT_PAIR_PLAN)
+def operator_restarts_with_waiting_commits(scenario: Scenario) -> Script:
+    """An operator restarts the primary during a pause, while commits wait for an absent standby."""
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
+    scenario.submit_request(IntentKind.PAUSE)
+    yield 4.0
+    standby.power_off()
+    yield 2.0
+    holder.kill_service("the operator stops it")
+    holder.start_service()
+    yield scenario.rng.uniform(0.15, 2.0)
+    scenario.submit_request(IntentKind.RESUME)
+    yield from scenario.wait_until(lambda: scenario.record is not None and not scenario.record.paused)
+    holder.power_off()
+    standby.power_on()
+    yield 20.0

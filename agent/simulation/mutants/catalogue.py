@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from agent.simulation import run
 from agent.simulation.directed import catalogue as directed
 from agent.simulation.mutants import (
+    bypass,
     delayed_requests,
     engines,
     failsafe,
@@ -26,6 +27,7 @@ from agent.simulation.mutants import (
     orders,
     pauses,
     promotions,
+    recoveries,
     restarts,
     restores,
     service,
@@ -52,6 +54,8 @@ _MODULES = (
     promotions,
     pauses,
     orders,
+    recoveries,
+    bypass,
     restores,
     shutdowns,
     sites,

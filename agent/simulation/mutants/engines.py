@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from agent.decision import conditions
 from agent.decision.context import Context
 from agent.decision.election import candidate
@@ -115,3 +117,15 @@ def redis_fence_forgets_position() -> Patch:
 def singleton_starts_too_early() -> Patch:
     """The only instance of a service is started elsewhere before the old leader's lease has expired."""
     return patch_takeover_wait(lambda terms: terms.ttl_s / 2)
+
+
+@mutant("slow-replica-ignored", family="late", violates="no-acknowledged-loss", schedule="best-replica-is-slow")
+def only_final_positions_count() -> Patch:
+    """A replica is promoted although it is more than max_lag behind one that has not reported its final position yet."""
+    original = candidate._positions_to_respect
+
+    def positions(objections: Mapping[str, candidate.Objection | None], members: Mapping[str, MemberView]) -> list[Position]:
+        final = {name: reason for name, reason in objections.items() if name in members and members[name].stopped_for_epoch is not None}
+        return original(final, members)
+
+    return patch_everywhere(original, positions)

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from agent.decision.context import Context
 from agent.decision.election import candidate, succession
-from agent.decision.replication import durability
+from agent.decision.replication import acknowledged, durability
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere
 
@@ -64,10 +64,23 @@ def waits_for_a_delayed_standby() -> Patch:
 def waits_for_a_starting_standby() -> Patch:
     """A standby is chosen before it has reported its delay."""
     original = durability.with_delayed_as_nosync
-    return patch_everywhere(original, lambda group, members, _starting=(): original(group, members))
+    return patch_everywhere(original, lambda group, members, _excluded_names=(): original(group, members))
 
 
 @mutant("nosync-stays-synchronous", family="strict", violates=PROGRESS_AFTER_HEAL, schedule="sync-standby-nosync")
 def keeps_a_nosync_standby() -> Patch:
     """A standby that gets nosync stays in the sync set."""
     return patch_everywhere(durability._has_nosync, lambda _group, _names: False)
+
+
+@mutant("restart-shows-waiting-commits", family="strict", violates=NO_ACKNOWLEDGED_LOSS, schedule="strict-primary-restarts")
+def restart_is_not_recorded() -> Patch:
+    """A restarted primary shows commits that its synchronous standby lacks, and that standby stays eligible."""
+    return patch_everywhere(acknowledged.before_promotion, lambda record, _service: record.acknowledged)
+
+
+@mutant("pause-shows-waiting-commits", family="strict", violates=NO_ACKNOWLEDGED_LOSS, schedule="strict-restart-in-a-pause")
+def restart_in_a_pause_is_not_recorded() -> Patch:
+    """A standby stays eligible without the commits that a restart during a pause has made visible."""
+    original = acknowledged.next_position
+    return patch_everywhere(original, lambda record, *args: original(replace(record, paused=False), *args))

@@ -55,7 +55,7 @@ def test_primary_that_lacks_an_acknowledged_write_is_a_violation() -> None:
     leader = world.primary()
     other = world.hosts[non_leader_name(world)]
     assert leader is not None
-    world.invariants.on_writes_acknowledged(leader.database, [10**6])
+    world.invariants.writes.on_acknowledged(leader.database, [10**6])
     assert_violates("no-acknowledged-loss", lambda: world.invariants.final_check(other))
 
 

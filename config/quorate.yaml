@@ -592,6 +592,10 @@ groups:                                # failover groups, each with one lease an
       #logical_slots: ignore           # failover: logical slots with the option `failover` survive a failover (Postgres 17, sync)
       parameters: {}                   # Postgres settings, such as {shared_buffers: 2GB}; a member's are added to these
       pg_hba: []                       # rules at the top of pg_hba.conf, such as ["host app app 192.0.2.0/24 scram-sha-256"]
+      durability_exceptions:           # what weakens durability on purpose, and so does not make the group unhealthy
+        roles: []                      # roles that may have their own synchronous_commit
+        databases: []                  # databases that may have their own synchronous_commit
+        settings: []                   # for the whole server: synchronous_commit, fsync, full_page_writes
       #keep_slots: [dr_site]           # physical slots of servers outside the group; kept on every member to survive a failover
       start_timeout: 1m                # maximum time for Postgres to start
       stop_timeout: 5s                 # maximum time for a clean shutdown, after which Postgres is stopped by force

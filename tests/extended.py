@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 
 EXTENDED: Mapping[str, tuple[str, ...]] = {
+    "further ways around the synchronous standby": ("integration/postgres/test_commit_guarantee.py::*[any of several",),
     "installation: the Debian package, containers, pipx and uv, migration from other tools": (
         "lab/installation/test_compose_stack.py",
         "lab/installation/test_containers.py",

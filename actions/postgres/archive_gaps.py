@@ -249,7 +249,7 @@ def _mark_ready(data_dir: Path, name: str) -> None:
 def wake_archiver(data_dir: Path) -> None:
     """Signal the archiver, which would otherwise notice the changed status files only after a minute."""
     for pid in processes_of(data_dir):
-        if "archiver" in process_title(pid):
+        if ": archiver" in process_title(pid):
             signal_server_process(pid, data_dir, signal.SIGHUP)
 
 

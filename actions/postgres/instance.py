@@ -20,6 +20,8 @@ APPLICATION = "quorate"
 SLOT_PREFIX = "quorate_"
 STREAM_PREFIX = "quorate/"
 """The prefix of the application_name with which a member streams from its upstream, and which commits wait for."""
+STARTED_AS = "QUORATE_STREAM"
+"""An environment variable with the stream's name, which marks a server as started by the agent."""
 MAX_NAME_BYTES = 63
 ADMIN = Login("postgres")
 REPLICATOR = Login("replicator")
@@ -104,7 +106,7 @@ class PostgresInstance(Instance):
     def primary_conninfo(self, upstream: Upstream) -> str:
         """Return primary_conninfo for a standby of `upstream`.
 
-        The password is in the passfile, and the stream's name is in the server's environment. Streaming ignores the database, but from
+        The password is in the passfile, and the stream's name is on the server's command line. Streaming ignores the database, but from
         Postgres 17 on, sync_replication_slots reads the upstream's logical slots through it.
         """
         parameters = {"dbname": self.database}
@@ -130,8 +132,8 @@ KEEPALIVE_PARAMETERS = {
 def stream_name(node: str) -> str:
     """Return the application_name with which `node` streams, and under which it counts as a synchronous standby.
 
-    The name is in no file; quorate passes it to each server that it starts. A copy of a member's data that is started in another way
-    therefore streams under a different name and cannot acknowledge commits.
+    The name is in no configuration file. quorate passes it to each server that it starts, as cluster_name, which of all the server's
+    connections only the WAL receiver uses. So neither a subscription nor a copy of the data that is started in another way has it.
     """
     name = f"{STREAM_PREFIX}{node}"
     if len(name.encode()) <= MAX_NAME_BYTES:

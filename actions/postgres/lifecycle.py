@@ -37,7 +37,8 @@ from actions.postgres.files import (
     write_passfile,
     write_role_settings,
 )
-from actions.postgres.instance import PostgresInstance, Upstream, stream_name
+from actions.postgres.instance import STARTED_AS, PostgresInstance, Upstream, stream_name
+from actions.postgres.managed_files import ParameterFiles
 from actions.postgres.offline import OfflineFacts, is_shut_down, read_offline, read_setting, settings_to_raise
 from actions.postgres.process import (
     current_postmaster,
@@ -233,13 +234,17 @@ class Start(PostgresAction[Process]):
         """Start the server with pg_ctl, which waits until it accepts connections. If the archive hangs, start again without it."""
         instance = self.instance
         settings = {**self._options, **({} if self._has_archive else NO_ARCHIVE), **extra_settings}
+        environment = {STARTED_AS: stream_name(instance.node)}
+        if await asyncio.to_thread(ParameterFiles(instance).sets, "cluster_name"):
+            environment["PGAPPNAME"] = stream_name(instance.node)
+        else:
+            settings["cluster_name"] = stream_name(instance.node)
         options = [f"-c {name}={value}" for name, value in settings.items()]
         options += [] if instance.config_file is None else [f"-c config_file='{_shell_safe(instance.config_file)}'"]
         limit_s = self.timeout_s if self._on_progress is None else MAX_REPLAY_S
         wait_s = max(1, round(min(limit_s, self._stuck_s) if self._is_stuck else limit_s))
         path_options = ["-D", str(instance.data_dir), "-l", str(instance.log_file)]
         arguments = ["start", "-s", "-w", "-t", str(wait_s), *path_options, "-o", " ".join(options)]
-        environment = {"PGAPPNAME": stream_name(instance.node)}
         starting = asyncio.ensure_future(run(instance, "pg_ctl", *arguments, timeout_s=limit_s, extra_environment=environment))
         try:
             while not (await asyncio.wait({starting}, timeout=ARCHIVE_POLL_S))[0]:
@@ -368,7 +373,7 @@ class Stop(PostgresAction[OfflineFacts]):
 def _is_shut_down(data_dir: Path, unrelated_pids: frozenset[int]) -> bool:
     """Return whether the data is complete and has been sent to every standby, even if some processes are still running."""
     remaining = [pid for pid in processes_of(data_dir) if pid not in unrelated_pids]
-    return not remaining or (is_shut_down(data_dir) and not any("walsender" in process_title(pid) for pid in remaining))
+    return not remaining or (is_shut_down(data_dir) and not any(": walsender" in process_title(pid) for pid in remaining))
 
 
 async def flush(session: PostgresSession, timeout_s: float) -> None:

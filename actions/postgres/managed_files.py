@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from actions.base import ActionError
 from actions.ownership import replace_file
 from actions.postgres.files import read_bytes, setting_line, write_durably
 from actions.postgres.instance import PostgresInstance
@@ -47,6 +48,12 @@ class ParameterFiles:
 
     def current(self) -> str:
         return _read(self.included) or ""
+
+    def sets(self, name: str) -> bool:
+        """Return whether the parameters include this one. An unreadable file has none."""
+        with contextlib.suppress(ActionError, OSError):
+            return any(line.partition("=")[0].strip().lower() == name for line in self.current().splitlines())
+        return False
 
     def is_in_place(self, text: str) -> bool:
         """Return whether the server would read this text."""

@@ -24,6 +24,7 @@ from actions.instance_process import (
     signal_process,
 )
 from actions.postgres.files import read_bytes
+from actions.postgres.instance import STARTED_AS, stream_name
 from agent.watchdog.evidence import STATUS_LINE
 
 
@@ -151,12 +152,16 @@ def process_title(pid: int) -> str:
     return title if title.startswith("postgres:") else ""
 
 
-def was_started_with(pid: int, name: str, value: str) -> bool | None:
-    """Return whether the process has this variable and value in its environment, or None if that cannot be read."""
+def was_started_by_agent(pid: int, node: str) -> bool | None:
+    """Return whether the node's agent started this postmaster, or None if its environment cannot be read.
+
+    Agents up to version 0.3.0 set only PGAPPNAME.
+    """
     try:
-        return f"{name}={value}".encode() in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+        environment = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
     except OSError:
         return None
+    return any(f"{name}={stream_name(node)}".encode() in environment for name in (STARTED_AS, "PGAPPNAME"))
 
 
 def _has_command_line(pid: int, program: str, argument: str) -> bool:

@@ -79,6 +79,17 @@ class Login(Section):
         return self
 
 
+class DurabilityExceptions(Section):
+    """Settings that weaken durability on purpose. They do not make the group unhealthy."""
+
+    roles: Annotated[tuple[Text, ...], Field(max_length=400)] = ()
+    """Roles that may have their own synchronous_commit."""
+    databases: Annotated[tuple[Text, ...], Field(max_length=400)] = ()
+    """Databases that may have their own synchronous_commit."""
+    settings: tuple[Literal["synchronous_commit", "fsync", "full_page_writes"], ...] = ()
+    """Settings that may have an unsafe value for the whole server."""
+
+
 class Postgres(Instance):
     """Settings of one Postgres instance: the group's `postgres` section merged with the member's overrides."""
 
@@ -116,6 +127,8 @@ class Postgres(Instance):
     """Postgres settings, which a reload applies. A member's entries are added to those of the group."""
     pg_hba: Annotated[tuple[Annotated[str, Field(max_length=1000)], ...], Field(max_length=1000)] = ()
     """Rules at the top of pg_hba.conf, after quorate's own logins. A member's list replaces that of the group."""
+    durability_exceptions: DurabilityExceptions = DurabilityExceptions()
+    """Roles, databases and settings that weaken durability on purpose."""
     start_timeout: Duration = 60.0
     """Maximum time for Postgres to start."""
     stop_timeout: Duration = 5.0

@@ -12,7 +12,8 @@ from agent.configuration.document import Path, Problem
 from agent.configuration.instances import Postgres
 from agent.configuration.model import Group
 
-RELOADABLE_KEYS = ("parameters", "pg_hba")
+RELOADABLE_KEYS = ("parameters", "pg_hba", "durability_exceptions")
+COMMIT_SETTING = "synchronous_commit"
 MAX_VALUE_LENGTH = 4000
 _NAME = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*", re.ASCII)
 _OWNED = {
@@ -30,6 +31,8 @@ _OWNED = {
 }
 _ONE_FOR_EACH_MEMBER = ("max_wal_senders", "max_replication_slots")
 """Each standby uses one of each, and a base backup one more."""
+_OFF = ("off", "of", "0", "n", "no", "f", "fa", "fal", "fals", "false")
+"""Postgres accepts any unambiguous prefix of a Boolean value."""
 _CONNECTION_TYPES = ("local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc")
 _PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
@@ -38,6 +41,19 @@ def value_text(value: str | int | bool) -> str:
     if isinstance(value, bool):
         return "on" if value else "off"
     return str(value)
+
+
+def durability_risk(name: str, value: str, *, is_synchronous: bool) -> str:
+    """Return how this value of a setting endangers acknowledged commits, or "". `is_synchronous` means `durability: sync`."""
+    key = name.lower()
+    word = value.strip().lower()
+    if key == COMMIT_SETTING and is_synchronous and word in (*_OFF, "local", "remote_write"):
+        return "commits do not wait for the standby's disk, and a failover can lose them"
+    if key == "fsync" and word in _OFF:
+        return "a power failure can lose acknowledged commits"
+    if key == "full_page_writes" and word in _OFF:
+        return "a power failure can corrupt pages, and a diverged member cannot be rewound"
+    return ""
 
 
 def parameter_refusal(name: str, value: str) -> str:

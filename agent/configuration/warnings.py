@@ -6,11 +6,12 @@ from collections.abc import Iterator
 
 from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.document import Document, dotted_path
-from agent.configuration.engine_section import instance_of
+from agent.configuration.engine_section import instance_of, postgres_of
 from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gate_references import needs_in
 from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
 from agent.configuration.model import Configuration, Lease
+from agent.configuration.postgres_settings import durability_risk, parameter_path, value_text
 from agent.decision.group import Durability, FenceLayer
 from agent.toolkit.masking import is_secret_key
 from agent.toolkit.units import format_duration
@@ -23,6 +24,7 @@ def configuration_warnings(configuration: Configuration) -> tuple[str, ...]:
         *failsafe_warnings(configuration),
         *fence_warnings(configuration),
         *_no_synchronous_standby(configuration),
+        *_risky_parameters(configuration),
         *_no_api_tokens(configuration),
         *_loopback_addresses(configuration),
         *_unlisted_required_checks(configuration),
@@ -60,6 +62,20 @@ def _no_synchronous_standby(configuration: Configuration) -> Iterator[str]:
                 f"group {name}: nosync leaves no synchronous standby{when}, so commits wait for none and there is no failover "
                 "candidate. Remove nosync from a member"
             )
+
+
+def _risky_parameters(configuration: Configuration) -> Iterator[str]:
+    """Warn of values in `postgres.parameters` that endanger acknowledged commits, unless they are declared as intended."""
+    for name, group in configuration.groups.items():
+        warnings: dict[str, None] = {}
+        for node in group.members if group.engine == "postgres" else ():
+            instance = postgres_of(group, node)
+            for key, value in instance.parameters.items():
+                risk = durability_risk(key, value_text(value), is_synchronous=group.durability is Durability.SYNC)
+                if risk and key.lower() not in instance.durability_exceptions.settings:
+                    place = dotted_path(parameter_path(name, group, node, key))
+                    warnings[f"{place} is {value_text(value)}, so {risk}. Remove it, or list it in durability_exceptions.settings"] = None
+        yield from warnings
 
 
 def _no_api_tokens(configuration: Configuration) -> Iterator[str]:

@@ -62,7 +62,6 @@ _SETTINGS: Mapping[str, str] = {
     "shared_buffers": "16MB",
     "dynamic_shared_memory_type": "mmap",  # in the data directory; otherwise a killed server leaves files in /dev/shm
     "max_connections": "50",
-    "fsync": "off",  # tests kill processes, not machines
 }
 """Everything that affects replication has Postgres's default, as on a user's server."""
 

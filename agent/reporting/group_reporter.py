@@ -149,6 +149,9 @@ class GroupReporter:
         """A completed promotion. Its history entry is written once a view shows the service as the primary."""
         self._acknowledged: Acknowledged | None = None
         """The acknowledged position in the lease record before the local service became the primary."""
+        self._had_unprotected_commits = False
+        """Whether that record said that the sync set may lack acknowledged commits."""
+        self._is_sync_set_bypassed = False
         self._kill_reason = ""
         """Why the leader's service was killed or has exited, until the service accepts writes again."""
         self._timeline = FailoverTimeline()
@@ -162,6 +165,8 @@ class GroupReporter:
         self._view = view
         if view.service.state is not ServiceState.PRIMARY and view.lease.record is not None:
             self._acknowledged = _acknowledged_by_previous_primary(view, view.lease.record)
+            self._had_unprotected_commits = view.lease.record.has_unprotected_commits
+        self._report_bypass(decision, now)
         for command in decision.commands:
             if isinstance(command, FenceService) and decision.situation is Situation.HUNG:
                 self._kill_reason = f"{CAUSE_KILLED} because {command.cause}"
@@ -193,6 +198,14 @@ class GroupReporter:
         is_starting = previous is None and decision.situation is Situation.BLIND  # the coordinator has had no time to answer
         is_warning = not is_starting and not is_routine(view, decision)
         self._note(kind, f"{state_report(view, decision)} (state: {change})", now, is_warning=is_warning)
+
+    def _report_bypass(self, decision: Decision, now: Instant) -> None:
+        if decision.memory.is_sync_set_bypassed and not self._is_sync_set_bypassed:
+            impersonated = decision.context.view.service.impersonated
+            cause = f"another client streams as {' and '.join(impersonated)}" if impersonated else "synchronous_standby_names was changed"
+            sentence = f"commits no longer wait for the synchronous standby, because {cause}. It is not eligible until it has caught up"
+            self._note(EventKind.SYNC_SET_BYPASSED, sentence, now, is_warning=True)
+        self._is_sync_set_bypassed = decision.memory.is_sync_set_bypassed
 
     def _note_attempts(self, view: View, decision: Decision, now: Instant) -> None:
         """Remember what the history will need if this decision's commands succeed."""
@@ -376,14 +389,16 @@ class GroupReporter:
     def _lost_bytes(self, view: View) -> int | None:
         """Return how many acknowledged bytes were lost, or None if unknown.
 
-        With `durability: async`, writes after the last renewal may be lost unnoticed, so finding no loss proves nothing.
+        Finding no loss proves nothing with `durability: async`, or if a setting let commits return early, because writes after the last
+        renewal may then be lost unnoticed.
         """
         previous = self._acknowledged
         self._acknowledged = None
         if previous is None or view.service.position is None or view.lease.record is None:
             return None
         lost = lost_bytes(previous, view.service)
-        return lost if lost or view.lease.record.sync_set is not None else None
+        is_unprotected = self._had_unprotected_commits or view.service.has_unprotected_commits
+        return lost if lost or (view.lease.record.sync_set is not None and not is_unprotected) else None
 
     def _start_history_write(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
         task = asyncio.create_task(self._write_history(epoch, write), name="write history")

@@ -73,6 +73,8 @@ class ReplicaFacts:
     """When the standby sent its last reply, by its own clock."""
     address: str | None = None
     """The address that it connects from, or None for the local socket."""
+    slot: str | None = None
+    """The replication slot that it uses, if any."""
 
     @property
     def is_streaming(self) -> bool:
@@ -171,6 +173,7 @@ SELECT json_build_object(
       'flushed_lsn', {_BYTES.format("flush_lsn")},
       'replayed_lsn', {_BYTES.format("replay_lsn")},
       'address', host(client_addr),
+      'slot', (SELECT min(slot_name::text) FROM pg_get_replication_slots() WHERE active_pid = pid),
       'lag_bytes', greatest(0, {_LSN} - replay_lsn)::bigint,
       'last_reply_age_s', {_AGE.format("reply_time")},
       'pid', pid,

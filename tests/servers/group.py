@@ -32,6 +32,8 @@ class ClusterOptions:
     """Longer than the demo's, so that a busy machine does not cause a failover."""
     group: Mapping[str, object] = field(default_factory=dict)
     """Additional configuration keys of the group."""
+    postgres: Mapping[str, object] = field(default_factory=dict)
+    """Additional keys of its `postgres` section."""
     environment: Mapping[str, str] = field(default_factory=dict)
     """Environment variables for the agents."""
     addresses: Mapping[str, str] = field(default_factory=dict)
@@ -61,6 +63,7 @@ class Cluster(demo_cluster.Cluster):
         for name, address in self.options.addresses.items():
             tree["nodes"][name]["address"] = address
         tree["groups"][GROUP] |= {"lease": dict(self.options.lease), **self.options.group}
+        tree["groups"][GROUP]["postgres"] |= self.options.postgres
         return tree
 
 

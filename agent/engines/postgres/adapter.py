@@ -37,6 +37,7 @@ from agent.decision.replication.durability import NO_STANDBY
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView, Storage
 from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
+from agent.engines.postgres.commit_settings import CommitPolicy, CommitSettings
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logical_slots import LogicalSlotKeeper
 from agent.engines.postgres.logins import LoginTarget, login_rejection, standby_logins
@@ -44,7 +45,8 @@ from agent.engines.postgres.managed_settings import ManagedSettings, WantedSetti
 from agent.engines.postgres.probe import monitor_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
-from agent.engines.postgres.settings import instance_and_upstreams
+from agent.engines.postgres.settings import commit_policy, instance_and_upstreams
+from agent.engines.postgres.streams import impostor_warning
 from agent.engines.postgres.upkeep import Upkeep
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock, SystemClock
@@ -62,6 +64,7 @@ WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_back
   AND backend_start < now() - make_interval(secs => %s) AND application_name NOT LIKE %s
 """
 MAINTENANCE_TIMEOUT_S = 10.0
+COMMIT_SETTINGS_TIMEOUT_S = 0.2
 RELOAD_SETTLE_S = 0.5
 """The inventory is read this long after the last reload, so that it does not compete with a promotion, which reloads too."""
 ARCHIVE_TIMEOUT_S = 3.0
@@ -83,6 +86,8 @@ class PostgresAdapter:
         clone: Callable[[PostgresSession, Upstream], Copy] | None = None,
         wanted: WantedSettings | None = None,
         probe_logins: Callable[[], Iterable[LoginTarget]] = tuple,
+        *,
+        policy: CommitPolicy | None = None,
     ) -> None:
         """`clone` replaces the base backup of a member that has no data. `probe_logins` yields the logins that probe the other members."""
         self._probe_logins = probe_logins
@@ -97,6 +102,7 @@ class PostgresAdapter:
         )
         self._maintenance_check = BackgroundPoller((self._check_maintenance,), SystemClock())
         self._settings = ManagedSettings(instance, wanted)
+        self._commit_settings = CommitSettings(policy)
         self._reloaded_at: Instant | None = None
         """When the server was seen to start or to reload its configuration, if the inventory has not been read since."""
         self._audit = ArchiveAudit(instance)
@@ -134,8 +140,10 @@ class PostgresAdapter:
         view = replace(view, restart_reason=view.restart_reason or stuck_reason, archived_timeline=archived_timeline)
         rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
         view = replace(view, storage=self._meter.storage(), rebuild=rebuild)
-        view = replace(view, logical_slots=self._logical_slots.state)
-        return replace(view, inventory=self._inventory, archive_gap=gap, warning=gap or view.warning)
+        view = replace(view, logical_slots=self._logical_slots.state, has_unprotected_commits=self._commit_settings.has_unprotected_commits)
+        commit_warning = self._commit_settings.warning if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY) else ""
+        warning = ". ".join(filter(None, (impostor_warning(view.impersonated), commit_warning, gap or view.warning)))
+        return replace(view, inventory=self._inventory, archive_gap=gap, warning=warning)
 
     def use_backups(self, newest_timeline: int | None) -> None:
         self._audit.is_enabled = newest_timeline is None
@@ -210,6 +218,7 @@ class PostgresAdapter:
         settings_warning = await self._settings.reconcile()
         with contextlib.suppress(ProbeFailed, TimeoutError):
             async with asyncio.timeout(MAINTENANCE_TIMEOUT_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
+                await self._commit_settings.read(connection, MAINTENANCE_TIMEOUT_S)
                 maintenance = await read_maintenance_facts(connection, MAINTENANCE_TIMEOUT_S)
                 self._reader.refusals.transaction_age = maintenance.oldest_transaction
                 with contextlib.suppress(ProbeFailed):  # an unreadable pg_hba.conf must not hide the other findings
@@ -273,6 +282,7 @@ class PostgresAdapter:
 
     async def apply_settings(self, configuration: Configuration) -> None:
         await self._settings.change(wanted_settings(configuration, self._instance.group, self._instance.node))
+        self._commit_settings.policy = commit_policy(configuration, self._instance.group, self._instance.node)
         self._maintenance_check.poll_soon()
 
     async def start_failure(self) -> str:
@@ -373,6 +383,8 @@ class PostgresAdapter:
             await asyncio.to_thread(restore_partial_segment, self.data_dir, promoted.timeline)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
             self._reader.effective_sync = (sync_names or (), promoted.switch_lsn)
+        with contextlib.suppress(ActionError, ProbeFailed):  # for the history, because the old primary may not have seen a recent change
+            await self._commit_settings.read(await self._session.connection(COMMIT_SETTINGS_TIMEOUT_S), COMMIT_SETTINGS_TIMEOUT_S)
 
     async def _latest_archived_timeline(self, timeline: int) -> int:
         """Return the latest timeline in the WAL archive, or `timeline` if the archive cannot be read.
@@ -422,13 +434,14 @@ def postgres_service(configuration: Configuration, group: str, node: str) -> Pos
     section = configuration.groups[group]
     wanted = wanted_settings(configuration, group, node)
     probe_logins = partial(monitor_logins, configuration, group, tuple(upstreams))
+    policy = commit_policy(configuration, group, node)
     if section.backups is None or section.backups.clone != "backup":
-        return PostgresAdapter(instance, upstreams, section.lease.fence_budget, wanted=wanted, probe_logins=probe_logins)
+        return PostgresAdapter(instance, upstreams, section.lease.fence_budget, wanted=wanted, probe_logins=probe_logins, policy=policy)
     from actions.postgres.clone import Clone  # noqa: PLC0415 - only a group with backups needs it
     from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - only a group with backups needs it
 
     clone = partial(Clone, stanza_of(configuration, group, node))
-    return PostgresAdapter(instance, upstreams, section.lease.fence_budget, clone, wanted, probe_logins)
+    return PostgresAdapter(instance, upstreams, section.lease.fence_budget, clone, wanted, probe_logins, policy=policy)
 
 
 # ------------------------------------------------------------------ a start that is stuck

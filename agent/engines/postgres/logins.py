@@ -88,15 +88,13 @@ FORBIDDEN_SETTINGS: Mapping[str, tuple[frozenset[str], str]] = {
     "max_wal_senders": (frozenset({"0"}), "standbys cannot connect; set max_wal_senders = 10"),
 }
 """For each setting, the values that no member may have, and their consequence."""
-RISKY_SETTINGS: Mapping[str, tuple[frozenset[str], str]] = {
-    "full_page_writes": (frozenset({"off"}), "a diverged member cannot be rewound and needs a new base backup; set full_page_writes = on"),
-    "fsync": (frozenset({"off"}), "a power failure can lose acknowledged commits; set fsync = on"),
-}
 
 
-async def unsafe_settings(connection: Connection, settings: Mapping[str, tuple[frozenset[str], str]]) -> tuple[str, ...]:
-    """Return a message for each of `settings` that has an unsafe value on the running server, wherever it was set."""
-    values = await read_settings(connection, tuple(settings), LOGIN_TIMEOUT_S)
+async def forbidden_settings(connection: Connection) -> tuple[str, ...]:
+    """Return a message for each of FORBIDDEN_SETTINGS that the running server has, wherever it was set."""
+    values = await read_settings(connection, tuple(FORBIDDEN_SETTINGS), LOGIN_TIMEOUT_S)
     return tuple(
-        f"{name} is {values[name]}, so {sentence}" for name, (bad_values, sentence) in settings.items() if values.get(name) in bad_values
+        f"{name} is {values[name]}, so {sentence}"
+        for name, (bad_values, sentence) in FORBIDDEN_SETTINGS.items()
+        if values.get(name) in bad_values
     )

@@ -14,12 +14,13 @@ from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream
 from agent.configuration.document import dotted_path
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings, SettingsRefused
-from agent.engines.postgres.logins import FORBIDDEN_SETTINGS, RISKY_SETTINGS, LoginTarget, login_rejection, standby_logins, unsafe_settings
+from agent.engines.postgres.commit_settings import CommitPolicy, CommitSettings
+from agent.engines.postgres.logins import LoginTarget, forbidden_settings, login_rejection, standby_logins
 from agent.engines.postgres.managed_settings import validate_parameters, wanted_settings
 from agent.engines.postgres.probe import monitor_logins
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
-from agent.engines.postgres.settings import instance_and_upstreams
+from agent.engines.postgres.settings import commit_policy, instance_and_upstreams
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import connect, query_value
@@ -41,12 +42,13 @@ _REWINDABLE = "SELECT current_setting('wal_log_hints') = 'on' OR current_setting
 async def validate(configuration: Configuration, group: str, node: str) -> Findings:
     """Log in as each role on each member, and check the settings of this node's server."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
+    policy = commit_policy(configuration, group, node)
     logins = asyncio.gather(*(_try_login(login) for login in _login_targets(configuration, group, node, instance, upstreams)))
-    local = await _validate_local_server(instance)
+    local = await _validate_local_server(instance, policy)
     refused = [(login, reason) for login, reason in await logins if reason]
     if any(map(is_root_rejected, local.errors)):
         with contextlib.suppress(OSError), as_data_owner(instance):  # without a data directory its owner is unknown
-            local = await _validate_local_server(instance)
+            local = await _validate_local_server(instance, policy)
     errors = (*local.errors, *(f"the {login.purpose} login failed: {reason}" for login, reason in refused if login.member == node))
     try:
         await validate_parameters(instance, wanted_settings(configuration, group, node))
@@ -90,7 +92,7 @@ def slot_warnings(slots: Iterable[tuple[str, bool]], kept_slots: Collection[str]
             )
 
 
-async def _validate_local_server(instance: PostgresInstance) -> Findings:
+async def _validate_local_server(instance: PostgresInstance, policy: CommitPolicy) -> Findings:
     """Check the settings, unlogged tables and slots of this node's server, as the admin role."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -106,9 +108,9 @@ async def _validate_local_server(instance: PostgresInstance) -> Findings:
                         "`logical_slots: failover` has no effect, because it needs Postgres 17 or later and wal_level = logical"
                     )
                 warnings += slot_warnings(await query_value(connection, _SLOTS, "Postgres"), instance.kept_slots)
-                return Findings(
-                    await unsafe_settings(connection, FORBIDDEN_SETTINGS), (*warnings, *await unsafe_settings(connection, RISKY_SETTINGS))
-                )
+                commit_settings = CommitSettings(policy)
+                await commit_settings.read(connection, TIMEOUT_S)
+                return Findings(await forbidden_settings(connection), (*warnings, *filter(None, [commit_settings.warning])))
     except ProbeFailed as error:
         if error.failure.reason in {Reason.REFUSED, Reason.STARTING, Reason.STOPPING}:
             return Findings(warnings=("Postgres is not running on this node, so its settings were not checked",))

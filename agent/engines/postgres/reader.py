@@ -11,12 +11,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import psycopg
-from psycopg.conninfo import make_conninfo
 from pydantic import SecretStr
 
 from actions.base import ActionError
@@ -24,11 +24,12 @@ from actions.instance_process import is_any_runnable, oldest_age_s, parent_of
 from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import ControlState, read_offline
-from actions.postgres.process import is_stopping, was_started_with
+from actions.postgres.process import is_stopping, was_started_by_agent
 from actions.postgres.saved_files import is_rewind_unfinished
 from actions.postgres.server_log import exit_cause
 from actions.postgres.settings import configured_target
 from agent.decision.lease import Position
+from agent.decision.replication.durability import is_bypassed
 from agent.decision.view import BLOCKED_COMMIT_S, Branch, RefusalCause, Replica, ServiceState, ServiceView
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
@@ -159,6 +160,7 @@ class PostgresReader:
         self._offline = None
         process = (pid, process_start_time(pid) or 0)
         must_restart = ""
+        effective_sync = self.effective_sync
         try:
             async with asyncio.timeout(timeout_s):
                 connection, facts = await self._query_facts(timeout_s)
@@ -170,6 +172,8 @@ class PostgresReader:
             return self._unresponsive_view(process, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s")
         self._responded_process = process
         self._last_response = self._view_of(facts, must_restart)
+        if effective_sync is not None and effective_sync is self.effective_sync and is_bypassed(effective_sync[0], self._last_response):
+            self.effective_sync = None  # even if the same names are restored by hand, a standby has to catch up again
         return self._last_response
 
     async def _query_facts(self, timeout_s: float) -> tuple[Connection, PostgresFacts]:
@@ -202,7 +206,7 @@ class PostgresReader:
                     if values.get(name, 0) < minimums[name]
                 ]
                 reason = "; ".join(too_low)
-            if not reason and was_started_with(process[0], "PGAPPNAME", stream_name(self._instance.node)) is False:
+            if not reason and was_started_by_agent(process[0], self._instance.node) is False:
                 reason = "Postgres was not started by the agent, so it cannot be a synchronous standby"
             self._cached_restart_reason = (process, facts.is_replay_paused, reason)
         return self._cached_restart_reason[2]
@@ -319,6 +323,7 @@ class PostgresReader:
             sealed=self._is_sealed(),
             sync_names=names,
             sync_effective_lsn=effective_lsn,
+            impersonated=() if facts.in_recovery else streams.impersonated(facts.replicas),
             replicas=tuple(
                 Replica(
                     name,
@@ -426,15 +431,21 @@ class PostgresReader:
 
 
 def target_of(instance: PostgresInstance) -> Target:
-    """Return the reader's connection target: the admin role on the local socket, with commits that wait for no standby."""
+    """Return the connection target for sessions that only read: the admin role on the local socket."""
     password = None if instance.admin.password is None else SecretStr(instance.admin.password)
-    return parse_target(make_conninfo(instance.local_conninfo, options="-c synchronous_commit=local"), password)
+    return parse_target(instance.local_conninfo, password)
 
 
 def parse_sync_names(setting: str) -> tuple[str, ...]:
-    """Return the names in synchronous_standby_names: `FIRST n ("a", "b")` as quorate writes it, or a user's plain list."""
-    inside = setting.partition("(")[2].rpartition(")")[0] if "(" in setting else setting
-    return tuple(part.strip().strip('"') for part in inside.split(",") if part.strip())
+    """Return the names in synchronous_standby_names: `FIRST n ("a", "b")` as quorate writes it, or a user's plain list.
+
+    If commits wait for only some of the names, they depend on none. The whole setting is then returned, which is no member's name.
+    """
+    method, has_list, rest = setting.partition("(")
+    inside = rest.rpartition(")")[0] if has_list else setting
+    names = tuple(part.strip().strip('"') for part in inside.split(",") if part.strip())
+    count = re.search(r"[0-9]{1,9}", method) if has_list else None
+    return names if len(names) <= (1 if count is None else int(count[0])) else (setting,)
 
 
 # ------------------------------------------------------------------ disk space
@@ -506,7 +517,7 @@ class PendingRestore:
 
     def _is_manual_restore(self, postmaster: int | None) -> bool:
         if postmaster is not None:
-            return was_started_with(postmaster, "PGAPPNAME", stream_name(self._instance.node)) is False
+            return was_started_by_agent(postmaster, self._instance.node) is False
         return (self._instance.data_dir / "backup_label").exists() or not is_sealed(self._instance.data_dir)
 
     async def _read_target(self) -> str:

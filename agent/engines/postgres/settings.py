@@ -5,7 +5,9 @@ from __future__ import annotations
 from actions.postgres.instance import PostgresInstance, Upstream
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
+from agent.decision.group import Durability
 from agent.engines.instances import login_of
+from agent.engines.postgres.commit_settings import CommitPolicy
 
 SENDER_TIMEOUT_FACTOR = 2
 """wal_sender_timeout as a multiple of sync_timeout, so that an unresponsive standby leaves the sync set before it is disconnected.
@@ -48,3 +50,8 @@ def instance_and_upstreams(configuration: Configuration, group: str, node: str) 
         sender_timeout_s=max(MIN_SENDER_TIMEOUT_S, SENDER_TIMEOUT_FACTOR * section.standby_timeout_s),
     )
     return instance, upstreams
+
+
+def commit_policy(configuration: Configuration, group: str, node: str) -> CommitPolicy:
+    section = configuration.groups[group]
+    return CommitPolicy(section.durability is Durability.SYNC, postgres_of(section, node).durability_exceptions)

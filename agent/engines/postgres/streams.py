@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from actions.postgres.instance import APPLICATION, stream_name
+from actions.postgres.instance import APPLICATION, slot_name, stream_name
 from agent.configuration.section import NAME_PATTERN
 from agent.decision.replication.durability import NO_STANDBY
 from checks.postgres.facts import ReplicaFacts
@@ -48,6 +48,22 @@ class Streams:
         known = (*self.members, NO_STANDBY)
         return next((member for member in known if self.name_of(member).casefold() == name.casefold()), f"{UNKNOWN}{name}")
 
+    def impersonated(self, replicas: Iterable[ReplicaFacts]) -> tuple[str, ...]:
+        """Return the members under whose names another client confirms WAL.
+
+        A member uses its own slot or none, whereas a subscriber always has another. Two connections that agree in address and slot are the
+        member's: Postgres has not yet noticed that the earlier one is dead.
+        """
+        origins: dict[str, set[tuple[str | None, str | None]]] = {}
+        for replica in replicas:
+            if replica.flushed_lsn is not None:
+                origins.setdefault(self.member_of(replica.application_name), set()).add((replica.address, replica.slot))
+        return tuple(
+            member
+            for member in sorted(origins.keys() & {*self.members})
+            if len(origins[member]) > 1 or any(slot not in (None, slot_name(member)) for _, slot in origins[member])
+        )
+
     def unexpected_replicas(self, replicas: Iterable[ReplicaFacts]) -> tuple[str, ...]:
         """Describe the replicas that are not members, and the members that are connected from two addresses at once."""
         addresses: dict[str, set[str]] = {}
@@ -59,3 +75,12 @@ class Streams:
             f"{name} from {' and '.join(sorted(hosts))}" for name, hosts in addresses.items() if name in self.members and len(hosts) > 1
         )
         return tuple(sorted((*unknown, *duplicates)))
+
+
+def impostor_warning(members: tuple[str, ...]) -> str:
+    if not members:
+        return ""
+    return (
+        f"another replication client uses the application_name of {' and '.join(members)}, which therefore cannot be the synchronous "
+        "standby. Find it in pg_stat_replication, and give it a name of its own"
+    )

@@ -24,7 +24,7 @@ SETTINGS = {
     "log_line_prefix": "%m [%p] ",
     "dynamic_shared_memory_type": "sysv",  # needs no disk space, and is freed when the host dies
 }
-BUSY_SETTINGS = {"fsync": "on", "shared_buffers": "1GB", "max_connections": "400", "max_wal_size": "4GB"}
+BUSY_SETTINGS = {"shared_buffers": "1GB", "max_connections": "400", "max_wal_size": "4GB"}
 HBA = """\
 local all         all                               trust
 local replication all                               trust

@@ -116,7 +116,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeServ
     monkeypatch.setattr(postgres_reader, "read_facts", read_facts)
     monkeypatch.setattr(postgres_reader, "read_integer_settings", read_integer_settings)
     monkeypatch.setattr(postgres_reader, "reachable_timeline", lambda _, timeline, _lsn: max(timeline, fake_server.newest_timeline))
-    monkeypatch.setattr(postgres_reader, "was_started_with", lambda *_: fake_server.is_started_by_agent)
+    monkeypatch.setattr(postgres_reader, "was_started_by_agent", lambda *_: fake_server.is_started_by_agent)
     yield fake_server
     fake_server.stop()
 
@@ -335,7 +335,7 @@ async def test_member_with_an_older_agent_streams_under_its_plain_node_name(serv
     server.start()
     server.reader.streams = replace(server.reader.streams, reported_names={"pg2": "", "pg3": "quorate/pg3"})
     streams = (replica("pg2", "streaming", "sync"), replica("pg3", "streaming", "async"))
-    server.answer = replace(FACTS, in_recovery=False, receiver=None, replicas=streams, synchronous_standby_names="pg2, pg3")
+    server.answer = replace(FACTS, in_recovery=False, receiver=None, replicas=streams, synchronous_standby_names="FIRST 2 (pg2, pg3)")
     status = await server.reader.read(WAIT_LIMIT_S)
     assert ([row.name for row in status.replicas], status.sync_names) == (["pg2"], ("pg2", "?pg3"))
     server.answer = replace(FACTS, primary_conninfo="host=127.0.0.1 port=5433 application_name=pg1")
@@ -477,7 +477,8 @@ async def test_slow_or_idle_disk_does_not_count_as_stalled(server: FakeServer, i
         ("", ()),
         ('FIRST 1 ("pg2")', ("pg2",)),
         ('FIRST 2 ("pg2", "pg-3")', ("pg2", "pg-3")),
-        ("ANY 1 (a,b)", ("a", "b")),
+        ("ANY 2 (a,b)", ("a", "b")),
+        ("ANY 1 (a,b)", ("ANY 1 (a,b)",)),
         ("FIRST 1 ()", ()),
     ],
 )
@@ -487,7 +488,7 @@ def test_sync_names_are_parsed_from_first_and_any_lists(setting: str, names: tup
 
 def test_sync_names_are_parsed_from_hand_written_forms() -> None:
     assert parse_sync_names("pg2") == ("pg2",)
-    assert parse_sync_names('"pg2", pg3') == ("pg2", "pg3")
+    assert parse_sync_names('"pg2", pg3') == ('"pg2", pg3',), "commits wait for either, and so depend on neither"
     assert parse_sync_names("*") == ("*",)
 
 

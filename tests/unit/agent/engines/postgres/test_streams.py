@@ -1,5 +1,7 @@
 from dataclasses import replace
 
+import pytest
+
 from agent.engines.postgres.streams import Streams
 from checks.postgres.facts import ReplicaFacts
 
@@ -31,3 +33,19 @@ def test_unknown_member_or_invalid_stream_name_never_reaches_synchronous_standby
     streams = Streams(("pg1", "pg2"), {"pg2": "*", "*": ""})
     assert [streams.name_of(member) for member in ("pg2", "*", "a'\n")] == ["quorate/pg2", "quorate/no standby", "quorate/no standby"]
     assert streams.name_of("removed") == "quorate/removed"
+
+
+@pytest.mark.parametrize(
+    ("origins", "impersonated"),
+    [
+        ([("192.0.2.12", "quorate_pg2")], ()),
+        ([("192.0.2.12", None), ("192.0.2.12", None)], ()),
+        ([("192.0.2.12", "app")], ("pg2",)),
+        ([("192.0.2.12", "quorate_pg2"), ("192.0.2.12", None)], ("pg2",)),
+        ([("192.0.2.12", None), ("192.0.2.99", None)], ("pg2",)),
+    ],
+    ids=["its slot", "reconnected without a slot", "subscriber", "second client", "second host"],
+)
+def test_only_the_member_may_confirm_wal_under_its_name(origins, impersonated) -> None:
+    replicas = [ReplicaFacts("Quorate/PG2", "streaming", "sync", 9, 9, 9, 0, 0.0, 1, None, address, slot) for address, slot in origins]
+    assert STREAMS.impersonated(replicas) == impersonated

@@ -170,8 +170,8 @@ def retries_share_a_nonce() -> Patch:
 def pending_release_is_forgotten() -> Patch:
     """A server is restarted and promoted although a release of the lease was sent and may still commit.
 
-    Normally the restart waits for a renewal that reserves its timeline, and that renewal would supersede the release. The reservation is
-    therefore removed too.
+    Normally the restart waits for a renewal that reserves its timeline and records its position, and that renewal would supersede the
+    release. Both are therefore removed too.
     """
     original = safeguards.reserved_timeline
 
@@ -182,6 +182,7 @@ def pending_release_is_forgotten() -> Patch:
     return patch_all(
         patch_member(HeldLease, "is_releasing", property(lambda held_lease: held_lease.record.state is LeaseState.VACATED)),
         patch_everywhere(original, reserved_timeline),
+        patch_everywhere(safeguards.exposes_unrecorded_commits, lambda _: False),
     )
 
 

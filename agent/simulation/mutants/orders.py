@@ -172,7 +172,7 @@ def any_member_is_eligible_after_recovery() -> Patch:
     return with_changed_result(order_rules.recovered_record, sync_set=None)
 
 
-@mutant("recovery-by-one-file", family="orders", violates=SILENT_LOSS, schedule="leader-not-in-the-file")
+@mutant("recovery-by-one-file", family="orders", violates=TRUE_LOSS_BOUND, schedule="leader-not-in-the-file")
 def recovery_checks_only_configured_nodes() -> Patch:
     """A recovery checks only the nodes in the local configuration."""
     return patch_everywhere(order_checks.known_nodes, lambda ctx: ctx.group.voters)

@@ -82,7 +82,7 @@ def new_leader_records_sync_set_at_once() -> Patch:
         standbys = [name for name in others if ctx.view.members[name].state is ServiceState.STANDBY]
         return replace(original(ctx, cause), sync_set=tuple(standbys[:1]))
 
-    return patch_everywhere(original, taken_record)
+    return without_acknowledged_position(patch_everywhere(original, taken_record))
 
 
 @mutant("own-set-forgotten", family="lab", violates="progress-after-heal", schedule="dead-before-the-first-write")
@@ -228,7 +228,7 @@ def sync_set_change_is_not_saved() -> Patch:
     """A member forgets after a power cut that the sync set has changed."""
     original = PersistentGroupState.__dict__["note_seen"]
 
-    async def note_seen(persistent_state: PersistentGroupState, epoch: int, sequence: int, _: object = None) -> None:
-        await original(persistent_state, epoch, sequence)
+    async def note_seen(persistent_state: PersistentGroupState, epoch: int, sequence: int, _: object = None, timeline: int = 0) -> None:
+        await original(persistent_state, epoch, sequence, None, timeline)
 
     return patch_member(PersistentGroupState, "note_seen", note_seen)

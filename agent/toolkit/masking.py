@@ -42,6 +42,10 @@ _PLACES = tuple(
         ("</", rf"{_KEYWORD}>([^<>]++)</"),
         ("--", rf"--[\w-]{{0,40}}{_KEYWORD} +({_QUOTED}|[^\s-]\S*)"),
         ("://", r"://[^/\s:@]*+:([^/\s]+)@|https?://([^/\s:@]++)@"),
+        (
+            "://",
+            r"://[^/\s:@\[]*+:(?![0-9]{1,5}/)(?=[^\s@]{0,200}/)((?:(?!://)[^\s'\"]){1,200})@",
+        ),  # with a slash that was not percent-encoded, as in Base64
         (" ", r"\b(?:bearer|basic) +(?!(?-i:[A-Z]?[a-z]++)(?:[\s.,;:)]|$))([\w.~+/=-]{8,})"),
         # Redis repeats the arguments of an unknown command, cut off at any length, and an invalid line of its configuration.
         ("with args", r"with args beginning with: (['`].*)"),

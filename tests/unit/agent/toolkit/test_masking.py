@@ -76,6 +76,11 @@ def test_unknown_secret_is_masked_by_its_place(template: str) -> None:
     assert mask(template.format("Ab-1x9z")) == template.format(MASK)
 
 
+@pytest.mark.parametrize("password", ["Xk3/ab+9Qz=", "/Xk3ab9", "Xk3/a@b9Qz"])
+def test_password_that_should_have_been_percent_encoded_is_masked(password: str) -> None:
+    assert mask(f"postgres://app:{password}@db/shop") == f"postgres://app:{MASK}@db/shop"
+
+
 @pytest.mark.parametrize(
     "message",
     [
@@ -83,6 +88,7 @@ def test_unknown_secret_is_masked_by_its_place(template: str) -> None:
         "Basic authentication failed",
         "add RESTIC_PASSWORD=...",
         "password_file=/etc/a1",
+        "http://h:8080/users/a@b and http://[::1]/a@b",
         "postgresql://h/d?sslmode=verify-full",
     ],
 )

@@ -414,8 +414,10 @@ def _parse_listing(output: str, attribute: str) -> dict[str, int]:
 
 
 def _parse_archive_listing(output: str) -> dict[str, float]:
-    times = _parse_listing(output, "time")
-    return {match[1] or match[2]: float(time) for path, time in times.items() if (match := _ARCHIVED_NAME.search(path))}
+    """Return when each file was archived. An empty one, as a full disk or a failed upload leaves it, does not count."""
+    sizes = _parse_listing(output, "size")
+    times = ((path, time) for path, time in _parse_listing(output, "time").items() if sizes[path])
+    return {match[1] or match[2]: float(time) for path, time in times if (match := _ARCHIVED_NAME.search(path))}
 
 
 def _parse_contents(entry: Mapping[str, Any]) -> Contents:

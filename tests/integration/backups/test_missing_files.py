@@ -48,6 +48,18 @@ async def test_restore_chooses_a_backup_whose_whole_chain_exists(env: Environmen
         await find_source(env.stanza)
 
 
+async def test_backup_does_not_count_if_its_wal_segment_is_empty(env: Environment) -> None:
+    for row in range(2):
+        await env.insert(row)
+        await env.stanza.back_up(1, "full", from_standby=False, on_progress=lambda _: None)
+    backups = (await env.stanza.info(1)).backups
+    for backup in backups:
+        (segment,) = env.repositories.path().glob(f"archive/**/{backup.start_segment}-*")
+        segment.write_bytes(b"")
+    with pytest.raises(ActionError):
+        await find_source(env.stanza)
+
+
 async def test_postgres_backups_without_their_full_backup_do_not_count_and_are_not_built_on(postgres_bin: Path) -> None:
     """The manifest of the full backup remains, so pgBackRest itself would build on it."""
     with Repositories() as repositories:

@@ -35,7 +35,12 @@ steps:
   - {at: 0s, host: [h1, h2, h3], shell: "eventually prints '' pgrep -x consul; rm -r $LAB/$QUORATE_NODE/consul/data"}
   - {at: 0s, host: h2, shell: "eventually prints '' sql 'SELECT 1 WHERE NOT pg_is_in_recovery()'"}
   - {at: 0s, fault: heal}
-  - {at: 0s, host: h1, shell: "obey 'quorate recover main --to h2'; eventually quorate status --check; quorate history main --verify"}
+  - at: 0s
+    host: h1
+    shell: |
+      obey 'quorate recover main --to h2' --accept-data-loss  # h2 is stopped, so the loss is unknown until it has been compared
+      eventually quorate status --check
+      quorate history main --verify
   - {after: whole, phase: failover, fault: kill_service, host: h2}
 until: takeover
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 2, all_streaming: true}

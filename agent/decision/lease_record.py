@@ -197,7 +197,7 @@ class LeaseRecord:
     overrides: tuple[Override, ...] = ()
     """The latest forced failovers and recoveries, the newest last. See divergence.py."""
     has_unprotected_commits: bool = False
-    """Whether the primary's settings may have let it acknowledge commits that the sync set lacks. Older agents ignore it."""
+    """Whether the primary may have acknowledged commits that the sync set lacks. Older agents ignore it."""
 
     @property
     def last_timeline(self) -> int:

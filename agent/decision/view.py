@@ -213,7 +213,7 @@ class ServiceView:
     impersonated: tuple[str, ...] = ()
     """The members under whose names another client streams from this primary. Such a client can release commits in their place."""
     has_unprotected_commits: bool = False
-    """Whether its settings let a commit be acknowledged before it is on the disks of the primary and the synchronous standby."""
+    """Whether a commit can return, or was seen to, before it is on the disks of the primary and the synchronous standby."""
     promoted_timelines: tuple[tuple[int, int], ...] = ()
     """The (epoch, timeline) of each promotion of this node, as stored on its disk."""
     unhealthy_reason: str = ""

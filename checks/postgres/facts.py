@@ -118,6 +118,8 @@ class PostgresFacts(Facts):
     """On a standby, the LSN up to which its data files may contain changes."""
     configuration_loaded: str = ""
     """When the server last read its configuration files."""
+    ended_below_xid: int = 0
+    """On a primary, one more than the highest ID of a transaction that has ended. A commit that still waits has not ended."""
 
     @property
     def upstream(self) -> tuple[str, int] | None:
@@ -155,6 +157,7 @@ SELECT json_build_object(
   'replay_age_s', CASE WHEN server.in_recovery THEN {_AGE.format("pg_last_xact_replay_timestamp()")} END,
   'replayed_commit_wall_s', CASE WHEN server.in_recovery THEN extract(epoch FROM pg_last_xact_replay_timestamp())::float8 END,
   'configuration_loaded', pg_conf_load_time(),
+  'ended_below_xid', CASE WHEN server.in_recovery THEN 0 ELSE pg_snapshot_xmax(pg_current_snapshot())::text::bigint END,
   'min_recovery_lsn', {_BYTES.format("recovery.min_recovery_end_lsn")},
   'receiver', CASE WHEN server.in_recovery AND receiver.pid IS NOT NULL THEN json_build_object(
     'status', receiver.status,

@@ -140,7 +140,8 @@ class PostgresAdapter:
         view = replace(view, restart_reason=view.restart_reason or stuck_reason, archived_timeline=archived_timeline)
         rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
         view = replace(view, storage=self._meter.storage(), rebuild=rebuild)
-        view = replace(view, logical_slots=self._logical_slots.state, has_unprotected_commits=self._commit_settings.has_unprotected_commits)
+        has_unprotected_commits = view.has_unprotected_commits or self._commit_settings.has_unprotected_commits
+        view = replace(view, logical_slots=self._logical_slots.state, has_unprotected_commits=has_unprotected_commits)
         commit_warning = self._commit_settings.warning if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY) else ""
         warning = ". ".join(filter(None, (impostor_warning(view.impersonated), commit_warning, gap or view.warning)))
         return replace(view, inventory=self._inventory, archive_gap=gap, warning=warning)

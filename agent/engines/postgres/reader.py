@@ -31,6 +31,7 @@ from actions.postgres.settings import configured_target
 from agent.decision.lease import Position
 from agent.decision.replication.durability import is_bypassed
 from agent.decision.view import BLOCKED_COMMIT_S, Branch, RefusalCause, Replica, ServiceState, ServiceView
+from agent.engines.postgres.early_commits import EarlyCommits
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -93,6 +94,7 @@ class PostgresReader:
         """A separate connection for the status, so that no action can block it."""
         self._disk_space = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
         self.refusals = WriteRefusalDetector()
+        self._early_commits = EarlyCommits()
         self._restore = PendingRestore(instance)
         self._responded_process: tuple[int, int] | None = None
         """The last postmaster (pid, start time) that responded."""
@@ -171,8 +173,9 @@ class PostgresReader:
         except TimeoutError:
             return self._unresponsive_view(process, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s")
         self._responded_process = process
-        self._last_response = self._view_of(facts, must_restart)
-        if effective_sync is not None and effective_sync is self.effective_sync and is_bypassed(effective_sync[0], self._last_response):
+        view = self._view_of(facts, must_restart)
+        self._last_response = replace(view, has_unprotected_commits=self._early_commits.observe(view, facts.ended_below_xid))
+        if effective_sync is not None and effective_sync is self.effective_sync and is_bypassed(effective_sync[0], view):
             self.effective_sync = None  # even if the same names are restored by hand, a standby has to catch up again
         return self._last_response
 

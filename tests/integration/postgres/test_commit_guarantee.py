@@ -159,3 +159,16 @@ async def test_standby_is_not_eligible_without_the_commits_that_a_restart_made_v
             for startup in startups:
                 os.kill(startup, signal.SIGCONT)
         await status_when(group, group.leader, lambda s: s.heirs, "a standby is eligible again")
+
+
+async def test_history_claims_no_loss_of_zero_after_a_session_has_bypassed_a_stalled_standby(postgres_bin: Path) -> None:
+    async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"sync_timeout": "60s"})) as group:
+        primary = group.cluster.servers[group.leader]
+        await status_when(group, group.leader, lambda s: s.sync_set, "a standby is in the sync set")
+        for sender in primary.psql("SELECT pid FROM pg_stat_replication").split():
+            freeze(int(sender))
+        for number in range(10):  # for several polls
+            primary.psql(f"SET synchronous_commit = local; CREATE TABLE early{number} ()")
+            await asyncio.sleep(0.2)
+        assert await lost_bytes_in_failover_from(group, group.leader) is None
+        assert group.cluster.servers[await group.new_leader()].psql("SELECT to_regclass('early9') IS NULL") == "t"

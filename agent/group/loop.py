@@ -41,6 +41,7 @@ from agent.group.fences.state import armed_fences, should_release_watchdog
 from agent.group.last_error import after_command
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
+from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s, remaining_s
 from agent.toolkit.process_watch import ProcessWatch, Watch, process_start_time
 from agent.toolkit.repeated_warning import RepeatedWarning
@@ -404,10 +405,13 @@ class GroupLoop:
         await clear_lost_mark_if_safe(runtime_state, self.context.persistent_state, self._clock.now())
 
     async def _promise_loop(self) -> None:
-        """Keep a failsafe acknowledgement for the current leader on disk. This has its own task, so that no read waits for the disk."""
+        """Keep a failsafe acknowledgement, and the evidence of a restored coordinator, on disk. No read waits for this task."""
         while True:
             await asyncio.sleep(self._runtime_state.group.renew_s)
             await store_promise_in_advance(self._runtime_state, self.context.persistent_state, self._clock.now())
+            if self._runtime_state.went_back and not self._runtime_state.is_foreign_store:
+                with contextlib.suppress(StorageError):
+                    await self.context.persistent_state.sync_high_water_mark()
 
     def _resume_lease_from_disk(self) -> None:
         """Resume the lease from disk after a restart, if the service is a primary and the watchdog's deadline has not passed.

@@ -11,7 +11,7 @@ from typing import Protocol
 from agent.decision import failsafe
 from agent.decision.command import HookRole
 from agent.decision.failsafe import StoredPromise
-from agent.decision.high_water_mark import HighWaterMark
+from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark
 from agent.decision.lease import HeldLease, LeaseRecord
 from agent.decision.view import LastHookRun
 from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, TakeoverIntent, Writer
@@ -40,6 +40,7 @@ class PersistentGroupState:
         self.state: GroupState = storage.load(group)
         self._promise_on_disk = self.state.promise
         """The failsafe acknowledgement that is on disk whatever the outcome of any unfinished write."""
+        self._synced_mark = INITIAL_MARK
         self._saved_guarantees: tuple[object, ...] | None = None
 
     async def note_seen(self, epoch: int, sequence: int, guarantees: tuple[object, ...] | None = None, timeline: int = 0) -> None:
@@ -59,6 +60,13 @@ class PersistentGroupState:
         await self._save(lambda state: _with_seen_record(state, mark, timeline), durable=is_durable)
         if has_changed:
             self._saved_guarantees = guarantees
+
+    async def sync_high_water_mark(self) -> None:
+        """Make the high-water mark durable, so that a power failure does not erase the evidence of a restored coordinator."""
+        mark = self.state.highest
+        if mark > self._synced_mark:
+            await self._save(lambda state: state, is_forced=True)
+            self._synced_mark = mark
 
     async def note_store(self, identity: str) -> None:
         """Save the identity of the coordinator's store."""
@@ -190,7 +198,7 @@ class PersistentGroupState:
         """Whether the state was written during the current boot."""
         return not self.state.lost and self.state.writer is not None and self.state.writer.boot == self._storage.writer.boot
 
-    async def _save(self, change: Callable[[GroupState], GroupState], *, durable: bool = True) -> None:
+    async def _save(self, change: Callable[[GroupState], GroupState], *, durable: bool = True, is_forced: bool = False) -> None:
         """Apply and save one change at a time, so that none is lost. An unchanged state is written only if the disk may differ from it.
 
         For example, a vote whose write timed out may still have reached the disk, and erased an earlier promise there.
@@ -198,7 +206,7 @@ class PersistentGroupState:
         async with self._lock:
             state = change(self.state)
             in_doubt = self._is_in_doubt
-            if state == self.state and not (in_doubt and durable):
+            if state == self.state and not is_forced and not (in_doubt and durable):
                 self._promise_on_disk = self._promise_on_disk if in_doubt else state.promise
                 return
             self._is_in_doubt = in_doubt or durable

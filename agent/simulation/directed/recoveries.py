@@ -97,3 +97,24 @@ def only_the_witness_remembers_a_timeline(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("the recovery did not promote a member")
     primary = scenario.world.primary()
     scenario.expect(primary and primary.database.timeline > erased_timeline, "epoch-monotonic", "a timeline number was used again")
+
+
+@directed("restore-seen-before-a-power-cut", family="A20", plan=PAIR_PLAN)
+def everything_is_restored_to_one_moment(scenario: Scenario) -> Script:
+    """Consul is restored, and the nodes notice it. After a power cut, both members have data that matches the restored lease."""
+    yield from scenario.wait_until_stable()
+    holder, standby, witness = scenario.hosts_by_role()
+    backup = scenario.world.consul.store.take_backup()
+    yield 0.5
+    for host in (holder, standby):
+        host.take_snapshot()
+    snapshots = {host: host.snapshots[-1] for host in (holder, standby)}
+    yield 4.0
+    scenario.restore_consul(backup)
+    yield 3.0
+    witness.power_off()
+    for host, snapshot in snapshots.items():
+        host.restore(snapshot, with_state=False)
+    for host in scenario.world.voters:
+        host.power_on()
+    yield 25.0

@@ -7,6 +7,7 @@ from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord
 from agent.decision.operator import order_loss, order_plan
 from agent.decision.view import MemberView
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.simulation.losses import NO_SILENT_LOSS
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_member
@@ -52,3 +53,13 @@ def failed_start_is_not_retried() -> Patch:
 def crashed_redis_counts_as_compared() -> Patch:
     """A recovery is verified as lossless against the lower bound that a crashed Redis primary reports."""
     return patch_everywhere(order_loss.was_last_primary, lambda *_: False)
+
+
+@mutant("restore-forgotten-in-a-power-cut", family="A20", violates="no-acknowledged-loss", schedule="restore-seen-before-a-power-cut")
+def evidence_of_a_restore_is_not_synced() -> Patch:
+    """A node that has noticed a restored coordinator trusts it again after a power cut."""
+
+    async def do_nothing(_: PersistentGroupState) -> None:
+        return
+
+    return patch_member(PersistentGroupState, "sync_high_water_mark", do_nothing)

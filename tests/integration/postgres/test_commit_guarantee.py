@@ -167,8 +167,11 @@ async def test_history_claims_no_loss_of_zero_after_a_session_has_bypassed_a_sta
         await status_when(group, group.leader, lambda s: s.sync_set, "a standby is in the sync set")
         for sender in primary.psql("SELECT pid FROM pg_stat_replication").split():
             freeze(int(sender))
-        for number in range(10):  # for several polls
-            primary.psql(f"SET synchronous_commit = local; CREATE TABLE early{number} ()")
-            await asyncio.sleep(0.2)
+
+        def commit_until_the_stall_is_reported(status: GroupStatus) -> bool:
+            primary.psql("SET synchronous_commit = local; CREATE TABLE IF NOT EXISTS early AS SELECT 0 AS i; INSERT INTO early VALUES (1)")
+            return status.sync_wait is not None and status.sync_wait.silent_s > 2
+
+        await status_when(group, group.leader, commit_until_the_stall_is_reported, "the standby has been stalled for several polls")
         assert await lost_bytes_in_failover_from(group, group.leader) is None
-        assert group.cluster.servers[await group.new_leader()].psql("SELECT to_regclass('early9') IS NULL") == "t"
+        assert group.cluster.servers[await group.new_leader()].psql("SELECT to_regclass('early') IS NULL") == "t"

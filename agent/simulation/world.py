@@ -323,8 +323,18 @@ class World:
         is_data_only_on_ineligible = (
             self._is_only_in_the_standby_site() or self._chosen_member_lost_data() or self._is_only_beyond_the_fork()
         )
+        is_destroyed = is_destroyed or self._is_only_in_a_damaged_file()
         self.needs_operator = self.needs_operator or is_blank or is_destroyed or is_key_missing or is_data_only_on_ineligible
         return self.needs_operator
+
+    def _is_only_in_a_damaged_file(self) -> bool:
+        """Return whether the last leader's append-only file is damaged, and every Redis that can start is more than max_lag behind it."""
+        record = Invariants.lease_in(self.consul.store.snapshot())
+        servers = {host.name: host.database for host in self.members if isinstance(host.database, RedisServer)}
+        if record is None or record.wrote_to is None or record.holder not in servers or not servers[record.holder].is_unloadable:
+            return False
+        required_lsn = record.wrote_to.lsn - self.plan.spec.max_lag_bytes
+        return all(server.is_unloadable or server.known_position.lsn < required_lsn for server in servers.values())
 
     def _is_only_beyond_the_fork(self) -> bool:
         """Return whether every Redis that still has data has diverged from the last primary's timeline.

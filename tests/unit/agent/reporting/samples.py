@@ -105,9 +105,7 @@ def leading_view() -> View:
         coordination=CoordinationView(last_read_at=NOW.after(-0.1), session="s1", connected_since=NOW.after(-60.0)),
         lease=lease(record()),
         held_lease=HeldLease(record(), 7, "s1", confirmed_sent_at=NOW.after(-1.0)),
-        service=ServiceView(
-            ServiceState.PRIMARY, polled_at=NOW.after(-0.1), position=Position(2, 0x3000148), sealed=True, sync_names=("pg2",)
-        ),
+        service=ServiceView(ServiceState.PRIMARY, polled_at=NOW.after(-0.1), position=Position(2, 0x3000148), sealed=True),
         fences=FenceView(
             frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}), watchdog_alive=True, armed_epoch=3, armed_deadline=NOW.after(3.5)
         ),

@@ -155,6 +155,7 @@ async def test_state_change_is_an_event(harness: Harness) -> None:
 async def test_losing_and_regaining_the_coordinator_are_each_reported_once(harness: Harness) -> None:
     """This holds even if the state does not change, as when a leader continues in failsafe mode."""
     observed = leading_view()
+    observed = replace(observed, service=replace(observed.service, sync_names=("pg2",)))
     decision = decide(Memory(), observed, harness.clock.now())
     now = harness.clock.now()
     for age_s in (None, 0.1, 2.9, 3.1, 9.0, 0.2, 0.3):
@@ -608,3 +609,12 @@ async def test_a_planned_move_to_the_other_site_counts_as_a_switchover(
     harness.finish_promotion(promote())
     (entry,) = await harness.history()
     assert (entry.reason, contradictions((replace(entry, epoch=1), entry))) == (reason, ())
+
+
+async def test_primary_that_does_not_wait_for_its_sync_set_is_reported_once(harness: Harness) -> None:
+    observed = leading_view()
+    assert (observed.lease.record.sync_set, observed.service.sync_names) == (("pg2",), ())
+    decision = decide(Memory(), observed, harness.clock.now())
+    for _ in range(2):
+        harness.reporter.on_decision(observed, decision, harness.clock.now())
+    assert [event[0] for event in harness.events].count(EventKind.SYNC_SET_BYPASSED) == 1

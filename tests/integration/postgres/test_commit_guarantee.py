@@ -88,15 +88,17 @@ async def test_settings_that_weaken_commits_degrade_the_group_and_make_the_loss_
 async def test_changed_names_empty_the_sync_set_until_a_standby_has_caught_up(postgres_bin: Path, names: str) -> None:
     async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"sync_timeout": "60s"})) as group:
         servers = group.cluster.servers
-        await status_when(group, group.leader, lambda s: s.sync_set, "a standby is in the sync set")
+        await status_when(group, group.others[0], lambda s: s.sync_set and s.heirs, "a standby could take over")
         receivers = [int(servers[name].psql("SELECT pid FROM pg_stat_wal_receiver")) for name in group.others]
         for receiver in receivers:
             freeze(receiver)
         try:
             servers[group.leader].psql("SET synchronous_commit = local; CREATE TABLE only_here ()")
             change(group, group.leader, f"ALTER SYSTEM SET synchronous_standby_names = '{names}'")
-            status = await status_when(group, group.others[0], lambda s: s.sync_set == (), "the sync set is empty")
-            assert (status.heirs, status.failover_possible) == ((), False)
+            # The forecast in a status is that of the last decision, which can be older than the sync set beside it.
+            await status_when(
+                group, group.others[0], lambda s: (s.sync_set, s.heirs, s.failover_possible) == ((), (), False), "no standby is eligible"
+            )
         finally:
             for receiver in receivers:
                 os.kill(receiver, signal.SIGCONT)

@@ -263,14 +263,13 @@ class Stanza:
     async def backup_directories(self, repository: Repository) -> set[str]:
         """Return the names in the stanza's backup directory, which include the label of each backup that has any file."""
         output = await self._list(repository, "there are too many backups to check; lower repo-retention-full", f"backup/{self.name}")
-        return set(await asyncio.to_thread(_parse_listing, output, "size"))
+        return set(await asyncio.to_thread(_parse_listing, output, _size))
 
     async def backup_file_sizes(self, repository: Repository, label: str) -> dict[str, int]:
         """Return the size of each file in a backup's directory, by its path there."""
         too_large = f"backup {label} has too many files to check; set repo-bundle=y"
-        return await asyncio.to_thread(
-            _parse_listing, await self._list(repository, too_large, f"backup/{self.name}/{label}", "--recurse"), "size"
-        )
+        output = await self._list(repository, too_large, f"backup/{self.name}/{label}", "--recurse")
+        return await asyncio.to_thread(_parse_listing, output, _size)
 
     async def _list(self, repository: Repository, too_large: str, *arguments: str) -> str:
         listing = Tail(MAX_LISTING_BYTES)
@@ -404,19 +403,26 @@ def _parse_json(output: str, object_hook: Callable[[dict[str, Any]], object] | N
     return json.JSONDecoder(object_hook=object_hook, strict=False).raw_decode(output, start.start() if start else 0)[0]
 
 
-def _parse_listing(output: str, attribute: str) -> dict[str, int]:
-    """Return the `size` or the `time` of each path in the output of repo-ls. It is 0 for a directory or a link."""
+def _size(entry: Mapping[str, Any]) -> object:
+    return entry.get("size", 0)
+
+
+def _time_unless_empty(entry: Mapping[str, Any]) -> object:
+    return entry.get("time", 0) if entry.get("size") else None
+
+
+def _parse_listing(output: str, value_of: Callable[[Mapping[str, Any]], object]) -> dict[str, int]:
+    """Return one number for each path in the output of repo-ls. A path is left out if `value_of` returns None for its entry."""
     try:  # the hook keeps only one number for each file, and lets the event loop's thread run during a long parse
-        entries = _parse_json(output, lambda entry: entry.get(attribute, 0) if "type" in entry else entry)
-        return {path: int(value) for path, value in entries.items()}
+        entries = _parse_json(output, lambda entry: value_of(entry) if "type" in entry else entry)
+        return {path: int(value) for path, value in entries.items() if value is not None}
     except (ValueError, TypeError, AttributeError) as error:
         raise ActionError(f"cannot parse the output of pgbackrest repo-ls ({error!r})") from error
 
 
 def _parse_archive_listing(output: str) -> dict[str, float]:
     """Return when each file was archived. An empty one, as a full disk or a failed upload leaves it, does not count."""
-    sizes = _parse_listing(output, "size")
-    times = ((path, time) for path, time in _parse_listing(output, "time").items() if sizes[path])
+    times = _parse_listing(output, _time_unless_empty).items()
     return {match[1] or match[2]: float(time) for path, time in times if (match := _ARCHIVED_NAME.search(path))}
 
 

@@ -429,7 +429,7 @@ class GroupRuntimeState:
         epoch = max(self.highest_seen.epoch, self.highest_reported.epoch)
         timelines = [self.saved_timeline, service.archived_timeline, 0 if service.position is None else service.position.timeline]
         timelines += [timeline for _, timeline in self.own_timelines[-1:]]
-        timelines += [] if record is None else [promotion.timeline for promotion in record.promotions]
+        timelines += [] if record is None else [record.last_timeline]
         record_of_epoch = record if record is not None and record.epoch == epoch else None
         acknowledged = None if record_of_epoch is None or record_of_epoch.holder != self.node else record_of_epoch.acknowledged
         was_promoted = bool(self.own_timelines) and self.own_timelines[-1][0] == epoch

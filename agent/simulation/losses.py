@@ -61,7 +61,7 @@ class Losses:
         return missing
 
     def _check_lossless(self, chosen: Database, missing: set[int]) -> None:
-        """Check a plan that showed no loss. A Redis that crashes during the recovery may take writes with it that no node has heard of."""
+        """Check a plan that showed no loss. A Redis that crashes during the recovery may lose writes that it had not reported."""
         world = self._world
         is_crash_loss = (
             chosen.may_lose_data_on_restart

@@ -1,7 +1,7 @@
 """Removes secrets from messages. This is the only module that decides what a secret looks like.
 
-Code that reads a secret passes it to `remember`, and `mask` then finds its value in any text. `mask` also finds what stands in the place of
-a secret, such as the password of a URL. It is applied where a message is made: in `text.clean`, and to errors, check results, events and
+Code that reads a secret passes it to `remember`, and `mask` then finds its value in any text. `mask` also recognises a secret by its
+position, such as the password of a URL. It is applied where a message is made: in `text.clean`, and to errors, check results, events and
 log lines. Never apply it to a name, a key or protocol data.
 """
 

@@ -252,7 +252,7 @@ class PostgresBackups(BackupTool):
                     await write_claim(self._stanza, number, self._claim)
             except ActionError as error:
                 repository = None
-                problem = f"cannot write {OWNER_FILE}, so another group could take this one for lost: {error}"
+                problem = f"cannot write {OWNER_FILE}, so this group may appear stopped to other groups: {error}"
             on_result(problem)
             await asyncio.sleep(RENEW_RETRY_S if problem else RENEW_INTERVAL_S)
 

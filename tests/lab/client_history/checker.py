@@ -1,4 +1,4 @@
-"""Judges a client history. It does no I/O, and knows nothing of the agent, the lease or the faults.
+"""Checks a client history. It does no I/O, and knows nothing of the agent, the lease or the faults.
 
 A value is *promised* once its append has been acknowledged, and in strict mode also once a primary has shown it. A promised value must be
 in every later read on a primary, and in the final read. Reads on a standby promise nothing, so their anomalies are only counted.
@@ -47,7 +47,7 @@ class Verdict:
 def check(
     appends: Iterable[Append], reads: Iterable[Read], final: Lists | None, *, is_strict: bool, began_ns: int, duration_s: float
 ) -> Verdict:
-    """Judge the history. `reads` are in the order of completion. `final` was read on the primary after the last operation.
+    """Check the history. `reads` are in the order of completion. `final` was read on the primary after the last operation.
 
     The times in the examples count from `began_ns`.
     """

@@ -20,7 +20,7 @@ def read(values: list[int], at_ns: int, *, in_recovery: bool = False) -> Read:
     return Read("h3" if in_recovery else "h1", in_recovery, at_ns, at_ns + 5, KEY, values)
 
 
-def judge(appends: Sequence[Append], reads: Sequence[Read], final: list[int], *, is_strict: bool = False) -> Verdict:
+def verify(appends: Sequence[Append], reads: Sequence[Read], final: list[int], *, is_strict: bool = False) -> Verdict:
     return check(iter(appends), iter(reads), {KEY: final} if final else {}, is_strict=is_strict, began_ns=0, duration_s=0)
 
 
@@ -40,7 +40,7 @@ def test_failover_and_failback_with_unknown_and_concurrent_appends_have_no_anoma
         append(7, 50, connection=5),
     ]
     reads = [read([], 11), read([2], 13), read([2, 1], 44, in_recovery=True), read([2, 1, 6, 5, 7], 60)]
-    verdict = judge(appends, reads, [2, 1, 6, 5, 7], is_strict=is_strict)
+    verdict = verify(appends, reads, [2, 1, 6, 5, 7], is_strict=is_strict)
     assert (verdict.findings, verdict.tolerated, verdict.inconclusive) == ({}, {}, [])
     assert verdict.figures == {
         "acknowledged_appends": 4,
@@ -71,39 +71,39 @@ def test_failover_and_failback_with_unknown_and_concurrent_appends_have_no_anoma
     ],
 )
 def test_anomaly_is_a_finding(appends: list[Append], reads: list[Read], final: list[int], findings: dict[str, int]) -> None:
-    assert judge(appends, reads, final).findings == findings
+    assert verify(appends, reads, final).findings == findings
 
 
 @pytest.mark.parametrize(("at_ns", "findings"), [(12, {}), (20, {"two_writers": 1}), (28, {})])
 def test_two_writers_are_reported_only_if_the_times_prove_them(at_ns: int, findings: dict[str, int]) -> None:
     appends = [append(1, 10), append(2, at_ns, member="h2", connection=2), append(3, 30)]
-    assert judge(appends, [], [1, 2, 3]).findings == findings
+    assert verify(appends, [], [1, 2, 3]).findings == findings
 
 
 def test_delayed_acknowledgement_of_the_former_primary_is_no_promotion_and_no_second_writer() -> None:
     appends = [append(1, 10), append(2, 20)._replace(completed_ns=38), append(3, 30, member="h2", connection=2)]
-    verdict = judge([*appends, append(4, 40, member="h2", connection=2)], [], [1, 2, 3, 4])
+    verdict = verify([*appends, append(4, 40, member="h2", connection=2)], [], [1, 2, 3, 4])
     assert (verdict.findings, verdict.figures["promotions"]) == ({}, 1)
 
 
 def test_unacknowledged_value_that_a_primary_showed_is_promised_only_in_strict_mode() -> None:
-    vanished = judge(SECOND_IS_UNKNOWN, [read([1, 2], 30)], [1])
+    vanished = verify(SECOND_IS_UNKNOWN, [read([1, 2], 30)], [1])
     assert (vanished.findings, vanished.tolerated) == ({}, {"unacknowledged_vanished_value": 1})
-    assert judge(SECOND_IS_UNKNOWN, [read([1, 2], 30)], [1], is_strict=True).findings == {"vanished_value": 1}
+    assert verify(SECOND_IS_UNKNOWN, [read([1, 2], 30)], [1], is_strict=True).findings == {"vanished_value": 1}
     shown_then_hidden = [read([1, 2], 30), read([1], 40)]
-    assert judge(SECOND_IS_UNKNOWN, shown_then_hidden, [1, 2]).findings == {}
-    assert judge(SECOND_IS_UNKNOWN, shown_then_hidden, [1, 2], is_strict=True).findings == {"stale_read": 1}
+    assert verify(SECOND_IS_UNKNOWN, shown_then_hidden, [1, 2]).findings == {}
+    assert verify(SECOND_IS_UNKNOWN, shown_then_hidden, [1, 2], is_strict=True).findings == {"stale_read": 1}
 
 
 def test_reads_on_a_standby_are_counted_but_promise_nothing_even_in_strict_mode() -> None:
     reads = [read([], 30, in_recovery=True), read([1, 2], 40, in_recovery=True), read([1], 50)]
-    verdict = judge(SECOND_IS_UNKNOWN, reads, [1], is_strict=True)
+    verdict = verify(SECOND_IS_UNKNOWN, reads, [1], is_strict=True)
     assert (verdict.findings, verdict.tolerated) == ({}, {"standby_stale_read": 1, "standby_vanished_value": 1})
-    assert judge(SECOND_IS_UNKNOWN, reads, [1, 2], is_strict=True).findings == {}
+    assert verify(SECOND_IS_UNKNOWN, reads, [1, 2], is_strict=True).findings == {}
 
 
 def test_all_anomalies_are_counted_but_only_the_first_are_described() -> None:
-    verdict = judge([append(value, 10 * value) for value in range(100)], [], [])
+    verdict = verify([append(value, 10 * value) for value in range(100)], [], [])
     assert (verdict.findings["lost_write"], len(verdict.examples["lost_write"])) == (100, MAX_EXAMPLES)
 
 

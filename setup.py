@@ -1,9 +1,9 @@
-"""Copies the files that `quorate files` and `quorate init` write into the wheel. Everything else is declared in pyproject.toml."""
+"""Lists the packages, and copies the files that `quorate files` and `quorate init` write into the wheel. The rest is in pyproject.toml."""
 
 import runpy
 from pathlib import Path
 
-from setuptools import setup
+from setuptools import find_packages, setup
 from setuptools.command.build_py import build_py
 
 
@@ -18,4 +18,7 @@ class BuildWithShippedFiles(build_py):
             self.copy_file(str(path), str(target))
 
 
-setup(cmdclass={"build_py": BuildWithShippedFiles})
+setup(
+    packages=["quorate", *find_packages(include=["agent*", "checks*", "actions*"])],  # discovery cannot find a renamed directory
+    cmdclass={"build_py": BuildWithShippedFiles},
+)

@@ -1,4 +1,4 @@
-"""Entry point of `quorate …` and `python -m agent …`.
+"""Entry point of `quorate …`, `python -m quorate …` and `python -m agent …`.
 
 `watchdog` runs without importing the rest of the agent, because it is locked in memory and must stay small. The agent starts it as `python
 -I -S …/agent/__main__.py watchdog …` (no site-packages, no user environment), hence the path setup below.

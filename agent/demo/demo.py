@@ -161,7 +161,7 @@ async def _wait_for_first_write(writer: Writer, timeline: Timeline) -> None:
 def _quorate_command() -> str:
     """Return the command that starts this installation of quorate from any directory."""
     script = Path(sys.executable).with_name("quorate")
-    return shlex.join([str(script)] if script.exists() else [sys.executable, "-m", "agent"])
+    return shlex.join([str(script)] if script.exists() else [sys.executable, "-m", "quorate"])
 
 
 async def _watch(cluster: Cluster) -> None:

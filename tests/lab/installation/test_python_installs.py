@@ -47,6 +47,8 @@ def test_an_installation_by_pip_runs_the_demo(tmp_path: Path, url: str) -> None:
     outcome = json.loads(shell("empty/bin/quorate demo --output json", tmp_path).splitlines()[-1])
     assert outcome["acknowledged"] > 0
     assert outcome["lost"] == 0
+    assert shell("empty/bin/python -m quorate --version", tmp_path) == f"quorate {__version__}\n"
+    shell("empty/bin/python -c 'import checks.base, quorate.checks; assert quorate.checks.Check is checks.base.Check'", tmp_path)
 
 
 @pytest.mark.parametrize("installer", ["pipx install", "uv tool install"])

@@ -24,7 +24,7 @@ def run(config: Path, node: str | None) -> int:
         use_single_arena()
         gc.disable()  # until everything is loaded: nearly all objects survive, and scanning them takes a tenth of the startup time
         with blocked_import("rich"):  # structlog would import 4 MB of it for tracebacks, which the agent logs as plain text
-            from agent.app import run_agent  # noqa: PLC0415 - the imports take most of the startup time
+            from agent.daemon.app import run_agent  # noqa: PLC0415 - the imports take most of the startup time
 
         return run_agent(config, node, startup.close)
 

@@ -28,9 +28,9 @@ from agent.configuration.model import Configuration
 from agent.configuration.notification_files import missing_apprise_errors, notification_file_problems
 from agent.configuration.schema import schema as schema_of_file
 from agent.configuration.warnings import configuration_warnings, value_warnings
+from agent.daemon.reload_result import WAIT_TIMEOUT_S, request_reload
 from agent.engines.contract import Findings
 from agent.engines.parts import parts_of
-from agent.reload_result import WAIT_TIMEOUT_S, request_reload
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, UsageError
 
@@ -112,7 +112,7 @@ def _report_sites(file: Path, configuration: Configuration, *, queries_consul: b
 async def _consul_servers(configuration: Configuration) -> tuple[str, ...]:
     """Return the Consul servers, or an empty tuple if Consul is unreachable, which `_check_consul` reports."""
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - only where Consul is configured
-    from agent.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
+    from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     with contextlib.suppress(CoordinationError, ConfigurationError):
         coordinator = await open_coordinator(configuration, SystemClock())
@@ -157,7 +157,7 @@ async def _check_consul(configuration: Configuration, node: str, site: str | Non
     if configuration.coordination.consul is None:
         return Findings()
     from agent.coordination.consul.permissions import check_permissions  # noqa: PLC0415 - only where Consul is configured
-    from agent.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
+    from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     key = "coordination.consul" if site is None else f"coordination.consul.sites.{site}"
     site_coordination = configuration.coordination.model_copy(update={"consul": configuration.coordination.consul.in_site(site)})

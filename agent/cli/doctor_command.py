@@ -91,7 +91,7 @@ async def _consul_findings(configuration: Configuration) -> list[Finding]:
 
 async def _examine_consul(configuration: Configuration, site: str | None) -> list[Finding]:
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - only where Consul is configured
-    from agent.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
+    from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     name = "Consul" if site is None else f"Consul in {site}"
     coordinator = await open_coordinator(configuration, SystemClock(), site)

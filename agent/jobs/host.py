@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
+from agent.daemon.group_operations import GroupOperations
 from agent.group.loop import GroupLoop
-from agent.groups import Groups
 from agent.reporting.backup_status import RepositoryStatus
 from agent.reporting.events import EventLog
 from agent.reporting.status import GroupStatus, StatusDocument
@@ -33,7 +33,7 @@ class Host:
     """This node's state directory."""
     configuration: Configuration
     """Replaced by a reload."""
-    groups: Groups
+    groups: GroupOperations
     loops: Mapping[str, GroupLoop]
     """The control loops of the groups that quorate fails over."""
     status: Callable[[], StatusDocument]

@@ -12,10 +12,10 @@ from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator, Refused
 from agent.coordination.remediation_runs import KEY_PREFIX, PAUSE_KEY, STEP_GUARD_KEY, StoredPause, parse_runs, write_operation
 from agent.coordination.values import encode
+from agent.daemon.group_operations import GroupOperations
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
 from agent.group.loop import GroupLoop
-from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.silences import Silences
 from agent.policies.alert_matching import MatchedAlerts
@@ -51,7 +51,7 @@ class Remediations:
         self._clock = clock
         self._coordinator = coordinator
         self._audit = audit
-        groups = Groups(clock, coordinator, audit, loops, sentinel_groups)
+        groups = GroupOperations(clock, coordinator, audit, loops, sentinel_groups)
         self._remediator_args = (node, clock, coordinator, gates, audit, groups, silences)
         self.intake = AlertIntake(clock, coordinator, audit)
         self._remediator: Remediator | None = None

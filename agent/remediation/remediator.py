@@ -35,9 +35,9 @@ from agent.coordination.remediation_runs import (
     parse_runs,
     write_operation,
 )
+from agent.daemon.group_operations import GroupOperations
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
-from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.silences import Silences
 from agent.policies.alert_matching import MatchedAlerts
@@ -76,7 +76,14 @@ class Remediator:
     """This node's share of the remediation runs."""
 
     def __init__(
-        self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, groups: Groups, silences: Silences
+        self,
+        node: str,
+        clock: Clock,
+        coordinator: Coordinator,
+        gates: GateKeeper,
+        audit: EventLog,
+        groups: GroupOperations,
+        silences: Silences,
     ) -> None:
         self._node = node
         self._clock = clock

@@ -21,6 +21,7 @@ from agent.configuration.instances import Postgres
 from agent.configuration.model import Configuration, Group
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import ConsentValue, decode
+from agent.daemon.wiring import open_coordinator
 from agent.decision.lease import bootstrap_key, group_prefix, lease_key
 from agent.decision.transaction import Entry
 from agent.engines.instances import login_of
@@ -31,7 +32,6 @@ from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.files import sync_directory
 from agent.toolkit.mounts import missing_mount
 from agent.watchdog.process import kill_tree
-from agent.wiring import open_coordinator
 
 TIMEOUT_S = 300
 POLL_INTERVAL_S = 0.5

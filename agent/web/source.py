@@ -95,7 +95,7 @@ class StatusSource(Protocol):
 
 
 class GroupSource(Protocol):
-    """Operators' requests to groups; see agent/groups.py. The methods raise `CoordinationRefused` or `CoordinationError`."""
+    """Operators' requests to groups; see daemon/group_operations.py. The methods raise `CoordinationRefused` or `CoordinationError`."""
 
     def has_group(self, group: str) -> bool: ...
 

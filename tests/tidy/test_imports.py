@@ -1,7 +1,7 @@
 """The import rules: data flows one way (observe, share, decide, act, report), and the core does no I/O.
 
 ALLOWED_IMPORTS lists which directories may import which. LAYERS further restricts three kinds of code: the pure modules, the watchdog and
-the simulator. Only the wiring imports the outermost modules (EDGES), and no module imports a package that pyproject.toml does not declare.
+the simulator. Few modules import the outermost packages (EDGES), and no module imports a package that pyproject.toml does not declare.
 """
 
 from __future__ import annotations
@@ -128,11 +128,13 @@ LAYERS = (
     Layer("agent.simulation", STDLIB | {"structlog"}, SIMULATED),
 )
 EDGES = {
-    "agent.web": ("agent.parts", "agent.services", "agent.wiring"),
-    "agent.app": ("agent.__main__", "agent.cli"),
+    "agent.web": ("agent.daemon",),
+    "agent.daemon": ("agent.cli",),
     "agent.cli": ("agent.__main__",),
 }
-"""Which modules may import each outermost module. The wiring imports the web server, and the command line imports the wiring."""
+"""Which packages may import each outermost package. The daemon imports the web server, and the command line imports the daemon."""
+SHARED_EDGE_MODULES = ("agent.daemon.group_operations", "agent.daemon.wiring")
+"""The modules of those packages that ALLOWED_IMPORTS alone restricts."""
 
 
 ALLOWED_IMPORTS: Mapping[str, str] = {
@@ -154,11 +156,11 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "group": "toolkit watchdog actions decision configuration coordination routing engines",
     "simulation": "toolkit watchdog actions decision coordination routing engines group",
     "notifications": "toolkit checks actions decision policies configuration coordination monitoring reporting",
-    "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group groups",
-    "jobs": "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group groups wiring",
-    "setup": "watchdog toolkit actions decision configuration coordination engines jobs wiring",
+    "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group daemon",
+    "jobs": "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group daemon",
+    "setup": "watchdog toolkit actions decision configuration coordination engines jobs daemon",
 }
-"""What each directory may import besides itself. The command line and the modules directly in agent/ connect them all."""
+"""What each directory may import besides itself. The command line and the daemon connect them all."""
 UPWARD_IMPORT_EXCEPTIONS: Mapping[str, frozenset[str]] = {
     "checks/docker.py": frozenset({"actions.base", "actions.docker_engine"}),
 }
@@ -202,6 +204,8 @@ def layer_violations(module: Module) -> Iterator[str]:
 def edge_violations(module: Module) -> Iterator[str]:
     """Yield a message for each import of a module in EDGES by a package that is not allowed to use it."""
     for node, name in code.imports(module):
+        if any(is_within(name, shared) for shared in SHARED_EDGE_MODULES):
+            continue
         for edge, allowed in EDGES.items():
             if is_within(name, edge) and not any(is_within(module.name, package) for package in (edge, *allowed)):
                 yield f"{module.location(node)}: {name} is only for {' and '.join(allowed)}"
@@ -238,21 +242,21 @@ INVALID_EXAMPLES = (
     (layer_violations, "agent/watchdog/x.py", "from agent.toolkit.instant import Instant\n"),
     (layer_violations, "agent/watchdog/x.py", "from ..instant import Instant\n"),
     (layer_violations, "agent/watchdog/x.py", "import structlog\n"),
-    (layer_violations, "agent/simulation/x.py", "from agent.app import run_agent\n"),
+    (layer_violations, "agent/simulation/x.py", "from agent.daemon.app import run_agent\n"),
     (layer_violations, "agent/simulation/x.py", "import aiohttp\n"),
     (direction_violations, "checks/x.py", "from agent.decision.lease import Position\n"),
     (direction_violations, "actions/x.py", "from checks.base import Status\n"),
     (direction_violations, "agent/coordination/x.py", "from agent.configuration import model\n"),
     (edge_violations, "agent/group/loop.py", "from agent.web import health\n"),
-    (edge_violations, "agent/reporting/x.py", "import agent.app\n"),
-    (edge_violations, "agent/app.py", "from agent.cli import status\n"),
+    (edge_violations, "agent/reporting/x.py", "import agent.daemon.app\n"),
+    (edge_violations, "agent/daemon/app.py", "from agent.cli import status\n"),
     (undeclared_imports, "agent/x.py", "import requests\n"),
 )
 VALID_EXAMPLES = (
     (layer_violations, "agent/decision/x.py", "from agent.decision import lease\nfrom agent.decision.view import View\n"),
     (layer_violations, "agent/watchdog/x.py", "import os\nfrom agent.watchdog.deadline import Deadline\n"),
     (direction_violations, "checks/x.py", "import aiohttp\nfrom checks.base import Check\n"),
-    (edge_violations, "agent/services.py", "from agent.web import health\n"),
+    (edge_violations, "agent/daemon/subsystems.py", "from agent.web import health\n"),
     (undeclared_imports, "agent/x.py", "import yaml\nimport prometheus_client\n"),
 )
 RULES = (layer_violations, direction_violations, edge_violations, undeclared_imports)

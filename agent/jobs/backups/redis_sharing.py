@@ -15,12 +15,12 @@ from actions.base import ActionError
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import decode, encode
+from agent.daemon.wiring import open_coordinator
 from agent.decision.transaction import Operation, Verb
 from agent.engines.redis.backups import RedisBackups, restic_of
 from agent.reporting.backup_status import RepositoryStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
-from agent.wiring import open_coordinator
 
 REQUEST_TIMEOUT_S = 3.0
 MAX_AGE_S = 900.0

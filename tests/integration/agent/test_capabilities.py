@@ -16,7 +16,7 @@ NAMESPACE = ("unshare", "--user", "--map-user=1000", "--map-group=1000", "--keep
 PROGRAM = """
 import asyncio, json, os, sys
 from pathlib import Path
-from agent import app
+from agent.daemon import app
 from actions.program import Tail, run_to_end
 
 def capabilities_of(pid):

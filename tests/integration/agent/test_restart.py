@@ -18,8 +18,8 @@ pytestmark = pytest.mark.slow
 
 AGENT = Path(__file__).parents[1] / "agents" / "import_logging_agent.py"
 DEFERRED_MODULES = (
-    *("agent.remediation", "agent.groups", "agent.jobs", "agent.monitoring", "agent.notifications", "agent.reloading", "agent.services"),
-    *("agent.status_service", "agent.traffic", "agent.web.server", "aiohttp.web"),
+    *("agent.daemon.group_operations", "agent.daemon.reloading", "agent.daemon.status_service", "agent.daemon.subsystems"),
+    *("agent.jobs", "agent.monitoring", "agent.notifications", "agent.remediation", "agent.traffic", "agent.web.server", "aiohttp.web"),
 )
 """Modules that are not needed to renew the lease."""
 
@@ -41,7 +41,7 @@ async def test_restarted_leader_renews_its_lease_before_importing_other_modules_
         assert renewal, before
         assert "agent.group.loop" in imports_in(before)
         assert not imports_in(before) & set(DEFERRED_MODULES)
-        assert set(DEFERRED_MODULES) - {"agent.services"} <= imports_in(after, "other")  # import_module() itself is not audited
+        assert set(DEFERRED_MODULES) - {"agent.daemon.subsystems"} <= imports_in(after, "other")  # import_module() itself is not audited
         assert not imports_in(after, "main"), "an import on the event loop's thread delays the renewals"
         assert await group.wait_healthy() == group.leader
         pid = supervisor.programs[name].pid or 0

@@ -18,13 +18,13 @@ from actions.base import ActionError, Guard
 from actions.endpoint import Leader
 from agent.configuration.check_kinds import build_check
 from agent.configuration.loader import parse
+from agent.daemon.wiring import build_remote_fencer, open_coordinator
 from agent.notifications.transports import build_transport
 from agent.remediation.alertmanagers import fetch_open_alerts
 from agent.remediation.remediator import execute_step
 from agent.routing.endpoint_builder import build_endpoints
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.tls import server_context
-from agent.wiring import build_remote_fencer, open_coordinator
 from checks.base import RunLog, Status
 from tests.lab.servers.consul.consul import Tls, free_loopback_addresses, loopback_cluster
 from tests.plugins.left_out import require_part

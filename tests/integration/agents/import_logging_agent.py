@@ -13,7 +13,8 @@ def log_import(event, arguments):
 if __name__ == "__main__":
     sys.addaudithook(log_import)
 
-    from agent import __main__, app
+    from agent import __main__
+    from agent.daemon import app
     from agent.reporting.log_setup import LineWriter
 
     LineWriter.write = lambda _, line: sys.stderr.write(f"{line}\n")  # a queued line could appear after later imports

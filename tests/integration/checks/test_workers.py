@@ -20,13 +20,13 @@ from structlog.testing import capture_logs
 from agent.configuration import check_kinds
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
+from agent.daemon.reloading import FileReader
 from agent.demo.throwaway_postgres import free_port
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.scheduler import Scheduler
 from agent.monitoring.worker import pool as pool_module
 from agent.monitoring.worker.pool import WorkerPool
 from agent.monitoring.worker.process import OUTPUT_LINES_PER_MINUTE
-from agent.reloading import FileReader
 from agent.toolkit.capabilities import CAP_NET_ADMIN
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError

@@ -17,7 +17,7 @@ def test_agent_command_passes_config_path_and_node_name(quorate: Run, monkeypatc
         received.append((configuration_path, node))
         return 7
 
-    monkeypatch.setattr("agent.app.run_agent", run_agent)
+    monkeypatch.setattr("agent.daemon.app.run_agent", run_agent)
     assert quorate("agent", "--config", "/x.yaml", "--node", "pg1").code == 7
     assert received == [(Path("/x.yaml"), "pg1")]
 

@@ -40,7 +40,7 @@ def test_witness_gets_no_hooks_and_no_vips(state_dir: StateDirectory) -> None:
 
 
 def test_sentinel_modules_are_not_imported_until_needed() -> None:
-    script = "import sys, agent.app; print([name for name in ('redis', 'agent.engines.sentinel.loop') if name in sys.modules])"
+    script = "import sys, agent.daemon.app; print([name for name in ('redis', 'agent.engines.sentinel.loop') if name in sys.modules])"
     process = subprocess.run(
         [sys.executable, "-c", script], capture_output=True, text=True, check=True, timeout=240, cwd=Path(__file__).parents[4]
     )

@@ -13,7 +13,7 @@ import structlog
 
 from agent.configuration.loader import load
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.groups import Groups
+from agent.daemon.group_operations import GroupOperations
 from agent.jobs.host import Host
 from agent.jobs.record import Job, Step
 from agent.jobs.runner import JobRunner
@@ -74,7 +74,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
     audit = EventLog(clock, structlog.get_logger())
     state = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
     loops = {name: SimpleNamespace(view=None, decision=None, context=SimpleNamespace(runtime_state=state)) for name in groups}
-    requests = Groups(clock, coordinator, audit, loops, {})
+    requests = GroupOperations(clock, coordinator, audit, loops, {})
     runner = JobRunner(Host("a", "1", clock, coordinator, audit, tmp_path, configuration, requests, loops, lambda: None, lambda _: None))
     yield Node(runner, JobStore(coordinator))
     await runner.stop()

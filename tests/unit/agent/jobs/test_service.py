@@ -9,7 +9,7 @@ import structlog
 from agent.configuration.loader import load
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.measured import MeasuredCoordinator
-from agent.groups import Groups
+from agent.daemon.group_operations import GroupOperations
 from agent.jobs.host import Host
 from agent.jobs.service import Jobs
 from agent.reporting.events import EventLog
@@ -30,7 +30,7 @@ async def test_coordinator_is_queried_for_jobs_only_once_they_are_configured(tmp
     runtime_state = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
     audit = EventLog(clock, structlog.get_logger())
     loops = {"g": SimpleNamespace(view=None, context=SimpleNamespace(runtime_state=runtime_state))}
-    groups = Groups(clock, coordinator, audit, loops, {})
+    groups = GroupOperations(clock, coordinator, audit, loops, {})
     jobs = Jobs(Host("a", "1", clock, coordinator, audit, tmp_path, configured(), groups, loops, lambda: None, lambda _: None))
     try:
         await jobs.reconfigure(configured())

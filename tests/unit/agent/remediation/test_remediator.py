@@ -16,9 +16,9 @@ from agent.configuration.loader import parse
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.remediation_runs import KEY_PREFIX, PAUSE_KEY, StoredPastRun, StoredPause, StoredRun, parse_runs, write_operation
 from agent.coordination.values import encode
+from agent.daemon.group_operations import GroupOperations
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
-from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import Scheduler
 from agent.monitoring.silences import Silences
@@ -81,7 +81,7 @@ async def remediating_node(directory: Path, step: str, mode: str = "act", firing
     audit = EventLog(clock, structlog.get_logger())
     gates = GateKeeper("n1", clock, store, scheduler, audit)
     silences = Silences(clock, store, audit)
-    remediator = Remediator("n1", clock, store, gates, audit, Groups(clock, store, audit, {}, {}), silences)
+    remediator = Remediator("n1", clock, store, gates, audit, GroupOperations(clock, store, audit, {}, {}), silences)
     agent = RemediatingNode(directory, clock, store, audit, remediator, silences)
     check = ScriptedCheck()
     check.result = Result(Status.UNHEALTHY, "nobody answers")
@@ -201,7 +201,7 @@ async def test_run_finishes_even_if_some_steps_cannot_be_executed_here(tmp_path:
 async def test_an_unexpected_exception_is_logged_and_remediations_continue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with remediating_node(tmp_path, f"touch {tmp_path}/done") as agent:
         with capture_logs() as logs, monkeypatch.context() as broken:
-            broken.setattr(Groups, "busy_reason", lambda *_: 1 / 0)
+            broken.setattr(GroupOperations, "busy_reason", lambda *_: 1 / 0)
             await agent.write("one", RUN)
             await agent.clock.advance_until(lambda: any(entry.get("task") == "remediations" for entry in logs))
         await agent.clock.advance_until((tmp_path / "done").exists)

@@ -187,7 +187,7 @@ async def test_vip_that_was_removed_externally_is_no_longer_announced(harness: V
 def test_pyroute2_is_imported_only_when_a_vip_is_configured() -> None:
     """This keeps the agent's memory use low: none of the modules that every group needs may import it."""
     assert util.find_spec("pyroute2") is not None
-    for path in ("agent/app.py", "agent/routing/vips.py", "agent/group/commands/routing.py", "agent/group/context.py"):
+    for path in ("agent/daemon/app.py", "agent/routing/vips.py", "agent/group/commands/routing.py", "agent/group/context.py"):
         text = (Path(__file__).parents[4] / path).read_text(encoding="utf-8")
         imported = [line for line in text.splitlines() if line.startswith(("from ", "import "))]
         assert not [line for line in imported if "route_vip" in line or "actions.vip.address" in line]

@@ -13,6 +13,7 @@ from agent.coordination.intents import StoredIntent, finish_transaction
 from agent.coordination.job_marker import JobMarker, marker_key
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode, encode
+from agent.daemon.group_operations import GroupOperations
 from agent.decision.command import IntentOutcome
 from agent.decision.lease import Position, intent_key, order_key
 from agent.decision.memory import Memory
@@ -21,7 +22,6 @@ from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import EndpointView, IntentKind, ServiceState, View
 from agent.engines.rules import decide
-from agent.groups import Groups
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
 from tests.polling import eventually_async
@@ -53,12 +53,12 @@ class FakeSentinelGroup:
 
 def make_groups(
     store: object, situation: Situation = Situation.LEADING, job: JobMarker | None = None, **sentinel_groups: FakeSentinelGroup
-) -> Groups:
+) -> GroupOperations:
     reading = SimpleNamespace(entries={} if job is None else {marker_key("pg-main"): Entry(encode(job), 1)})
     context = SimpleNamespace(runtime_state=SimpleNamespace(reading=reading, standby_site=None), coordinator=store)
     loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation, sync_wait=None), context=context)
     audit = EventLog(ShiftedClock(), structlog.get_logger())
-    return Groups(ShiftedClock(), store, audit, {"pg-main": loop}, sentinel_groups)  # type: ignore[arg-type, dict-item]
+    return GroupOperations(ShiftedClock(), store, audit, {"pg-main": loop}, sentinel_groups)  # type: ignore[arg-type, dict-item]
 
 
 def test_node_is_busy_while_its_group_is_paused_or_changing_its_leader() -> None:
@@ -129,10 +129,10 @@ async def test_a_remediation_waits_until_clients_reach_the_new_leader(
 FAILOVER = OrderRequest(OrderKind.FAILOVER, "pg2")
 
 
-def groups_with_view(store: object, view: View) -> Groups:
+def groups_with_view(store: object, view: View) -> GroupOperations:
     context = SimpleNamespace(coordinator=store, coordinator_for=lambda _request: store)
     loop = SimpleNamespace(decision=decide(Memory(), view, NOW), fresh_view=lambda: view, context=context)
-    return Groups(ShiftedClock(), store, EventLog(ShiftedClock(), structlog.get_logger()), {"pg-main": loop}, {})  # type: ignore[arg-type, dict-item]
+    return GroupOperations(ShiftedClock(), store, EventLog(ShiftedClock(), structlog.get_logger()), {"pg-main": loop}, {})  # type: ignore[arg-type, dict-item]
 
 
 def test_sentinel_group_refuses_orders() -> None:

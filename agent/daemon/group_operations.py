@@ -52,8 +52,8 @@ UNSTABLE_SITUATIONS = frozenset(
 """A group in one of these states is paused, or about to change its leader."""
 
 
-class Groups:
-    """The groups that this node belongs to. Both mappings may be filled after construction."""
+class GroupOperations:
+    """Operations on the groups that this node belongs to. Both mappings may be filled after construction."""
 
     def __init__(
         self,

@@ -20,9 +20,14 @@ from agent.configuration.group_spec import is_in_a_group
 from agent.configuration.routing import site_of_node
 from agent.coordination.peers.signing import PeerVerifier
 from agent.coordination.proxy_pauses import ProxyPauses
+from agent.daemon.group_operations import GroupOperations
+from agent.daemon.parts import Parts
+from agent.daemon.reload_result import ReloadResult, write_result
+from agent.daemon.reloading import FileReader, should_restart
+from agent.daemon.status_service import StatusService
+from agent.daemon.wiring import peers_of, tokens_of
 from agent.decision.view import EndpointView
 from agent.engines.contract import SupportsHealthChecks
-from agent.groups import Groups
 from agent.jobs.host import Host
 from agent.jobs.service import Jobs
 from agent.monitoring.catalogue import catalogue_of
@@ -33,9 +38,6 @@ from agent.monitoring.history_file import HistoryFile
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
 from agent.monitoring.silences import Silences
 from agent.notifications.notifications import Notifications
-from agent.parts import Parts
-from agent.reload_result import ReloadResult, write_result
-from agent.reloading import FileReader, should_restart
 from agent.remediation.remediations import Remediations
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.reporting.metrics import CheckKey
@@ -44,7 +46,6 @@ from agent.routing.endpoint_builder import local_endpoints
 from agent.routing.endpoints import LeaderEndpoints
 from agent.routing.vip_builder import addresses_to_reset
 from agent.routing.vip_connections import VipConnections
-from agent.status_service import StatusService
 from agent.toolkit.errors import ConfigurationError
 from agent.traffic.context import TrafficContext
 from agent.traffic.service import Traffic
@@ -52,7 +53,6 @@ from agent.web.access import Access
 from agent.web.peers import PeerHandlers
 from agent.web.server import RunningServer, make_app, serve
 from agent.web.source import Sources
-from agent.wiring import peers_of, tokens_of
 
 if TYPE_CHECKING:
     from agent.coordination.peers.client import PeerClient
@@ -62,8 +62,8 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 
-class Services:
-    """The services of one agent."""
+class Subsystems:
+    """The subsystems of one agent."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
@@ -88,7 +88,7 @@ class Services:
         """Sends the lists of VIP connections. It is not the client of failsafe mode, whose requests must not wait behind them."""
 
     async def start(self) -> None:
-        """Start all services. The HTTP server starts last."""
+        """Start all subsystems. The HTTP server starts last."""
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
         self._watch_vip_connections()
@@ -112,7 +112,7 @@ class Services:
             history=self._history_file.history,
             silences=self._silences.active,
         )
-        groups = Groups(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
+        groups = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
         shared_args = (
             parts.node,
             parts.incarnation,
@@ -227,7 +227,7 @@ class Services:
         return False
 
     async def stop(self) -> None:
-        """Stop all services, the HTTP server first. This also works after a start that failed halfway."""
+        """Stop all subsystems, the HTTP server first. This also works after a start that failed halfway."""
         jobs = self._parts.jobs
         if self._serving is not None:
             await self._serving.close()

@@ -1,4 +1,4 @@
-"""The components that an agent builds before it renews its leases. The others are in services.py."""
+"""The components that an agent builds before it renews its leases. The others are in subsystems.py."""
 
 from __future__ import annotations
 

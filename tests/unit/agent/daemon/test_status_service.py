@@ -14,6 +14,8 @@ from agent.coordination.history import HistoryEntry, HistoryReason, append
 from agent.coordination.intents import StoredIntent
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import MemberValue, decode, encode
+from agent.daemon.group_operations import GroupOperations
+from agent.daemon.status_service import COORDINATOR_TIMEOUT_S, StatusService
 from agent.decision.event_kind import EventKind
 from agent.decision.lease import intent_key, member_key
 from agent.decision.rules import TABLE
@@ -21,12 +23,10 @@ from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
-from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
 from agent.reporting.events import EventLog
 from agent.reporting.status import WatchdogStatus
-from agent.status_service import COORDINATOR_TIMEOUT_S, StatusService
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.watchdog.protocol import UseDevice
@@ -50,7 +50,7 @@ class StatusHarness:
         self.scheduler = Scheduler(self.clock)
         self.audit = EventLog(self.clock, structlog.get_logger())
         self.service = StatusService(NODE, self.clock, group.node.coordinator, {SPEC.name: group.loop}, self.scheduler, self.audit)
-        self.groups = Groups(self.clock, group.node.coordinator, self.audit, {SPEC.name: group.loop}, {})
+        self.groups = GroupOperations(self.clock, group.node.coordinator, self.audit, {SPEC.name: group.loop}, {})
 
     async def follow_pg2(self) -> None:
         await self.group.write_lease(first_record(holder="pg2"))
@@ -273,7 +273,9 @@ async def test_intent_is_refused_for_a_group_without_a_lease(status_harness: Sta
         lambda f: f.submit(IntentKind.PAUSE, SPEC.name, None, "a", "b"),
     ],
 )
-async def test_unreachable_coordinator_raises_its_error(status_harness: StatusHarness, call: Callable[[Groups], Awaitable[object]]) -> None:
+async def test_unreachable_coordinator_raises_its_error(
+    status_harness: StatusHarness, call: Callable[[GroupOperations], Awaitable[object]]
+) -> None:
     await status_harness.follow_pg2()
     status_harness.group.node.coordinator.outage_error = CoordinationError("nobody is there")
     with pytest.raises(CoordinationError, match="nobody is there"):
@@ -316,7 +318,7 @@ async def test_sentinel_group_is_served_by_the_same_status_service(tmp_path: Pat
     scheduler = Scheduler(sentinels.clock)
     coordinator = await LocalCoordinator.open(tmp_path / "coordination.sqlite", sentinels.clock)
     service = StatusService("r1", sentinels.clock, coordinator, {}, scheduler, sentinels.audit, sentinel_groups={"cache": sentinels.loop})
-    groups = Groups(sentinels.clock, coordinator, sentinels.audit, {}, {"cache": sentinels.loop})
+    groups = GroupOperations(sentinels.clock, coordinator, sentinels.audit, {}, {"cache": sentinels.loop})
     served = service.usable_roles("cache")
     explained = service.explain("cache")
     assert served is not None

@@ -6,8 +6,8 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
+from agent.daemon.wiring import open_coordinator
 from agent.toolkit.errors import ConfigurationError, CoordinationError
-from agent.wiring import open_coordinator
 from tests.unit.agent.configuration.conftest import BASE
 from tests.unit.agent.node_harness import ShiftedClock, fast_directory
 

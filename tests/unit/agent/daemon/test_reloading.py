@@ -9,11 +9,11 @@ from typing import Any, cast
 
 import pytest
 
-from agent import reloading
 from agent.configuration.loader import load
 from agent.configuration.restart_only import RestartNeeded
+from agent.daemon import reloading
+from agent.daemon.reloading import FileReader, should_restart
 from agent.group.loop import GroupLoop
-from agent.reloading import FileReader, should_restart
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.configuration.conftest import BASE
 

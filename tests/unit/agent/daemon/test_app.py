@@ -26,7 +26,7 @@ from tests.unit.agent.node_harness import NodeHarness, fast_directory, first_rec
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[4]
 
 
 def configuration(text: str = BASE) -> Configuration:

@@ -1,9 +1,9 @@
 """Builds the agent and keeps it running. It makes no failover decisions.
 
 Start order: configuration, state directory (one agent per node), coordinator, watchdog, groups, and the renewal of each lease that this
-node holds. Only then is services.py imported, with the checks and HTTP: whatever this module imports delays that renewal.
+node holds. Only then is subsystems.py imported, with the checks and HTTP: whatever this module imports delays that renewal.
 
-Stop order: the services, then the groups (a running command finishes or is journaled) and files. The lease and the session are kept, so a
+Stop order: the subsystems, then the groups (a running command finishes or is journaled) and files. The lease and the session are kept, so a
 restart within the ttl causes no failover. shutdown.py hands the groups over first if more than the agent is about to stop.
 """
 
@@ -35,6 +35,9 @@ from agent.coordination.host_identity import describe_host
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.peers.keys import PeerKeyFile
 from agent.coordination.two_sites import ActiveSiteCoordinator
+from agent.daemon.parts import Parts
+from agent.daemon.shutdown import Scope, shut_down
+from agent.daemon.wiring import build_remote_fencer, hooks_of, open_coordinator, peers_of, tokens_of
 from agent.decision.command import Resource
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
@@ -53,14 +56,12 @@ from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.fences.watchdog_settings import may_start_watchdog, needs_watchdog, watchdog_device
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
-from agent.parts import Parts
 from agent.reporting.events import EventLog
 from agent.reporting.group_reporter import GroupReporter
 from agent.reporting.log_setup import configure_logging
 from agent.reporting.metrics import Metrics
 from agent.routing.vip_builder import build_vips
 from agent.routing.vips import Vips
-from agent.shutdown import Scope, shut_down
 from agent.toolkit import sd_notify
 from agent.toolkit.capabilities import clear_ambient
 from agent.toolkit.clock import SystemClock
@@ -70,12 +71,11 @@ from agent.toolkit.instant import Instant, has_passed, remaining_s
 from agent.toolkit.machine import boot_id, machine_id
 from agent.toolkit.masked_output import masked_output
 from agent.toolkit.memory import release_free_memory
-from agent.wiring import build_remote_fencer, hooks_of, open_coordinator, peers_of, tokens_of
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:
+    from agent.daemon.subsystems import Subsystems
     from agent.engines.sentinel.loop import SentinelLoop
-    from agent.services import Services
 
 log = structlog.get_logger()
 
@@ -130,7 +130,7 @@ class App:
         self._reload_requested = asyncio.Event()
         self._must_restart = False
         self._shutdown: Scope | None = None
-        self._services: Services | None = None
+        self._subsystems: Subsystems | None = None
 
     async def run(self, on_started: Callable[[], None]) -> int:
         """Start the agent, run until it is asked to stop, and return the exit code or `RESTART_REQUIRED`."""
@@ -149,18 +149,18 @@ class App:
         gc.enable()
         try:
             await self._start_groups(parts)
-            await asyncio.to_thread(import_module, "agent.services")  # in a thread, so that the renewals continue
-            from agent.services import Services  # noqa: PLC0415 - see above
+            await asyncio.to_thread(import_module, "agent.daemon.subsystems")  # in a thread, so that the renewals continue
+            from agent.daemon.subsystems import Subsystems  # noqa: PLC0415 - see above
 
-            self._services = Services(parts)
-            await self._services.start()
+            self._subsystems = Subsystems(parts)
+            await self._subsystems.start()
             on_started()
             sd_notify.notify("READY=1")
             release_free_memory()
             for group_loop in parts.groups.values():
                 group_loop.context.runtime_state.is_agent_starting = False
                 group_loop.wake()
-            code = await self._run_until_stopped(parts, self._services)
+            code = await self._run_until_stopped(parts, self._subsystems)
             if self._shutdown is not None:
                 await shut_down(parts.groups, self._shutdown)
             return code or (RESTART_REQUIRED if self._must_restart else 0)
@@ -354,12 +354,12 @@ class App:
             await parts.journal.end(begun.entry, JournalOutcome.DROPPED, sentence)
             parts.audit.note(EventKind.COMMAND_FAILED, begun.group, begun.epoch, sentence)
 
-    async def _run_until_stopped(self, parts: Parts, services: Services) -> int:
+    async def _run_until_stopped(self, parts: Parts, subsystems: Subsystems) -> int:
         """Run until a stop is requested or a control loop fails, and return the exit code.
 
         A loop fails only because of a bug. The service manager then restarts the agent.
         """
-        reload_task = asyncio.create_task(self._reload_loop(services), name="reload")
+        reload_task = asyncio.create_task(self._reload_loop(subsystems), name="reload")
         try:
             return await self._supervise(parts, reload_task)
         finally:
@@ -409,14 +409,14 @@ class App:
         for loop in parts.groups.values():
             loop.wake()
 
-    async def _reload_loop(self, services: Services) -> None:
+    async def _reload_loop(self, subsystems: Subsystems) -> None:
         """Reload the configuration on request. This is a separate task, because a large file or a slow disk must not delay supervision."""
-        reader = services.file_reader(self._path, self._environment)
+        reader = subsystems.file_reader(self._path, self._environment)
         try:
             while True:
                 await self._reload_requested.wait()
                 self._reload_requested.clear()
-                if await services.reload(reader, self._stopping):
+                if await subsystems.reload(reader, self._stopping):
                     self._must_restart = True
                     self._stopping.set()
         finally:
@@ -424,8 +424,8 @@ class App:
 
     async def _stop(self, parts: Parts) -> None:
         """Stop all components, keeping each held lease and its session, and log what will happen if the agent is not restarted."""
-        if self._services is not None:
-            await self._services.stop()
+        if self._subsystems is not None:
+            await self._subsystems.stop()
         for is_leader in (False, True):  # leaders stop last, because their leases must last until the next agent renews them
             loops = [loop for loop in parts.groups.values() if (loop.context.runtime_state.held_lease is not None) is is_leader]
             await asyncio.gather(*(loop.stop(COMMAND_STOP_TIMEOUT_S) for loop in loops))

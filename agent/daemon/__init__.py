@@ -1,0 +1,1 @@
+"""The process `quorate agent`: it builds the other packages' components, connects them, and starts, reloads and stops them."""

@@ -19,7 +19,7 @@ from tests.install import needs
 from tests.servers.docker import DockerServer
 from tests.servers.postgres import PostgresServer, copy_new_cluster, find_bin_dir
 
-pytest_plugins = ["tests.plugins.left_out", "tests.plugins.selection"]
+pytest_plugins = ["tests.plugins.left_out"]
 
 GC_AFTER_OBJECTS = 20_000
 """With Python's default of 700, a test that builds large structures spends much of its time in the garbage collector."""

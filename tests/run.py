@@ -23,7 +23,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
-from tests.extended import EXTENDED
 from tests.install import needs, system
 from tests.install.parts import Missing, Part
 from tests.plugins.left_out import BUILDING, DEFAULT_ONLY, is_ci
@@ -136,7 +135,7 @@ def main() -> int:
         if selection == "all":
             return prepare_and_run(ALL, tuple(needs.PARTS.values()), ())
         os.environ[DEFAULT_ONLY] = "1"
-        return prepare_and_run(DEFAULT, [needs.PARTS[name] for name in needs.DEFAULT_PARTS], tuple(EXTENDED))
+        return prepare_and_run(DEFAULT, [needs.PARTS[name] for name in needs.DEFAULT_PARTS], ("the tests marked `extended`",))
     except system.NotConfirmed as error:
         print_line(str(error))
         return NOT_CONFIRMED
@@ -312,7 +311,7 @@ def report(outcomes: list[Outcome], missing: tuple[Missing, ...], extended_topic
     totals = f"{sum(outcome.total('passed') for outcome in outcomes)} passed, {failed} failed"
     print_line(f"{totals}, {skipped} skipped" if skipped else totals)
     if extended_topics:
-        print_line("\n  - ".join(("Left to `make test-all` (tests/extended.py):", *extended_topics)))
+        print_line("\n  - ".join(("Left to `make test-all`:", *extended_topics)))
     if (line := left_out_line(outcomes, missing)) or not extended_topics:
         print_line(line or "Nothing was left out.")
     return next((outcome.exit_code for outcome in outcomes if outcome.exit_code), int(bool(unmet)))

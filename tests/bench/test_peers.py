@@ -17,7 +17,7 @@ from tests.plugins.left_out import left_out, require_part
 QUICK_CONTENDERS = ("patroni-tuned-sync", "repmgrd-tuned", "sentinel-tuned", "keepalived-tuned", "quorate-postgres-tuned-sync")
 RUN_TIMEOUT_S = 600
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 def test_quick_benchmark_includes_every_failover_tool() -> None:

@@ -8,6 +8,8 @@ from tests.bench.faults import Fault
 from tests.bench.run import Observation, is_decided
 from tests.lab.measurement.measures import AcknowledgedRow, read_samples
 
+pytestmark = pytest.mark.extended
+
 SECOND_NS = 1_000_000_000
 FAULT_NS = 100 * SECOND_NS
 OLD_PRIMARY_SAMPLES = "took h1 1 2\ntook h1 8000000000 8000000001\n"

@@ -20,6 +20,8 @@ from tests.bench.testbed import with_settings
 from tests.install import needs
 from tests.lab.servers.consul.consul import ServerPlan
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.mark.parametrize("name", CONTENDERS)
 def test_each_contender_has_the_same_consul_settings_as_its_quorate_counterpart(name: str) -> None:

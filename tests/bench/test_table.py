@@ -15,6 +15,8 @@ from tests.bench.results import Machine, Published, Run, by_cell
 from tests.bench.services import POSTGRES, PROXY_PAIR, REDIS
 from tests.tidy import generate
 
+pytestmark = pytest.mark.extended
+
 RUN = Run(
     contender="quorate-postgres-tuned",
     fault=Fault.HOST_DEAD,

@@ -36,13 +36,17 @@ class CoordinatorFactory:
 
 Connect = Callable[[], Awaitable[Coordinator]]
 StartClient = Callable[[str, str], Awaitable[asyncio.subprocess.Process]]
-FACTORIES = ("local", "consul", "consul-with-acl")
+FACTORIES = (
+    "local",
+    pytest.param("consul", marks=pytest.mark.slow),
+    pytest.param("consul-with-acl", marks=[pytest.mark.slow, pytest.mark.extended]),
+)
 RAFT_MULTIPLIER = 3
 """These tests are not about Consul's elections, so a machine that is busy with other tests must not cause one."""
 POLICY = ROOT / "config" / "consul" / "policy.hcl"
 
 
-@pytest.fixture(params=[pytest.param(name, marks=() if name == "local" else pytest.mark.slow) for name in FACTORIES])
+@pytest.fixture(params=FACTORIES)
 def coordinator_factory(request: pytest.FixtureRequest, tmp_path: Path) -> CoordinatorFactory:
     if request.param == "local":
         return CoordinatorFactory(f"local:{tmp_path / 'store.db'}", kill_session=True, rounds=10)

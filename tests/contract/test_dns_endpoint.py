@@ -23,12 +23,12 @@ HARNESSES: DnsHarnesses = {
     for provider in known_kinds(Package.DNS)
     for name, harness in import_module(f"tests.unit.actions.dns.test_{provider}").HARNESSES.items()
 }
-FAST_PROVIDER = "cloudflare"
+MARKS = {"cloudflare": [], "consul": [pytest.mark.slow], "rfc2136": [pytest.mark.slow]}
 FIRST, SECOND, THIRD = (Leader("pg-main", 9_999_999_996 + n, f"pg{n}", f"192.0.2.{n + 10}", 5432) for n in (1, 2, 3))
 """A recovery sets the epoch to a Unix time, so it may have ten digits."""
 
 
-@pytest.fixture(params=[pytest.param(name, marks=() if name == FAST_PROVIDER else pytest.mark.slow) for name in HARNESSES])
+@pytest.fixture(params=[pytest.param(name, marks=MARKS.get(name, [pytest.mark.slow, pytest.mark.extended])) for name in HARNESSES])
 async def harness(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[DnsHarness]:
     async with HARNESSES[request.param](tmp_path) as running:
         yield running

@@ -168,6 +168,7 @@ async def test_action_completes_when_repeated_after_a_crash_at_any_step(
     await getattr(servers, scenario.member_name).do(scenario.make(servers))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", ACTION_TYPES)
 async def test_cancelled_action_ends_promptly_and_completes_when_repeated(servers: Servers, kind: type[PostgresAction[object]]) -> None:
     scenario = await prepare_scenario(servers, kind)

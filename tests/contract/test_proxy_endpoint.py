@@ -57,7 +57,14 @@ class LimitedPermits:
         self.granted += 1
 
 
-@pytest.fixture(scope="module", params=HARNESSES, ids=lambda kind: kind.__name__.removesuffix("Harness"))
+@pytest.fixture(
+    scope="module",
+    params=[
+        pytest.param(kind, marks=pytest.mark.extended if kind.__name__.startswith(("Nginx", "PgBouncer", "Traefik")) else ())
+        for kind in HARNESSES
+    ],
+    ids=lambda kind: kind.__name__.removesuffix("Harness"),
+)
 def shared_harness(request: pytest.FixtureRequest) -> Iterator[ProxyHarness]:
     """One harness for all tests of a proxy type, because starting its servers takes longer than the tests."""
     with ExitStack() as stack:

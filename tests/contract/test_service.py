@@ -100,7 +100,7 @@ SERVICES: Mapping[str, ServiceFactory] = {
 }
 
 
-@pytest.fixture(params=SERVICES)
+@pytest.fixture(params=[pytest.param(name, marks=pytest.mark.extended if "container" in name else ()) for name in SERVICES])
 async def service(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Service]:
     with ExitStack() as stack:
         adapter = stack.enter_context(SERVICES[request.param](tmp_path, lambda: request.getfixturevalue("docker")))

@@ -55,7 +55,9 @@ MODES: Mapping[str, OptionsFactory] = {
 }
 
 
-@pytest.fixture(params=MODES.values(), ids=MODES)
+@pytest.fixture(
+    params=[pytest.param(mode, id=name, marks=pytest.mark.extended if name == "keepalived" else ()) for name, mode in MODES.items()]
+)
 def drivers(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[VipDriver, ...]]:
     """The drivers for one `follows_leader` entry, in a private network namespace. Their timeouts are raised for slow machines."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 20.0)

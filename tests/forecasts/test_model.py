@@ -12,6 +12,7 @@ from tests.forecasts.series import BEGIN, DAY, END, HOUR, KINDS, LENGTH, Generat
 from tests.plugins.left_out import require_part
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_prometheus_and_the_python_model_fire_alerts_at_the_same_samples() -> None:
     generator = Generator(seed=1)

@@ -13,7 +13,7 @@ import pytest
 from tests.forecasts.evaluation import rule_groups
 from tests.plugins.left_out import require_part
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 HOUR = 60
 DAY = 24 * 60
 

@@ -38,7 +38,7 @@ DEFAULT_PARTS = (
     "pgBackRest",
     "restic",
 )
-"""The parts that `make test` obtains. A test that needs any other belongs to `make test-all`; see tests/extended.py."""
+"""The parts that `make test` obtains. A test that needs any other is marked `extended`."""
 DEBIAN_TREE = cache_bin().parent / "debian-tree"
 DEBIAN_PYTHONS = ("3.11", "3.13")
 HOST_PACKAGES = "systemd systemd-sysv dbus python3 postgresql redis-server iproute2 procps logrotate"

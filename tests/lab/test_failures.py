@@ -94,12 +94,14 @@ def test_basic_scenario_meets_its_expectations(name: str) -> None:
     run(name)
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", IN_MAKE_TEST_ALL)
 def test_further_scenario_meets_its_expectations(name: str) -> None:
     run(name)
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", ["data_disk_hangs", "system_disks_stall"])
 def test_further_scenario_with_stalled_disks(name: str) -> None:
@@ -108,6 +110,7 @@ def test_further_scenario_with_stalled_disks(name: str) -> None:
     run(f"busy/{name}", options=("--scale", "2"))
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", ["vip_idle_clients", "pgbouncer_switchovers", "pgbouncer_pauses", "logical_subscriber"])
 def test_further_scenario_with_clients(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -118,6 +121,7 @@ def test_further_scenario_with_clients(name: str, monkeypatch: pytest.MonkeyPatc
     run(f"clients/{name}")
 
 
+@pytest.mark.extended
 @pytest.mark.walk
 @pytest.mark.timeout(SITES_RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize("name", WITH_SITES)
@@ -125,6 +129,7 @@ def test_scenario_with_sites_meets_its_expectations(name: str) -> None:
     run(name, SITES_RUN_TIMEOUT_S)
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize(
     ("name", "release"),
@@ -145,6 +150,7 @@ def test_an_upgrade_from_a_release_keeps_the_data_and_the_state(name: str, relea
     run(name)
 
 
+@pytest.mark.extended
 def test_the_watchdog_fences_on_a_busy_host() -> None:
     """This checks a single fence. `make lab` checks twenty, each against the limit of 500 ms."""
     command = [sys.executable, "-m", "tests.lab", "fences", "--runs", "1", "--output", "json"]
@@ -154,6 +160,7 @@ def test_the_watchdog_fences_on_a_busy_host() -> None:
     assert after_ms >= 0, "the watchdog must not fence before the deadline"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("args", [("run",), ("repeat", "1")], ids=["run", "repeat"])
 def test_a_violated_expectation_exits_with_1(args: tuple[str, ...], tmp_path: Path) -> None:
     """The only member's service is killed, but the scenario expects no outage."""
@@ -178,6 +185,7 @@ def test_a_violated_expectation_exits_with_1(args: tuple[str, ...], tmp_path: Pa
         assert re.search(r"^ +\d+\.\d{3}  step: ", result.stderr, re.MULTILINE), "the failed run's timeline is printed"
 
 
+@pytest.mark.extended
 def test_an_invalid_group_configuration_exits_with_64(tmp_path: Path) -> None:
     file = tmp_path / "broken.yaml"
     file.write_text("hosts: {h1: {}}\ngroup: {durabilty: sync}\n")
@@ -186,6 +194,7 @@ def test_an_invalid_group_configuration_exits_with_64(tmp_path: Path) -> None:
     assert "unknown key (did you mean durability?)" in result.stderr.splitlines()[-1]
 
 
+@pytest.mark.extended
 def test_a_lab_that_cannot_start_exits_with_70(tmp_path: Path) -> None:
     """The agent finds no Postgres to start."""
     file = tmp_path / "broken.yaml"
@@ -197,6 +206,7 @@ def test_a_lab_that_cannot_start_exits_with_70(tmp_path: Path) -> None:
     assert "the lab failed: not within 5 s: the group is whole" in result.stderr
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_a_lab_that_is_interrupted_leaves_no_processes_mounts_or_files(signal_number: signal.Signals) -> None:
     command = [sys.executable, "-m", "tests.lab", "run", str(SCENARIOS / "consul_down.yaml")]

@@ -17,6 +17,8 @@ from tests.lab.network import DIRECTORY_PREFIX, Host, LabFailed, Network, unsupp
 from tests.plugins.left_out import left_out
 from tests.polling import WAIT_LIMIT_S, eventually
 
+pytestmark = pytest.mark.extended
+
 PORT = 7000
 ECHO_SERVER = f"""
 import socket

@@ -20,6 +20,8 @@ from tests.lab.measurement.measures import AcknowledgedRow, Samples, Span, gaps_
 from tests.lab.soak_rounds import draw_round
 from tests.plugins.left_out import left_out, require_part
 
+pytestmark = pytest.mark.extended
+
 ROOT = Path(__file__).resolve().parents[2]
 SECOND_NS = 1_000_000_000
 RUN_TIMEOUT_S = 280

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab import harmless_soak
 from tests.lab.soak_rounds import LONG_FREEZE_S, SHORT_FREEZE_S, draw_round
 from tests.lab.steps import Fault
+
+pytestmark = pytest.mark.extended
 
 ROUNDS = [draw_round(1, number) for number in range(1, 1001)]
 

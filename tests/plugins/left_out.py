@@ -46,7 +46,7 @@ def left_out(reason: str, hint: str) -> NoReturn:
 def require_part(name: str) -> Path:
     """Return the location of a part from tests/install/needs.py, or skip the test if it is missing."""
     if os.environ.get(DEFAULT_ONLY) and name not in needs.DEFAULT_PARTS:
-        pytest.fail(f"`make test` does not provide {name}; list this test in tests/extended.py", pytrace=False)
+        pytest.fail(f"`make test` does not provide {name}; mark this test `extended`", pytrace=False)
     path = needs.find(name)
     if path is None:
         if name in os.environ.get(BUILDING, "").split(","):

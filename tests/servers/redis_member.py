@@ -31,7 +31,7 @@ from agent.watchdog.process import kill_tree
 from tests.polling import eventually_async
 
 ResultT = TypeVar("ResultT")
-ON_BOTH = pytest.mark.parametrize("redis_binary", ["Redis", "Valkey"], indirect=True)
+ON_BOTH = pytest.mark.parametrize("redis_binary", ["Redis", pytest.param("Valkey", marks=pytest.mark.extended)], indirect=True)
 """Runs a test on both Redis and Valkey. Use it where the two differ, or where a difference would be most costly."""
 
 

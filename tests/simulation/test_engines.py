@@ -27,6 +27,7 @@ def test_first_seeds_violate_no_invariant(engine: EngineName) -> None:
     assert_no_violation(engine, range(SMOKE_RUNS))
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", BATCHES, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
 @pytest.mark.parametrize("engine", OTHER_ENGINES)
@@ -34,6 +35,7 @@ def test_remaining_seeds_violate_no_invariant(engine: EngineName, seeds: range) 
     assert_no_violation(engine, seeds)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("engine", OTHER_ENGINES)
 def test_runs_include_takeovers_and_promotions(engine: EngineName) -> None:
     """Without changes of leader the other tests would prove nothing."""

@@ -17,6 +17,8 @@ from agent.simulation.stepped.initial_state import BY_NAME
 from agent.simulation.stepped.interleavings import CONFIGURATIONS, Configuration, ExplorationResult, explore
 from tests.simulation import ordering_mutants
 
+pytestmark = pytest.mark.extended
+
 MAX_STATES = 12_000
 """The limit for each configuration in these tests. `quorate simulate --interleavings` can explore more."""
 STEPS_PER_MEMBER = 8

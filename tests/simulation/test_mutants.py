@@ -38,6 +38,7 @@ def test_some_mutants_are_caught_by_the_first_seed(mutant: Mutant) -> None:
     assert_caught(mutant)
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("mutant", [mutant for mutant in mutants.MUTANTS if mutant not in SMOKE_MUTANTS], ids=lambda mutant: mutant.name)
@@ -45,6 +46,7 @@ def test_every_mutant_is_caught(mutant: Mutant) -> None:
     assert_caught(mutant)
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("votes_early", [False, True], ids=["current votes", "early votes"])
 @pytest.mark.parametrize("schedule", directed.SCHEDULES, ids=lambda schedule: schedule.name)

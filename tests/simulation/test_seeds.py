@@ -28,6 +28,7 @@ def test_first_seeds_violate_no_invariant() -> None:
     assert_no_violation(range(SMOKE_RUNS))
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", BATCHES, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
 def test_remaining_seeds_violate_no_invariant(seeds: range) -> None:

@@ -30,6 +30,7 @@ SLOW_THRESHOLD_S = 60.0
 """A search that takes longer than this is reported."""
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_omitting_an_operation_causes_a_violation(operation: str) -> None:

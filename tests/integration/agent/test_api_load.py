@@ -26,6 +26,8 @@ from agent.reporting.status import StatusDocument
 from agent.web.live import MAX_PAGES
 from tests.polling import eventually_async
 
+pytestmark = pytest.mark.extended
+
 GROUP = "main"
 NODE = "n1"
 TTL_S = 5.0

@@ -18,6 +18,8 @@ from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, cl
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 
+pytestmark = pytest.mark.extended
+
 ROOT = Path(__file__).parents[3]
 POLICY = (ROOT / "config" / "consul" / "policy.hcl").read_text(encoding="utf-8")
 CONFIG = """\

@@ -9,12 +9,15 @@ import ssl
 import sys
 from pathlib import Path
 
+import pytest
 import trustme
 
 from agent.demo.throwaway_postgres import free_port
 from tests.integration.checks.test_redis import write_certificates
 from tests.polling import eventually_async
 from tests.servers.redis import RedisServer
+
+pytestmark = pytest.mark.extended
 
 ROOT = Path(__file__).parents[3]
 CONFIG = """\

@@ -16,6 +16,8 @@ from agent.demo.throwaway_postgres import free_port
 from agent.reporting.status import MemberStatus
 from tests.polling import eventually_async
 
+pytestmark = pytest.mark.extended
+
 
 def start_agent(directory: Path, instance: str, api: str, supervisor: Supervisor) -> Path:
     """Start an agent for the witness `edge1` and return its log file."""

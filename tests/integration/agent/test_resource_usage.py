@@ -23,6 +23,8 @@ from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
 
+pytestmark = pytest.mark.extended
+
 WATCHDOG_MB = 15
 RENEW_S = 0.4
 PERIODS = 20

@@ -14,7 +14,7 @@ import pytest
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, running_group
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 AGENT = Path(__file__).parents[1] / "agents" / "import_logging_agent.py"
 DEFERRED_MODULES = (

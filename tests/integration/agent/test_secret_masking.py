@@ -272,6 +272,7 @@ def test_every_secret_key_gets_a_marker(tmp_path: Path) -> None:
     assert expected - set(keys_in_use([configurations, instances])) == set()
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 async def test_no_secret_reaches_an_output_or_a_stored_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -20,7 +20,7 @@ from tests.servers.pgbackrest import Repositories
 from tests.servers.redis_group import RedisGroup, running_redis_group
 from tests.servers.restic import ResticRepositories, quorate
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 class FailingRequests:

@@ -21,7 +21,7 @@ from tests.servers.redis_group import running_redis_group
 from tests.servers.restic import CONFIRMED, ResticRepositories, document, quorate, wait_for_value
 
 __all__ = ["env"]
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("options", [{}, {"repo1-bundle": "n", "compress-type": "none", "archive-copy": "y"}], ids=["bundled", "plain"])

@@ -234,6 +234,7 @@ async def test_repository_host_is_supported_only_from_pgbackrest_2_55(tmp_path):
                 assert await stanza.history(repository, 2) == History(2, ((1, 0x9000000),))
 
 
+@pytest.mark.extended
 async def test_backup_from_before_a_stanza_upgrade_is_listed_separately_and_restores(tmp_path):
     with Repositories() as repositories, PostgresServer() as old, PostgresServer() as new, PostgresServer() as copy:
         config = repositories.configure(old)
@@ -268,6 +269,7 @@ async def test_backup_from_before_a_stanza_upgrade_is_listed_separately_and_rest
         assert copy.psql("SELECT n FROM t") == "7"
 
 
+@pytest.mark.extended
 async def test_setup_prints_the_statement_that_resets_an_alter_system_value(tmp_path):
     with Repositories(count=2) as repositories, PostgresServer() as server:
         config = repositories.configure(server)

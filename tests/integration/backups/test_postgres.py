@@ -6,9 +6,13 @@ import asyncio
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.polling import eventually_async
 from tests.servers.backed_up_group import backed_up_group
 from tests.servers.pgbackrest import Repositories
+
+pytestmark = pytest.mark.extended
 
 
 async def test_unarchived_wal_of_the_old_primary_is_restorable_after_a_failover(postgres_bin: Path) -> None:

@@ -25,7 +25,7 @@ from tests.servers.backed_up_group import BackedUpGroup, backed_up_group
 from tests.servers.pgbackrest import Repositories
 from tests.servers.seaweedfs import SeaweedFS
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 async def run_json(main: BackedUpGroup, *args: str, code: int = 0) -> Any:

@@ -11,7 +11,7 @@ from tests.plugins.left_out import require_part
 from tests.servers.redis_group import NAMES, running_redis_group
 from tests.servers.restic import CONFIRMED, ResticRepositories, document, quorate, replicate, wait_for_value
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 async def test_restore_loads_the_snapshot_and_keeps_the_replaced_data(tmp_path: Path) -> None:

@@ -36,7 +36,7 @@ from tests.servers.redis_group import NAMES, RedisGroup, running_redis_group
 from tests.servers.redis_member import RedisMember
 from tests.servers.restic import CONFIRMED, PASSWORD, ResticRepositories, document, quorate, replicate, wait_for_value
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 APPEND_ONLY = {"appendonly": "yes", "appenddirname": "log", "dbfilename": "cache.rdb", "databases": "32"}
 

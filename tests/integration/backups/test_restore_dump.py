@@ -31,7 +31,7 @@ INSERT INTO {ORDERS} SELECT n, md5(n::text) FROM generate_series(1, 80000) n;
 CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.note = now(); RETURN NEW; END';
 CREATE TRIGGER touch BEFORE INSERT ON {ORDERS} FOR EACH ROW EXECUTE FUNCTION touch()
 """  # noqa: S608
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 async def run_client(main: BackedUpGroup, program: str, *args: str, stdin: Path | None = None, database: str = "postgres") -> str:

@@ -28,6 +28,8 @@ from tests.servers.pgbackrest import Repositories
 from tests.servers.postgres import PostgresServer, chown_to_os_user, copy_new_cluster, processes_in
 from tests.servers.postgres_member import Crash, Member, member
 
+pytestmark = pytest.mark.extended
+
 
 @dataclass
 class Environment:

@@ -18,6 +18,8 @@ from actions.postgres.stage_integrity import check_integrity
 from actions.postgres.stage_repair import StagedCopy, missing_roles, restore_readable, set_logins
 from tests.integration.backups.test_staging import Environment, env
 
+pytestmark = pytest.mark.extended
+
 __all__ = ["env"]
 
 CHECKSUM = "SELECT count(*), sum(n) FROM orders"

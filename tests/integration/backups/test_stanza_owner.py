@@ -20,7 +20,7 @@ from tests.servers.backed_up_group import BackedUpGroup, backed_up_group
 from tests.servers.pgbackrest import Repositories
 
 CREATE = ("create", "main", "--from-backup", "--node", "pg1")
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 async def stop_everything(main: BackedUpGroup) -> None:

@@ -20,7 +20,7 @@ from tests.servers.kubernetes import ADMIN, POOL, READER, UNPRIVILEGED, Kubernet
 from tests.servers.misbehaving import refused
 from tests.servers.static_http import answering_http
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 TIMEOUT_S = 10.0
 PROVIDER_WITH_POOL = {"type": "kubernetes", "pool_label": POOL, "pools": {"runners": {"min": 3, "max": 5}}}
 

@@ -19,7 +19,7 @@ from tests.servers.kubernetes import READER, KubernetesServer
 from tests.servers.spot import HANGS, ORGANISATION, REFRESH_TOKEN, TRUNCATED, Spot, ago, spot
 from tests.servers.static_http import answering_http
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 POOL = "3f6d1c1e-0b52-4c39-9a57-6c1f0e5a7b01"
 LABEL = "nodepool.ngpc.rxt.io/name"
 WON = {"bidStatus": "Fulfilled", "wonCount": 3}

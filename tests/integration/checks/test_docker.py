@@ -11,7 +11,7 @@ from checks.docker import DockerCheck, DockerFacts, DockerOptions, ServiceFacts
 from tests.polling import eventually_async
 from tests.servers.docker import IMAGE, DockerServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture(scope="module")

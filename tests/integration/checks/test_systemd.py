@@ -12,7 +12,7 @@ from checks.systemd import SystemdCheck, SystemdOptions
 from tests.polling import eventually_async
 from tests.servers.systemd import SystemdServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture(scope="module")

@@ -25,6 +25,8 @@ from tests.polling import eventually_async
 from tests.servers.misbehaving import answering
 from tests.servers.traefik import TraefikServer
 
+pytestmark = pytest.mark.extended
+
 TIMEOUT_S = 5.0
 
 

@@ -122,12 +122,12 @@ def is_alive(pid: int) -> bool:
     [
         ({"fault": "sleep"}, "blocked its worker"),
         ({"fault": "gil", "in_thread": True}, "blocked its worker"),
-        ({"fault": "spin", "in_thread": True}, "kept using the CPU"),
+        pytest.param({"fault": "spin", "in_thread": True}, "kept using the CPU", marks=pytest.mark.extended),
         ({"fault": "abort"}, "SIGABRT"),
-        ({"fault": "segfault", "in_thread": True}, "SIGSEGV"),
-        ({"fault": "exit"}, "exit code 1"),
+        pytest.param({"fault": "segfault", "in_thread": True}, "SIGSEGV", marks=pytest.mark.extended),
+        pytest.param({"fault": "exit"}, "exit code 1", marks=pytest.mark.extended),
         ({"fault": "memory"}, "memory limit"),
-        ({"fault": "leak", "timeout": "20s"}, "memory limit"),
+        pytest.param({"fault": "leak", "timeout": "20s"}, "memory limit", marks=pytest.mark.extended),
         ({"type": "faulty_import"}, "(SIGABRT) while it was being loaded"),
     ],
     ids=lambda value: "-".join(map(str, value.values())) if isinstance(value, dict) else "",
@@ -142,6 +142,7 @@ async def test_only_the_faulty_check_is_blamed(options: dict[str, object], probl
     assert node.logged("check.isolated", check="bad")
 
 
+@pytest.mark.extended
 async def test_repeatedly_crashing_check_is_isolated_and_returns_after_probation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     trigger = tmp_path / "trigger"
     trigger.touch()
@@ -178,6 +179,7 @@ async def test_a_timeout_that_another_check_caused_is_not_reported(tmp_path: Pat
     assert node.statuses("good") == node.statuses("slow") == {Status.HEALTHY}
 
 
+@pytest.mark.extended
 async def test_hung_threads_are_a_timeout_and_do_not_starve_other_checks(tmp_path: Path) -> None:
     hung = {"type": "faulty", "fault": "sleep", "in_thread": True, "timeout": "10ms"}
     async with running_node(tmp_path, {**{f"hung{n}": hung for n in range(5)}, "good": {**HEALTHY_CHECK, "in_thread": True}}) as node:
@@ -186,6 +188,7 @@ async def test_hung_threads_are_a_timeout_and_do_not_starve_other_checks(tmp_pat
     assert (node.statuses("hung0"), node.statuses("good")) == ({Status.UNHEALTHY}, {Status.HEALTHY})
 
 
+@pytest.mark.extended
 async def test_isolated_checks_share_limited_workers_and_a_faulty_plugin_is_moved_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

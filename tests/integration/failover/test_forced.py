@@ -16,6 +16,8 @@ from agent.reporting.status import GroupStatus
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
+pytestmark = pytest.mark.extended
+
 CONFIRMED = ("--yes", "--accept-data-loss")
 
 

@@ -25,6 +25,7 @@ async def test_killed_watchdog_stops_its_service_before_the_failover(group: Test
     assert await group.wait_healthy() == new_leader
 
 
+@pytest.mark.extended
 async def test_primary_started_manually_without_its_agent_is_read_only(group: TestGroup) -> None:
     old = group.leader
     await group.cluster.supervisor.stop(f"agent {old}", signal.SIGKILL)
@@ -38,6 +39,7 @@ async def test_primary_started_manually_without_its_agent_is_read_only(group: Te
     assert await group.wait_healthy() == new_leader
 
 
+@pytest.mark.extended
 @pytest.mark.timed
 async def test_manually_promoted_standby_is_fenced_at_once_and_rejoins(postgres_bin: Path) -> None:
     """A superuser cannot be prevented from doing this, so a brief split brain is possible until the watchdog ends it."""

@@ -203,6 +203,7 @@ def _disconnect_delay_s(attempts_file: Path) -> float:
     return next(attempt.duration_s for attempt in read_attempts(attempts_file) if attempt.outcome.startswith("lost"))
 
 
+@pytest.mark.extended
 async def test_clients_keep_writing_without_the_kernel_fence(postgres_bin: Path) -> None:
     """The control case: with only the other fences, the same scenario lets writes through."""
     async with running_lab(postgres_bin, ["seal", "watchdog"]) as lab:
@@ -212,6 +213,7 @@ async def test_clients_keep_writing_without_the_kernel_fence(postgres_bin: Path)
         await eventually_async(lambda: last_ok_s(steady) > frozen_s + TTL_S + 1, 10, "the client writes after the deadline")
 
 
+@pytest.mark.extended
 async def test_port_reopens_when_a_crashed_service_is_primary_again(postgres_bin: Path) -> None:
     async with running_lab(postgres_bin, ["seal", "kernel", "watchdog"]) as lab:
         steady = lab.start_writer(lab.clients, lab.pg1.address, 30)

@@ -14,6 +14,8 @@ import pytest
 from tests.polling import WAIT_LIMIT_S, eventually_async, holds_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
+pytestmark = pytest.mark.extended
+
 LONG_LEASE = {"ttl": "8s", "renew": "1s", "fence_budget": "500ms"}
 LEASE_OUTLASTING_RESTART = LONG_LEASE | {"ttl": "20s"}
 """Starting an agent takes seconds of CPU time, which can take much longer on a busy machine."""

@@ -7,10 +7,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from agent.demo.cluster import MEMBERS
 from tests.lab.decision_replay import replay_all
 from tests.polling import eventually_async
 from tests.servers.group import ClusterOptions, running_group
+
+pytestmark = pytest.mark.extended
 
 
 def run_replay(*argv: str | Path) -> subprocess.CompletedProcess[str]:

@@ -31,7 +31,7 @@ from tests.servers.docker import DockerServer
 from tests.servers.freezing import freeze
 from tests.servers.watchdog_process import WatchdogProcess
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 IGNORES_TERM = "trap '' TERM; sleep 60 & sleep 60"
 """A container command that ignores the stop signal and has a child process."""

@@ -18,7 +18,7 @@ from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.servers.systemd import SystemdServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 SERVICE = "[Service]\nExecStart=/bin/sleep 600\n"
 INSTALL = "[Install]\nWantedBy=only.target\n"
 

@@ -5,8 +5,12 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 
+import pytest
+
 from tests.polling import eventually_async
 from tests.servers.group import ClusterOptions, running_group
+
+pytestmark = pytest.mark.extended
 
 
 async def test_frozen_agent_without_fences_causes_a_split_brain(postgres_bin: Path) -> None:

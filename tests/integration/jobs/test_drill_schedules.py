@@ -16,6 +16,8 @@ from agent.demo.throwaway_postgres import free_port
 from agent.reporting.job_status import JobOutcome, JobStatus
 from tests.polling import eventually_async
 
+pytestmark = pytest.mark.extended
+
 TIMEOUT_S = 280
 
 

@@ -15,6 +15,8 @@ from tests.integration.failover.test_operator_commands import LEASE_OUTLASTING_R
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
+pytestmark = pytest.mark.extended
+
 
 async def run_json(group: TestGroup, *args: str) -> tuple[int, Any]:
     try:

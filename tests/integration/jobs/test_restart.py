@@ -8,8 +8,12 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.integration.failover.test_operator_commands import LONG_LEASE, quorate
 from tests.servers.group import ClusterOptions, TestGroup, running_group
+
+pytestmark = pytest.mark.extended
 
 
 def postmaster_pid(group: TestGroup, name: str) -> str:

@@ -26,7 +26,7 @@ from tests.servers.postgres import PASSWORDS, PostgresServer
 from tests.servers.redis_group import running_redis_group
 from tests.servers.restic import quorate as redis_quorate
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 RULE = "host all plain 192.0.2.0/24 scram-sha-256"
 
 

@@ -12,7 +12,7 @@ from tests.polling import eventually_async
 from tests.servers.traffic import BLUE, GREEN, ROLLOUT, shop_behind
 from tests.servers.weighted_proxies import GRPC, browser, fetch
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 KINDS = ("traefik", "haproxy", "nginx")
 HALF_THEN_ALL = ROLLOUT | {"steps": [50, 100]}
 

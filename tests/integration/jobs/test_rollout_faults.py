@@ -13,7 +13,7 @@ from tests.polling import eventually_async, holds_async, limit_s
 from tests.servers.traffic import BLUE, EDGES, GREEN, ROLLOUT, shop_behind
 from tests.servers.weighted_proxies import answers
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 QUARTER = {"blue": 75, "green": 25}
 STAYS_AT_A_QUARTER = ROLLOUT | {"steps": [25, 100], "hold": "30m"}
 

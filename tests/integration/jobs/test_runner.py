@@ -27,7 +27,7 @@ from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async, holds_async, limit_s
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(400)]
 NODES = ("a", "b", "c")
 
 

@@ -32,6 +32,8 @@ from tests.servers.alertmanager import Alertmanager
 from tests.servers.prometheus import Prometheus
 from tests.servers.static_http import answering_http
 
+pytestmark = pytest.mark.extended
+
 NODES = ("n1", "n2", "n3")
 READY_TIMEOUT_S = 60.0
 SHOP = {"alertname": "ShopDown"}

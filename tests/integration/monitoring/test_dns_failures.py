@@ -151,6 +151,7 @@ async def has_not_failed_over() -> bool:
     return await eventually_async(leaders) == {("n1", 1)}
 
 
+@pytest.mark.extended
 async def test_unresolvable_name_alerts_but_only_a_dead_service_fails_over(tmp_path: Path) -> None:
     binary = require_part("Alertmanager")
     supervisor = Supervisor()

@@ -37,7 +37,7 @@ from tests.servers.prometheus import Prometheus
 from tests.servers.redis import RedisServer, replica_of
 from tests.servers.traefik import TraefikServer
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(300)]
 ALERTS = Path(__file__).parents[3] / "alerts"
 TIMEOUT_S = 90.0
 UNSHARE = ("/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",)))

@@ -21,6 +21,8 @@ from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
 from tests.polling import eventually_async, holds_async
 
+pytestmark = pytest.mark.extended
+
 NODES = ("n1", "n2", "n3")
 MANUAL = Path(__file__).parents[3] / "docs" / "gates.md"
 READY_TIMEOUT_S = 60.0

@@ -19,7 +19,7 @@ from agent.demo.throwaway_postgres import free_port
 from tests.polling import eventually_async
 from tests.servers.kubernetes import READER, KubernetesServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 EXAMPLE = Path(__file__).parents[3] / "config/examples/cloudspaces/quorate.yaml"
 LABEL = "cloud.google.com/gke-nodepool"
 CLOUDSPACES = {

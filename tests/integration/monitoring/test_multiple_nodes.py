@@ -17,7 +17,7 @@ from agent.toolkit.files import replace_file
 from tests.polling import eventually_async
 from tests.servers.webhook_receiver import receiving
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(180)]
 TIMEOUT_S = 60.0
 QUORATE = (sys.executable, "-m", "agent")
 

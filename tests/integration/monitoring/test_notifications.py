@@ -14,7 +14,7 @@ from tests.polling import eventually_async
 from tests.servers.redis_group import RedisGroup, running_redis_group
 from tests.servers.webhook_receiver import Receiver, receiving
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(180)]
 NOTIFY_TIMEOUT_S = 60.0
 
 

@@ -14,7 +14,7 @@ from tests.polling import eventually_async
 from tests.servers.docker import DockerServer
 from tests.servers.systemd import SystemdServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 async def no_switchover(_group: str, _node: str) -> str:

@@ -17,7 +17,7 @@ from agent.demo.throwaway_postgres import free_port
 from tests.polling import eventually_async
 from tests.servers.webhook_receiver import Receiver, receiving
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(240)]
 TIMEOUT_S = 60.0
 QUORATE = (sys.executable, "-m", "agent")
 TOKENS = {"export": "a" * 16, "import": "b" * 16}

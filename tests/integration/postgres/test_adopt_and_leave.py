@@ -14,7 +14,7 @@ from agent.engines.postgres.preflight import validate
 from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import new_server, standby_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 CONFIG = """
 state_dir: {folder}/state
 coordination: {{local: {{path: {folder}/c.sqlite}}}}

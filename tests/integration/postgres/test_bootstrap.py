@@ -12,7 +12,7 @@ from tests.polling import holds_async
 from tests.servers.group import Cluster, ClusterOptions, TestGroup
 from tests.servers.sampler import Sampler
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 INSERT_SQL = "INSERT INTO quorate_demo SELECT coalesce(max(id), 0) + 1 FROM quorate_demo RETURNING id"
 OBSERVE_S = 8.0

@@ -18,6 +18,8 @@ from tests.polling import eventually_async
 from tests.servers.postgres import PostgresFailed, PostgresServer, make_server_dir, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
+pytestmark = pytest.mark.extended
+
 VERSIONS = oldest_and_newest()
 SMALL_WAL = {"wal_keep_size": "0", "min_wal_size": "32MB", "max_wal_size": "32MB"}
 BACKLOG = {"shared_buffers": "128MB", "max_wal_size": "4GB", "checkpoint_timeout": "30min"}

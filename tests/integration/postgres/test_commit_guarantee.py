@@ -84,7 +84,11 @@ async def test_settings_that_weaken_commits_degrade_the_group_and_make_the_loss_
         assert await lost_bytes_in_failover_from(group, leader) is None
 
 
-@pytest.mark.parametrize("names", ["", 'ANY 1 ("quorate/pg1", "quorate/pg2", "quorate/pg3")'], ids=["cleared", "any of several"])
+@pytest.mark.parametrize(
+    "names",
+    ["", pytest.param('ANY 1 ("quorate/pg1", "quorate/pg2", "quorate/pg3")', marks=pytest.mark.extended)],
+    ids=["cleared", "any of several"],
+)
 async def test_changed_names_empty_the_sync_set_until_a_standby_has_caught_up(postgres_bin: Path, names: str) -> None:
     async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"sync_timeout": "60s"})) as group:
         servers = group.cluster.servers

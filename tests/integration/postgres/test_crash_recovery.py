@@ -23,6 +23,8 @@ from tests.polling import eventually_async
 from tests.servers.postgres import PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, shorten_deadline
 
+pytestmark = pytest.mark.extended
+
 VERSIONS = oldest_and_newest()
 
 

@@ -48,7 +48,7 @@ class Trio:
         return service
 
 
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=[*VERSIONS[:1], *(pytest.param(version, marks=pytest.mark.extended) for version in VERSIONS[1:])])
 async def trio(request: pytest.FixtureRequest) -> AsyncIterator[Trio]:
     async with AsyncExitStack() as stack:
         primary = stack.enter_context(new_server(request.param, settings=SETTINGS))

@@ -18,6 +18,8 @@ from tests.servers.postgres import PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 from tests.servers.relay import Relay
 
+pytestmark = pytest.mark.extended
+
 ROWS = 60000
 """About 4 MB of WAL."""
 

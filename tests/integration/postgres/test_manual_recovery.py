@@ -97,11 +97,11 @@ def promotions(*timelines: int) -> tuple[Promotion, ...]:
     ("pair", "first_start", "checkpoint"),
     [
         (VERSIONS[-1], "none", False),
-        (VERSIONS[0], "unknown group", False),
-        (VERSIONS[0], "known group", False),
-        (VERSIONS[0], "known group", True),
-        (VERSIONS[0], "pg_ctl", False),
-        (VERSIONS[0], "pg_ctl", True),
+        pytest.param(VERSIONS[0], "unknown group", False, marks=pytest.mark.extended),
+        pytest.param(VERSIONS[0], "known group", False, marks=pytest.mark.extended),
+        pytest.param(VERSIONS[0], "known group", True, marks=pytest.mark.extended),
+        pytest.param(VERSIONS[0], "pg_ctl", False, marks=pytest.mark.extended),
+        pytest.param(VERSIONS[0], "pg_ctl", True, marks=pytest.mark.extended),
     ],
     indirect=["pair"],
 )
@@ -144,6 +144,7 @@ async def test_a_diverged_primary_keeps_its_rows_until_it_is_rewound(pair: Pair,
     assert str(pair.archive) in old.psql("SHOW restore_command")
 
 
+@pytest.mark.extended
 async def test_isolated_standby_ignores_the_archive_and_can_follow_later(pair: Pair) -> None:
     service = pair.service(pair.b)
     pair.b.server.kill()
@@ -155,6 +156,7 @@ async def test_isolated_standby_ignores_the_archive_and_can_follow_later(pair: P
     await eventually_async(lambda: pair.b.server.psql(ROWS_SQL) == "1,2")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("pair", VERSIONS, indirect=True)
 async def test_standby_waiting_for_wal_starts_only_by_finishing_recovery(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.engines.postgres.adapter.STUCK_S", 1.0)
@@ -181,7 +183,9 @@ async def test_standby_waiting_for_wal_starts_only_by_finishing_recovery(pair: P
 # ------------------------------------------------------------------ restored data
 
 
-@pytest.mark.parametrize(("pair", "archive_mode"), [(VERSIONS[0], "off"), (VERSIONS[-1], "on")], indirect=["pair"])
+@pytest.mark.parametrize(
+    ("pair", "archive_mode"), [(VERSIONS[0], "off"), pytest.param(VERSIONS[-1], "on", marks=pytest.mark.extended)], indirect=["pair"]
+)
 async def test_restore_stays_at_its_target_despite_a_timeline_number_clash(pair: Pair, archive_mode: str) -> None:
     a = pair.a
     b = pair.b
@@ -248,6 +252,7 @@ async def test_an_unfinished_restore_is_refused_and_left_as_it_is(pair: Pair) ->
 # ------------------------------------------------------------------ reinit
 
 
+@pytest.mark.extended
 async def test_running_corrupt_empty_or_stuck_member_can_be_reinitialised(pair: Pair) -> None:
     b = pair.b.server
     service = pair.service(pair.b)

@@ -88,6 +88,7 @@ async def test_member_does_not_follow_a_timeline_archived_by_a_test_restore():
         shutil.rmtree(archive)
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 async def test_standby_follows_even_if_restore_command_outlasts_the_retry_interval(pair):
     n1, n2 = pair

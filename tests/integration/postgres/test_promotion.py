@@ -243,6 +243,7 @@ async def test_promotion_timeout_kills_the_server(oldest_pair: Pair) -> None:
     assert processes_of(b.server.data_dir) == ()
 
 
+@pytest.mark.extended
 async def test_promotion_does_not_time_out_while_replay_makes_progress() -> None:
     """If it were killed on timeout, the server would restart from its last checkpoint and time out again."""
     async with AsyncExitStack() as stack:

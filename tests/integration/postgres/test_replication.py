@@ -116,6 +116,7 @@ async def set_delay(node: Member, delay: str) -> None:
     await eventually_async(lambda: node.server.psql("SHOW recovery_min_apply_delay") == delay)
 
 
+@pytest.mark.extended
 async def test_delayed_standby_stops_at_once_and_follows_after_its_delay(oldest_group: Group) -> None:
     """The WAL receiver for the new timeline starts only when replay reaches it, so Follow must not time out before that."""
     b = oldest_group.b.with_settings(follow_timeout_s=5.0)

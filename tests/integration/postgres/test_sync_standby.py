@@ -152,6 +152,7 @@ async def group(postgres_bin: Path) -> AsyncIterator[TestGroup]:
         assert started.sampler.overlap_s() <= 0, f"two primaries for {started.sampler.overlap_s()} s\n{started.logs()}"
 
 
+@pytest.mark.extended
 @pytest.mark.timed
 async def test_commits_wait_sync_timeout_for_a_dead_standby_and_status_names_it(group: TestGroup) -> None:
     primary = group.cluster.servers[group.leader]

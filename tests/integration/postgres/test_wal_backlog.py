@@ -26,6 +26,8 @@ from tests.polling import eventually_async
 from tests.servers.postgres import PostgresServer
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
+pytestmark = pytest.mark.extended
+
 BACKLOG = {"shared_buffers": "128MB", "max_wal_size": "4GB", "checkpoint_timeout": "30min"}
 
 

@@ -57,6 +57,7 @@ async def test_acl_differences_are_reported_but_reordered_rules_are_not() -> Non
         assert finding.startswith("cannot compare the ACL users of b")
 
 
+@pytest.mark.extended
 async def test_status_warns_of_differing_acl_users_and_publishes_no_password_hash(tmp_path: Path) -> None:
     key_file = tmp_path / "peer.key"
     key_file.write_text("k" * 32)

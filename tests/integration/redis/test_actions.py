@@ -294,6 +294,7 @@ async def test_full_resync_frees_the_old_data_in_the_background(redis1: RedisMem
     await redis2.wait_for_info(lazyfreed_objects="1")
 
 
+@pytest.mark.extended
 async def test_full_resync_may_take_longer_than_the_timeout_while_it_advances(redis1: RedisMember, redis2: RedisMember) -> None:
     await start_as_master(redis1)
     await redis1.ask("EVAL", "for key = 1, 100 do redis.call('SET', key, string.rep('x', 20000)) end", 0)

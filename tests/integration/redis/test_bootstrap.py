@@ -12,7 +12,7 @@ from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.redis_group import PASSWORD, RedisGroup
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @asynccontextmanager

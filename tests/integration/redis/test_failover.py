@@ -68,6 +68,7 @@ async def wait_for_aof_rewrite(group: RedisGroup) -> None:
     )
 
 
+@pytest.mark.extended
 async def test_killed_master_comes_back_as_a_replica(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Valkey"), tmp_path, {"dual-channel-replication-enabled": "yes"}) as group:
         first = await group.wait_healthy()
@@ -79,6 +80,7 @@ async def test_killed_master_comes_back_as_a_replica(tmp_path: Path) -> None:
         assert "one" in group.raw_reply(first, "GET", "a")
 
 
+@pytest.mark.extended
 async def test_shutting_down_each_leader_in_turn_switches_over_and_keeps_the_data(tmp_path: Path) -> None:
     """No server is configured to save. The last one saves anyway, because it has the only copy."""
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
@@ -126,6 +128,7 @@ async def test_switchover_loses_no_data_and_needs_no_full_resync(tmp_path: Path)
         assert (stats["sync_full"], stats["sync_partial_ok"]) == ("0", "2")
 
 
+@pytest.mark.extended
 async def test_watchdog_kills_the_master_even_after_config_set_dir(tmp_path: Path) -> None:
     """CONFIG SET dir changes the working directory, which quorate uses to find the server's processes."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"enable-protected-configs": "yes"}) as group:
@@ -141,6 +144,7 @@ async def test_watchdog_kills_the_master_even_after_config_set_dir(tmp_path: Pat
         assert "one" in group.raw_reply(second, "GET", "a")
 
 
+@pytest.mark.extended
 async def test_status_reports_the_redis_engine_and_its_master(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
         await group.wait_healthy()
@@ -153,6 +157,7 @@ async def test_status_reports_the_redis_engine_and_its_master(tmp_path: Path) ->
         await eventually_async(names_the_master, 60, "status names the master")
 
 
+@pytest.mark.extended
 async def test_leader_restarted_empty_does_not_wipe_replicas_whose_agents_are_down(tmp_path: Path) -> None:
     """The leader was a replica before. The position that it recorded then must not be taken for its current data."""
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
@@ -172,6 +177,7 @@ async def test_leader_restarted_empty_does_not_wipe_replicas_whose_agents_are_do
         assert all("one" in group.raw_reply(name, "GET", "a") for name in others)
 
 
+@pytest.mark.extended
 async def test_last_remaining_member_is_not_killed_while_it_saves(tmp_path: Path) -> None:
     """An operator restarts the server, and its final save takes longer than the lease."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
@@ -189,6 +195,7 @@ async def test_last_remaining_member_is_not_killed_while_it_saves(tmp_path: Path
         assert ":2000" in group.raw_reply(last, "DBSIZE")
 
 
+@pytest.mark.extended
 async def test_last_leader_leads_with_its_append_only_file_after_a_power_cut(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes", "appendfsync": "always"}) as group:
         await group.wait_healthy()
@@ -201,6 +208,7 @@ async def test_last_leader_leads_with_its_append_only_file_after_a_power_cut(tmp
         assert all("one" in group.raw_reply(name, "GET", "a") for name in group.ports)
 
 
+@pytest.mark.extended
 async def test_replica_with_unloadable_files_resyncs_from_the_leader(tmp_path: Path) -> None:
     """After a power cut its append-only file ends with a block of zeros."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes"}) as group:
@@ -218,6 +226,7 @@ async def test_replica_with_unloadable_files_resyncs_from_the_leader(tmp_path: P
         assert (group.data_dir(broken) / UNLOADABLE_DIRECTORY).exists()
 
 
+@pytest.mark.extended
 async def test_member_with_a_loadable_append_only_file_leads_after_a_power_cut(tmp_path: Path) -> None:
     """The last leader's file is damaged. Redis stores no replication ID in that file, so quorate records its age next to it."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes"}) as group:
@@ -238,6 +247,7 @@ async def test_member_with_a_loadable_append_only_file_leads_after_a_power_cut(t
         assert "one" in group.raw_reply(first, "GET", "a")
 
 
+@pytest.mark.extended
 async def test_sole_surviving_replica_is_recovered_with_the_suggested_command(tmp_path: Path) -> None:
     """Only one replica returns after a power cut, and the age of its data is unknown."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes", "appendfsync": "always"}) as group:
@@ -261,6 +271,7 @@ async def test_sole_surviving_replica_is_recovered_with_the_suggested_command(tm
         assert "one" in group.raw_reply(survivor, "GET", "a")
 
 
+@pytest.mark.extended
 async def test_a_restored_backup_replaces_the_data_of_every_member(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
         leader = await group.wait_healthy()

@@ -33,7 +33,11 @@ async def write_unreplicated(group: RedisGroup, leader: str, keys: int) -> None:
 
 @pytest.mark.parametrize(
     ("settings", "last_command"),
-    [(APPEND_ONLY, "PING"), (APPEND_ONLY, "BGREWRITEAOF"), ({"save": "3600 1"}, "SAVE")],
+    [
+        (APPEND_ONLY, "PING"),
+        pytest.param(APPEND_ONLY, "BGREWRITEAOF", marks=pytest.mark.extended),
+        pytest.param({"save": "3600 1"}, "SAVE", marks=pytest.mark.extended),
+    ],
     ids=["appendonly", "rewrite", "dump"],
 )
 async def test_crashed_primary_restarts_from_its_files_if_no_replica_is_eligible(
@@ -51,6 +55,7 @@ async def test_crashed_primary_restarts_from_its_files_if_no_replica_is_eligible
         assert [await group.ask(name, "DBSIZE") for name in group.ports] == [3000] * 3
 
 
+@pytest.mark.extended
 async def test_history_reports_the_bytes_lost_by_restarting_from_a_dump(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
         first = await group.wait_healthy()
@@ -68,6 +73,7 @@ async def test_history_reports_the_bytes_lost_by_restarting_from_a_dump(tmp_path
         assert (await group.ask(first, "DBSIZE"), entry["lost_bytes"] // 1_000_000, "crashed" in entry["sentence"]) == (3000, 5, True)
 
 
+@pytest.mark.extended
 async def test_lagging_replica_is_promoted_if_the_crashed_primary_has_no_persistence(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
         first = await group.wait_healthy()

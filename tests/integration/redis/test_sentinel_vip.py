@@ -18,7 +18,7 @@ from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually, limit_s
 from tests.servers.sentinel import MASTER
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 TOKEN = "the-operator-token"
 VIP = "192.0.2.100"

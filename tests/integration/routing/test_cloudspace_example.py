@@ -22,7 +22,7 @@ from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.name_servers import ZONE, BindServer, answers
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 EXAMPLE = Path(__file__).parents[3] / "config/examples/cloudspace-traffic/quorate.yaml"
 EAST = {"east1", "east2"}
 WEST = {"west1", "west2"}

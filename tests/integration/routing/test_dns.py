@@ -16,7 +16,7 @@ from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 from tests.servers.name_servers import ZONE, BindServer, answers
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 ADDRESSES = {name: [f"192.0.2.{number}"] for number, name in enumerate(MEMBERS, start=11)}
 NAME = f"db.{ZONE}"

@@ -26,6 +26,8 @@ from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer, port_behind
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 
+pytestmark = pytest.mark.extended
+
 PgBouncerFactory = Callable[[str], PgBouncerServer]
 
 

@@ -19,7 +19,7 @@ from tests.servers.haproxy import BACKEND, HAProxyServer
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer
 from tests.servers.postgres import PASSWORDS
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 def primary_behind(port: int, database: str) -> int | None:

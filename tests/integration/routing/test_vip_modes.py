@@ -22,7 +22,7 @@ from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually
 from tests.unit.actions.netns import VIP_SCRIPT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 NETLINK_VIPS = ("192.0.2.100", "2001:db8::64")
 KEEPALIVED_VIP = "192.0.2.101"

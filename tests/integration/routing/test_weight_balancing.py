@@ -12,7 +12,7 @@ from tests.polling import holds_async, limit_s
 from tests.servers.kubernetes import READER, KubernetesServer
 from tests.servers.traffic import GREEN, shop_behind
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 @pytest.mark.timed

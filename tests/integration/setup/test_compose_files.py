@@ -24,7 +24,7 @@ from agent.setup.compose.project import read_project
 from agent.setup.compose.stack import write_adoption
 from tests.plugins.left_out import left_out, require_part
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 BASE = "services: {app: {image: 'shop:${TAG:-dev}', expose: [8000], volumes: ['./data:/data']}}"
 PRODUCTION = "services: {app: {restart: always, ports: ['443:8000']}, cache: {image: 'redis:7'}}"
 DEVELOPMENT = "services: {app: {command: debug}}"

@@ -12,7 +12,7 @@ import yaml
 from tests.plugins.left_out import require_part
 from tests.servers.docker import IMAGE, DockerServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 SERVICES = yaml.safe_load((Path(__file__).parents[3] / "compose.yaml").read_text())["services"]
 HOME = "/var/lib/postgresql"
 

@@ -24,7 +24,9 @@ from tests.servers.sentinel import SentinelServer
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(params=oldest_and_newest())
+@pytest.fixture(
+    params=[*(pytest.param(version, marks=pytest.mark.extended) for version in oldest_and_newest()[:-1]), *oldest_and_newest()[-1:]]
+)
 def primary(request: pytest.FixtureRequest) -> Iterator[PostgresServer]:
     with new_server(request.param) as server:
         server.start()
@@ -67,6 +69,7 @@ def test_running_primary_is_detected_and_prepared(primary: PostgresServer, tmp_p
     assert not [*output.parent.glob("quorate.yaml.*")], "nothing changed, so no backup file was made"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
 def test_init_without_apply_only_prints_the_required_changes(primary: PostgresServer, tmp_path: Path) -> None:
     result = init("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", tmp_path / "quorate.yaml")
@@ -78,6 +81,7 @@ def test_init_without_apply_only_prints_the_required_changes(primary: PostgresSe
     assert tmp_path.stat().st_uid == os.geteuid(), "an existing directory keeps its owner"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
 def test_init_sets_sync_durability_for_a_primary_with_synchronous_standbys(primary: PostgresServer, tmp_path: Path) -> None:
     primary.psql("ALTER SYSTEM SET synchronous_standby_names = 'pg2'")
@@ -93,6 +97,7 @@ def test_init_sets_sync_durability_for_a_primary_with_synchronous_standbys(prima
     assert 'hostssl  replication  "replicator"' in result.stdout
 
 
+@pytest.mark.extended
 def test_init_decodes_a_password_that_sentinel_escaped_in_its_config_file(tmp_path: Path) -> None:
     program = require_part("Redis")
     password = "Grün-Secret"
@@ -105,6 +110,7 @@ def test_init_decodes_a_password_that_sentinel_escaped_in_its_config_file(tmp_pa
     assert (result.returncode, (tmp_path / "sentinel.password").read_text()) == (0, f"{password}\n")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("part", ["Redis", "Valkey"])
 def test_master_and_sentinel_are_detected_and_a_replica_is_refused(part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = require_part(part)

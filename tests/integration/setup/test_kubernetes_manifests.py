@@ -33,6 +33,7 @@ def dry_run(kubernetes: KubernetesServer, manifest: dict[str, Any]) -> str:
     return ""
 
 
+@pytest.mark.extended
 def test_api_server_accepts_the_manifests_and_their_pods(kubernetes: KubernetesServer) -> None:
     strict = {"name": "strict", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
     kubernetes.ask("POST", "/api/v1/namespaces", {"metadata": strict})

@@ -14,7 +14,7 @@ from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.redis_group import NAMES, RedisGroup
 from tests.servers.two_sites import SITES, two_sites
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 @pytest.mark.parametrize("consul_count", [1, 2])

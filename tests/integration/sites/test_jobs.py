@@ -18,7 +18,7 @@ from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.pgbackrest import Repositories
 from tests.servers.two_sites import TwoSites, two_sites
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 @asynccontextmanager

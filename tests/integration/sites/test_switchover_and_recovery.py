@@ -12,7 +12,7 @@ from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.two_sites import SITES, TwoSites, two_sites
 from tests.servers.webhook_receiver import receiving
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 ROW_COUNT_SQL = "SELECT count(*) FROM quorate_demo"
 
 

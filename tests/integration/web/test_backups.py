@@ -15,7 +15,7 @@ from tests.servers.backed_up_group import backed_up_group
 from tests.servers.browser import Browser, Page
 from tests.servers.pgbackrest import Repositories
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d"
 
 

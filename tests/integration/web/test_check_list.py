@@ -19,7 +19,7 @@ from tests.servers.browser import Browser, Page
 from tests.unit.agent.reporting.samples import WALL_S, check_status, document
 from tests.unit.agent.web.fake_agent import FakeAgent, serving
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 ENTER = "\ue007"
 HOSTILE = "<img/src=x/onerror=document.title=1>" + "W" * 80
 NAMES = ".check .name strong"

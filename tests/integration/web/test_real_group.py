@@ -21,7 +21,7 @@ from tests.polling import eventually_async
 from tests.servers.browser import Browser
 from tests.servers.redis_group import RedisGroup, running_redis_group
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(300)]
 PHONE = (360, 740)
 DESKTOP = (1280, 800)
 TOKEN = "a-token-of-annas-own"

@@ -14,7 +14,7 @@ from tests.servers.network_namespace import own_loopback
 from tests.unit.agent.web.fake_agent import FakeAgent
 from tests.unit.agent.web.test_access import READER, WITH_TOKENS
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 ADDRESS = "192.0.2.11"
 
 

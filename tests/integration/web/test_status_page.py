@@ -22,7 +22,7 @@ from tests.snapshots.outputs import document_of, in_two_sites, without_active_si
 from tests.unit.agent.reporting.samples import WALL_S, document
 from tests.unit.agent.web.fake_agent import AWAITING_APPROVAL, CRASHED, FakeAgent, serving
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 WRITE_OUTAGE = WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service is crashed")
 
 

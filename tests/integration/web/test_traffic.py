@@ -10,7 +10,7 @@ from tests.plugins.left_out import require_part
 from tests.servers.browser import Browser, Page
 from tests.servers.traffic import ROLLOUT, shop_behind
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 
 
 async def test_the_page_shows_the_weights_the_rollout_and_a_proxy_that_differs(tmp_path):

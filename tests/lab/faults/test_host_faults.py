@@ -17,6 +17,8 @@ from tests.lab.network import Host, Network, unsupported_reason
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually
 
+pytestmark = pytest.mark.extended
+
 ROOT = Path(__file__).resolve().parents[3]
 COUNTER_SCRIPT = """
 import time

@@ -26,7 +26,7 @@ HEALTHY = "quorate status --check"
 POSTMASTER = "head -n 3 /var/lib/postgresql/*/main/postmaster.pid"
 CLUSTER_STATE = "/usr/lib/postgresql/*/bin/pg_controldata /var/lib/postgresql/*/{} | sed -n 's/^Database cluster state: *//p'"
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
 
 
 @pytest.fixture(params=[12, 13], ids="Debian {}".format)

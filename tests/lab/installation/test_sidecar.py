@@ -14,7 +14,7 @@ import pytest
 from tests.lab.network import ROOT, Host, Network
 from tests.polling import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.usefixtures("namespaces")]
 
 AS_NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "-C", "/run", "PGDATA=/run/postgresql/main")
 

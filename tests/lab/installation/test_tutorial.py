@@ -14,7 +14,7 @@ from tests.lab.network import ROOT
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 
 WEBHOOK = Path(__file__).with_name("containers") / "stack" / "webhook.py"
 

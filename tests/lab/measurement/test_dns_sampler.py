@@ -14,7 +14,7 @@ from tests.plugins.left_out import require_part
 from tests.polling import eventually
 from tests.servers.name_servers import ZONE, BindServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 NAME = f"db.{ZONE}"
 
 

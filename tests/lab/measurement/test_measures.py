@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.measurement import measures
 from tests.lab.measurement.measures import AcknowledgedRow, Holder, read_ledger, read_samples
+
+pytestmark = pytest.mark.extended
 
 SECOND_NS = 1_000_000_000
 

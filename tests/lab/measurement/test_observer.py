@@ -11,6 +11,8 @@ import pytest
 
 from tests.lab.measurement.observer import TIMEOUT_S, ConsulWatch
 
+pytestmark = pytest.mark.extended
+
 ADDRESS = ("127.77.0.1", 8500)
 OK_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue"
 

@@ -23,6 +23,8 @@ from tests.lab.measurement.postgres_client import Plan
 from tests.polling import eventually
 from tests.servers.postgres import PostgresServer, free_port, make_server_dir
 
+pytestmark = pytest.mark.extended
+
 ROOT = Path(__file__).resolve().parents[3]
 
 

@@ -21,7 +21,7 @@ from tests.plugins.left_out import require_part
 from tests.polling import eventually, eventually_async
 from tests.servers.redis_member import RedisMember
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @contextmanager

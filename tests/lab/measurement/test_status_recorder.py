@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.measurement.status_recorder import StatusSample, reported_outage_s
+
+pytestmark = pytest.mark.extended
 
 
 def sample(at_s: float, since_s: float, *, accepts_writes: bool) -> StatusSample:

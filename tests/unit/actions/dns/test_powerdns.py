@@ -21,7 +21,7 @@ from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.name_servers import ZONE, BindServer, PowerDnsServer, answers, write_key
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture(scope="module")

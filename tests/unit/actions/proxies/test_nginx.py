@@ -105,6 +105,7 @@ def nginx() -> Iterator[NginxServer]:
         yield server
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 async def test_nginx_loads_the_settings_of_the_example(nginx: NginxServer) -> None:
     example = yaml.safe_load(NginxEndpoint.example)[0]["nginx"]
@@ -114,6 +115,7 @@ async def test_nginx_loads_the_settings_of_the_example(nginx: NginxServer) -> No
     assert (await endpoint.read_state(leader)).is_current
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 async def test_configuration_that_nginx_rejects_is_reported_and_rolled_back(nginx: NginxServer) -> None:
     first, second = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
@@ -130,6 +132,7 @@ async def test_configuration_that_nginx_rejects_is_reported_and_rolled_back(ngin
     assert not (await endpoint_for(nginx).read_state(second)).is_current
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 async def test_no_client_reaches_the_former_leader_after_an_update(nginx: NginxServer) -> None:
     """The old workers keep accepting clients for 0.1 s after the new ones start."""
@@ -144,6 +147,7 @@ async def test_no_client_reaches_the_former_leader_after_an_update(nginx: NginxS
             assert [await asyncio.to_thread(name_behind, "127.0.0.1", nginx.port) for _ in range(20)] == [node] * 20
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 async def test_reload_without_effect_is_detected(nginx: NginxServer) -> None:
     first, second = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
@@ -159,6 +163,7 @@ async def test_reload_without_effect_is_detected(nginx: NginxServer) -> None:
     assert (await without_reload.read_state(second)).is_current
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 async def test_second_upstream_on_the_same_ports_is_reported_as_a_conflict(nginx: NginxServer, tmp_path: Path) -> None:
     await endpoint_for(nginx).update(LEADER, GUARD)
@@ -166,6 +171,7 @@ async def test_second_upstream_on_the_same_ports_is_reported_as_a_conflict(nginx
         await endpoint_for(nginx, upstream="other", path=str(tmp_path / "other.conf")).read_state(LEADER)
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 async def test_older_epoch_is_superseded_by_the_running_configuration_even_without_the_file(nginx: NginxServer) -> None:
     older, newer = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))

@@ -6,7 +6,7 @@ from actions.weights.nginx import NginxWeightOptions, NginxWeights
 from tests.polling import eventually_async
 from tests.servers.weighted_proxies import answers, running
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture

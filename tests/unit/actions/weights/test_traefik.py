@@ -6,7 +6,7 @@ from actions.weights.traefik import TraefikWeightOptions, TraefikWeights
 from tests.polling import eventually_async
 from tests.servers.weighted_proxies import ROUTER, answers, browser, fetch, running
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture

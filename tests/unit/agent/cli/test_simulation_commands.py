@@ -77,6 +77,7 @@ def test_drift_option_is_a_percentage(quorate: Run, short_runs: list[float]) -> 
     assert short_runs == [0.025, RATE_ERROR]
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("broken_watchdog")
 def test_violation_exits_1_and_is_shown_minimised(quorate: Run, tmp_path: Path) -> None:
     result = quorate("simulate", "--runs", "1", "--seed", "3", "--save", tmp_path / "plan.json")
@@ -90,6 +91,7 @@ def test_violation_exits_1_and_is_shown_minimised(quorate: Run, tmp_path: Path) 
     assert (replayed.code, "BROKEN single-writer" in replayed.out) == (1, True)
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("broken_watchdog")
 def test_the_plan_of_a_violation_can_be_replayed_from_the_json(quorate: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     result = quorate("simulate", "--runs", "1", "--output", "json")
@@ -123,6 +125,7 @@ def test_every_simulator_engine_can_be_selected(quorate: Run) -> None:
     assert "Redis saves" in result.out
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("broken_watchdog")
 def test_failing_run_is_minimised_unless_no_shrink_is_given(quorate: Run) -> None:
     assert "step_wall_clock" not in quorate("simulate", "--seed", "2", "--trace").out

@@ -74,6 +74,7 @@ def test_drain_step_never_passes_while_the_new_side_is_failing(view, outcome):
     assert evaluate_drain(replace(RULES, percent=100), replace(CLEAN, **view), drain_s=30).outcome is outcome
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("percent", [5, 50])
 @pytest.mark.parametrize("share_of_404s", [0.02, 0.2, 0.6])
@@ -134,6 +135,7 @@ def rollout_passes(random, rate, errors, has_outage):
     return True
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(

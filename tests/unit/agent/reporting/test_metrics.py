@@ -250,7 +250,14 @@ def alert_names() -> list[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("path", sorted((ALERTS / "tests").glob("*.test.yml")), ids=lambda path: path.name)
+@pytest.mark.parametrize(
+    "path",
+    [
+        pytest.param(path, marks=pytest.mark.extended if path.name == "slow.test.yml" else ())
+        for path in sorted((ALERTS / "tests").glob("*.test.yml"))
+    ],
+    ids=lambda path: path.name,
+)
 def test_alert_rules_are_valid_and_pass_their_tests(path: Path) -> None:
     run_promtool("check", "rules", ALERTS / "quorate.rules.yml")
     run_promtool("test", "rules", path)

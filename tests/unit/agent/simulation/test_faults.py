@@ -9,6 +9,7 @@ from tests.unit.agent.simulation.worlds import fault, healthy_world, plan_of
 NEEDS_OPERATOR = {"restore_snapshot", "delete_key"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", faults.KINDS)
 def test_each_fault_alone_violates_no_invariant_and_the_group_heals(kind: str) -> None:
     result = run.run_traced(plan_of(fault(kind), fault(kind, "other", WARM_UP_S + 3), faults_s=8.0))[1]

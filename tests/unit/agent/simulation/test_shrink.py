@@ -32,6 +32,7 @@ def test_plan_is_not_shrunk_towards_a_different_invariant() -> None:
     assert shrunk.plan == plan
 
 
+@pytest.mark.extended
 def test_failing_plan_is_shrunk_and_still_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     """The watchdog never fences, and the leader is isolated as its agent dies, so the old primary accepts writes beside the new one."""
     monkeypatch.setattr(HostWatchdog, "enforce", lambda _: None)

@@ -1,82 +1,98 @@
-"""Writes metrics in Prometheus's text format or in OpenMetrics. No I/O is done.
+"""Renders a scrape with prometheus_client: the gauges of the status document, the checks' measurements and the recorded metrics.
 
-prometheus_client is not used for this, because it takes about 0.4 s for the 20,000 series of 500 checks. The tests parse the result with
-it and with promtool.
+Gauges from the document cannot go stale: a removed check or group is absent from the next scrape. No I/O is done, but the 20,000 series of
+500 checks take a third of a second, so `render` belongs in a thread.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from enum import StrEnum
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from itertools import accumulate
+
+import prometheus_client
+from prometheus_client.core import Metric
+from prometheus_client.openmetrics import exposition as openmetrics
+from prometheus_client.registry import Collector
+
+from agent.reporting.metric_table import TABLE, MetricType, RecordedMetric, StatusGauge
+from agent.reporting.metrics import Metrics
+from agent.reporting.status import StatusDocument
+from checks.measuring import Sample
 
 TEXT = "text/plain; version=0.0.4; charset=utf-8"
 OPEN_METRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 _ACCEPTS_OPEN_METRICS = re.compile(r"(^|,)\s*application/openmetrics-text\s*($|[;,])")
-
-
-class MetricType(StrEnum):
-    """The type of a metric."""
-
-    GAUGE = "gauge"
-    COUNTER = "counter"
-    HISTOGRAM = "histogram"
-
-
-@dataclass(frozen=True, slots=True)
-class Family:
-    """A metric with the lines of all its series. The name of a counter ends in `_total`."""
-
-    name: str
-    type: MetricType
-    help: str
-    lines: Iterable[str]
+_BUILTIN_NAMES = frozenset(row.name + suffix for row in TABLE for suffix in ("", "_bucket", "_count", "_sum"))
 
 
 def content_type_for(accept: str) -> str:
-    """Return the content type of the response to a scrape with this Accept header."""
+    """Return the content type of the response to a scrape with this Accept header.
+
+    The library's own negotiation repeats any version that a client names, so a client could bypass the cache of rendered responses.
+    """
     return OPEN_METRICS if _ACCEPTS_OPEN_METRICS.search(accept) else TEXT
 
 
-def write(families: Iterable[Family], content_type: str) -> bytes:
+def render(metrics: Metrics, document: StatusDocument, content_type: str = TEXT) -> bytes:
     """Return the body of the response to a scrape."""
-    lines: list[str] = []
-    for family in families:
-        name = family.name
-        summary = family.help.replace("\\", "\\\\").replace("\n", "\\n")
-        if content_type == OPEN_METRICS:
-            name = name.removesuffix("_total") if family.type is MetricType.COUNTER else name
-            summary = _escape(family.help)
-        lines += (f"# HELP {name} {summary}\n# TYPE {name} {family.type}\n", *family.lines)
-    return "".join((*lines, "# EOF\n" if content_type == OPEN_METRICS else "")).encode()
+    generate = openmetrics.generate_latest if content_type == OPEN_METRICS else prometheus_client.generate_latest
+    return generate(_Scrape(metrics, document))
 
 
-def series(name: str, labels: Iterable[tuple[str, str]], value: float) -> str:
-    """Return the line for one series of a gauge or a counter."""
-    return f"{name}{_braces(_labels(labels))} {float(value)!r}\n"
+class _Scrape(Collector):
+    """The metrics of one scrape. They are built one at a time, so that only the text of the others is in memory."""
+
+    def __init__(self, metrics: Metrics, document: StatusDocument) -> None:
+        self._metrics = metrics
+        self._document = document
+        self._labels_by_check = {check.name: check.labels for check in document.checks}
+
+    def collect(self) -> Iterator[Metric]:
+        yield from (self._status_gauge(row) for row in TABLE if isinstance(row, StatusGauge))
+        yield from self._measurements()
+        yield from (self._recorded(row) for row in TABLE if isinstance(row, RecordedMetric))
+
+    def _status_gauge(self, row: StatusGauge) -> Metric:
+        family = _family(row.name, row.help_text, MetricType.GAUGE)
+        for values, number in row.read(self._document):
+            family.add_sample(row.name, self._labels(zip(row.labels, values, strict=True)), number)
+        return family
+
+    def _measurements(self) -> Iterator[Metric]:
+        """Yield the measurements of the checks. A plugin's measurement is omitted if one of the agent's own metrics has its name."""
+        samples: dict[str, list[tuple[str, Sample]]] = defaultdict(list)
+        for check in self._document.checks:
+            for sample in check.measurements:
+                samples[sample.metric].append((check.name, sample))
+        for description in self._document.measurements:
+            if description.metric in _BUILTIN_NAMES:
+                continue
+            family = _family(description.metric, description.help, MetricType.COUNTER if description.is_counter else MetricType.GAUGE)
+            for name, sample in samples[description.metric]:
+                family.add_sample(sample.metric, self._labels((("check", name), *sample.labels.items())), sample.value)
+            yield family
+
+    def _recorded(self, row: RecordedMetric) -> Metric:
+        family = _family(row.name, row.help_text, row.metric_type)
+        for values, (*counts, total) in self._metrics.series(row.name).items():
+            labels = self._labels(zip(row.labels, values, strict=True))
+            if row.metric_type is not MetricType.HISTOGRAM:
+                family.add_sample(row.name, labels, total)
+                continue
+            for bound, count in zip((*row.bounds, "+Inf"), accumulate(counts), strict=True):
+                family.add_sample(f"{row.name}_bucket", labels | {"le": str(bound)}, count)
+            family.add_sample(f"{row.name}_count", labels, sum(counts))
+            family.add_sample(f"{row.name}_sum", labels, total)
+        return family
+
+    def _labels(self, pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
+        """Return the labels of a series with the configured ones of its check, if it has one. The series' own take precedence."""
+        own = dict(pairs)
+        return {**self._labels_by_check.get(own.get("check", ""), {}), **own}
 
 
-def histogram(
-    name: str, labels: Iterable[tuple[str, str]], bounds: Sequence[float], counts: Sequence[float], total: float
-) -> Iterator[str]:
-    """Yield the lines of a histogram. `counts` are not cumulative, and the last one is for the values above all `bounds`."""
-    text = _labels(labels)
-    count = 0.0
-    start = f"{name}_bucket{{{text}{',' if text else ''}le="
-    for bound, count in zip((*bounds, "+Inf"), accumulate(counts), strict=True):
-        yield f'{start}"{bound}"}} {count}\n'
-    yield f"{name}_count{_braces(text)} {count}\n{name}_sum{_braces(text)} {total}\n"
-
-
-def _labels(labels: Iterable[tuple[str, str]]) -> str:
-    return ",".join([f'{name}="{_escape(value)}"' for name, value in sorted(labels)])
-
-
-def _braces(labels: str) -> str:
-    return f"{{{labels}}}" if labels else ""
-
-
-def _escape(text: str) -> str:
-    return text.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+def _family(name: str, help_text: str, metric_type: MetricType) -> Metric:
+    """Return a metric without series. The library adds `_total` to the name of a counter where the format has it."""
+    return Metric(name.removesuffix("_total") if metric_type is MetricType.COUNTER else name, help_text, metric_type.value)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from enum import StrEnum
 from functools import partial
 from itertools import permutations
 
@@ -17,7 +18,6 @@ from agent.decision.view import CircuitState, EndpointView, RefusalCause
 from agent.policies.gates import GateState
 from agent.reporting import job_metrics
 from agent.reporting.backup_status import BackupStatus, RepositoryStatus
-from agent.reporting.exposition import MetricType
 from agent.reporting.status import CheckStatus, CloudspaceStatus, GroupStatus, MemberStatus, Role, StatusDocument, VipStatus
 from checks.base import Status
 
@@ -121,6 +121,14 @@ def _sync_wait_s(group: GroupStatus, document: StatusDocument) -> float | None:
     if group.sync_wait is not None:
         return group.sync_wait.silent_s
     return 0.0 if _is_leader(group, document) else None
+
+
+class MetricType(StrEnum):
+    """The type of a metric."""
+
+    GAUGE = "gauge"
+    COUNTER = "counter"
+    HISTOGRAM = "histogram"
 
 
 @dataclass(frozen=True, slots=True)

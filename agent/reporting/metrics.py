@@ -1,14 +1,13 @@
-"""Counts events and answers Prometheus scrapes, adding the gauges that metric_table reads from the latest status document.
+"""Records the metrics that count events. exposition.py renders them.
 
-Gauges from the document cannot go stale: a removed check or group is absent from the next scrape. Counters exist only for the checks and
-groups passed to `set_subjects`, so a late result of a removed check creates no series.
+Series exist only for the checks and groups passed to `set_subjects`, so a late result of a removed check creates none.
 """
 
 from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from enum import StrEnum
 from itertools import product
 from typing import NamedTuple
@@ -17,15 +16,12 @@ from agent.coordination.history import LEADER_CHANGES, HistoryReason
 from agent.coordination.measured import Request, RequestOutcome
 from agent.decision.command import Command
 from agent.decision.group import FenceLayer
-from agent.reporting.exposition import Family, MetricType, content_type_for, histogram, series, write
-from agent.reporting.metric_table import TABLE, RecordedMetric, StatusGauge
-from agent.reporting.status import StatusDocument
+from agent.reporting.metric_table import TABLE, RecordedMetric
 from checks.base import Status
 
 Series = dict[tuple[str, ...], tuple[float, ...]]
 """Maps label values to the value of a gauge or counter, or to the counts of a histogram's buckets followed by its sum."""
 _RECORDED = {row.name: row for row in TABLE if isinstance(row, RecordedMetric)}
-_BUILTIN_NAMES = frozenset(row.name + suffix for row in TABLE for suffix in ("", "_bucket", "_count", "_sum"))
 
 
 class FailoverOutcome(StrEnum):
@@ -52,54 +48,6 @@ class CheckKey(NamedTuple):
     level: str
 
 
-class _CheckLabels:
-    """Adds the configured labels of a check to each of its series."""
-
-    def __init__(self, document: StatusDocument) -> None:
-        self._by_check = {check.name: check.labels for check in document.checks if check.labels}
-
-    def added_to(self, labels: Iterable[tuple[str, str]]) -> Iterable[tuple[str, str]]:
-        """Return the labels of a series with those of its check, if it has one. The series' own labels take precedence."""
-        if not self._by_check:
-            return labels
-        own = dict(labels)
-        return (self._by_check.get(own.get("check", ""), {}) | own).items()
-
-
-def _status_gauges(document: StatusDocument, check_labels: _CheckLabels) -> Iterator[Family]:
-    for row in TABLE:
-        if isinstance(row, StatusGauge):
-            readings = row.read(document)
-            lines = [series(row.name, check_labels.added_to(zip(row.labels, labels, strict=True)), value) for labels, value in readings]
-            yield Family(row.name, MetricType.GAUGE, row.help_text, lines)
-
-
-def _measurements(document: StatusDocument, check_labels: _CheckLabels) -> Iterator[Family]:
-    """Yield the measurements of the checks. A plugin's measurement is omitted if one of the agent's own metrics has its name."""
-    lines: dict[str, list[str]] = {}
-    for check in document.checks:
-        for sample in check.measurements:
-            labels = check_labels.added_to((("check", check.name), *sample.labels.items()))
-            lines.setdefault(sample.metric, []).append(series(sample.metric, labels, sample.value))
-    for description in document.measurements:
-        if description.metric not in _BUILTIN_NAMES:
-            yield Family(
-                description.metric,
-                MetricType.COUNTER if description.is_counter else MetricType.GAUGE,
-                description.help,
-                lines.get(description.metric, ()),
-            )
-
-
-def _recorded_lines(row: RecordedMetric, values: Series, check_labels: _CheckLabels) -> Iterator[str]:
-    for labels, numbers in values.items():
-        label_pairs = check_labels.added_to(zip(row.labels, labels, strict=True))
-        if row.metric_type is MetricType.HISTOGRAM:
-            yield from histogram(row.name, label_pairs, row.bounds, numbers[:-1], numbers[-1])
-        else:
-            yield series(row.name, label_pairs, numbers[0])
-
-
 class Metrics:
     """The agent's metrics. One thread updates them, while another may render them for a scrape."""
 
@@ -108,16 +56,9 @@ class Metrics:
         self._checks: frozenset[CheckKey] = frozenset()
         self._groups: frozenset[str] = frozenset()
 
-    def exposition(self, document: StatusDocument, accept: str = "") -> tuple[bytes, str]:
-        """Return the response to a scrape and its content type, in the format that the Accept header asks for."""
-        check_labels = _CheckLabels(document)
-        recorded = (
-            Family(name, row.metric_type, row.help_text, _recorded_lines(row, self._series[name].copy(), check_labels))
-            for name, row in _RECORDED.items()
-        )
-        content_type = content_type_for(accept)
-        families = (*_status_gauges(document, check_labels), *_measurements(document, check_labels), *recorded)
-        return write(families, content_type), content_type
+    def series(self, name: str) -> Series:
+        """Return a copy of the series of a recorded metric."""
+        return self._series[name].copy()
 
     def set_subjects(self, checks: Iterable[CheckKey], groups: Iterable[str]) -> None:
         """Keep series only for these checks and groups, starting new ones at zero. Call this after each configuration load."""

@@ -16,7 +16,7 @@ from agent.configuration.document import dotted_path
 from agent.configuration.validation import Section, validate
 from agent.decision.view import IntentKind
 from agent.reporting.events import Event, EventLog, Listener, TooManyListeners
-from agent.reporting.exposition import content_type_for
+from agent.reporting.exposition import content_type_for, render
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
@@ -97,12 +97,12 @@ class ApiHandlers:
 
     async def metrics(self, request: web.Request) -> web.StreamResponse:
         """Respond to a Prometheus scrape."""
-        accept = ",".join(request.headers.getall("Accept", []))
+        content_type = content_type_for(",".join(request.headers.getall("Accept", [])))
 
         async def build() -> CachedResponse:
-            return CachedResponse(*await asyncio.to_thread(self._metrics.exposition, self._source.status(), accept))
+            return CachedResponse(await asyncio.to_thread(render, self._metrics, self._source.status(), content_type), content_type)
 
-        return await self._cached_flight.respond(request, content_type_for(accept), build)
+        return await self._cached_flight.respond(request, content_type, build)
 
     # -------------------------------------------------------------- reads
 

@@ -16,7 +16,7 @@ from aiohttp import web
 from agent.toolkit.waiting import shielded
 
 CHUNK_BYTES = 32 << 10
-"""A longer body is compressed for clients that accept gzip, and is written in chunks of this size, one at a time."""
+"""A longer body is written in chunks of this size. Like every cached body, it is compressed for clients that accept gzip."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,8 @@ class SingleFlight:
     async def respond(self, request: web.Request, key: str, build: Callable[[], Awaitable[CachedResponse]]) -> web.StreamResponse:
         """Send the response for `key`, calling `build` unless it is cached or already being built. Errors from `build` propagate."""
         cached = await self._get_or_build(key, build)
-        if len(cached.body) > CHUNK_BYTES and "gzip" in request.headers.get("Accept-Encoding", ""):
+        is_worth_compressing = self._cache_s > 0 or len(cached.body) > CHUNK_BYTES
+        if is_worth_compressing and "gzip" in request.headers.get("Accept-Encoding", ""):
             cached = await self._get_or_build(f"{key} packed {id(cached)}", partial(_gzipped, cached))
         return await cached.send(request)
 

@@ -8,6 +8,7 @@ from prometheus_client.parser import text_string_to_metric_families as parse_tex
 
 from agent.monitoring.probing import Prober
 from agent.monitoring.worker.protocol import decode_reply, encode_reply, reply_of
+from agent.reporting.exposition import content_type_for, render
 from agent.reporting.metrics import Metrics
 from checks.base import Check, CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.measuring import MAX_SAMPLES, MAX_SERIES, Measured
@@ -36,7 +37,7 @@ async def outcome_of(measurements, facts, kind="my-queue", causes=()):
 
 def exported(measured, accept="", parse=parse_text):
     status = replace(document(), checks=(replace(check_status("jobs"), measurements=measured.samples),), measurements=measured.descriptions)
-    samples = (sample for family in parse(Metrics().exposition(status, accept)[0].decode()) for sample in family.samples)
+    samples = (sample for family in parse(render(Metrics(), status, content_type_for(accept)).decode()) for sample in family.samples)
     return [
         (sample.name, sample.labels, sample.value)
         for sample in samples

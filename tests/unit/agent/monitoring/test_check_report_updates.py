@@ -8,6 +8,7 @@ from agent.monitoring.check_report import count_run, note_change, notify_service
 from agent.monitoring.rise_fall import RiseFall
 from agent.monitoring.scheduler import CheckState, Scheduler
 from agent.reporting.events import EventLog
+from agent.reporting.exposition import render
 from agent.reporting.metrics import CheckKey, Metrics
 from checks.base import Result, Status
 from tests.unit.agent.loop_harness import loop_harness
@@ -40,7 +41,7 @@ async def test_run_is_counted_in_metrics_and_a_status_change_is_logged() -> None
     state = scheduler.states()["east"]
     for check_state in (INITIAL_STATE, state):
         count_run(metrics, CheckHistory(), check_state)
-    assert b'quorate_check_failures_total{check="east",kind="scripted",level="liveness"} 1.0' in metrics.exposition(document())[0]
+    assert b'quorate_check_failures_total{check="east",kind="scripted",level="liveness"} 1.0' in render(metrics, document())
     note_change(audit, state)
     assert [(event.kind, event.sentence) for event in audit.recent()] == [(EventKind.CHECK_CHANGED, "east is unhealthy: nobody answers")]
     await scheduler.close()

@@ -13,6 +13,7 @@ from agent.notifications.dedup import RateLimit
 from agent.notifications.notices import Message, Notice, Stage, build_message
 from agent.notifications.outbox import MAX_AGE_S, Outbox
 from agent.notifications.transports import DeliveryResult, WebhookTransport
+from agent.reporting.exposition import render
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
 from tests.polling import eventually_async
@@ -141,6 +142,6 @@ async def test_retry_skips_the_addresses_that_already_have_the_message(tmp_path:
     task.cancel()
     await outbox.close()
     assert transport.attempts == [frozenset(), frozenset({"here"}), frozenset()]
-    exposition = metrics.exposition(document())[0].decode()
+    exposition = render(metrics, document()).decode()
     for line in ('sent_total{channel="ops"} 2.0', 'failed_total{channel="ops"} 1.0', 'waiting{channel="ops"} 0.0'):
         assert f"quorate_notifications_{line}" in exposition

@@ -41,6 +41,7 @@ from agent.decision.transaction import Entry
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipView, VoteView
 from agent.engines.rules import decide
 from agent.reporting.events import Event, EventLog
+from agent.reporting.exposition import render
 from agent.reporting.group_reporter import GroupReporter, report_endpoint_event
 from agent.reporting.history_check import contradictions
 from agent.reporting.metrics import Metrics
@@ -113,7 +114,7 @@ class Harness:
 
     def metric(self, line: str) -> float | None:
         """Return the value of a metrics line such as `name{label="x"}`, or None if it is absent."""
-        text, _ = self.metrics.exposition(document())
+        text = render(self.metrics, document())
         values = [part.rpartition(b" ")[2] for part in text.splitlines() if part.rpartition(b" ")[0] == line.encode()]
         return float(values[0]) if values else None
 

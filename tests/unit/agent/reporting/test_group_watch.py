@@ -9,6 +9,7 @@ from agent.coordination.reading import LONG_AGO_S
 from agent.decision.high_water_mark import HighWaterMark, TimedMark
 from agent.decision.lease import LeaseState, Position
 from agent.decision.view import ServiceState, ServiceView, View
+from agent.reporting.exposition import render
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.lag import MAX_SAMPLES
 from agent.reporting.metrics import Metrics
@@ -96,6 +97,6 @@ def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str,
     group = watch.complete_status(document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
     assert (group.verdict.level, group.verdict.step == WAIT_FOR_FAILOVER) == (Level.BAD, cause == "other")
-    text = Metrics().exposition(replace(document(), groups=(group,)))[0].decode()
+    text = render(Metrics(), replace(document(), groups=(group,))).decode()
     assert 'quorate_group_writable{group="pg-main"} 0.0' in text
     assert re.findall(r'quorate_group_writes_refused\{cause="(\w+)",group="pg-main"\} 1.0', text) == [cause]

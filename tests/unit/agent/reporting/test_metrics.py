@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from prometheus_client.openmetrics import parser as openmetrics_parser
 from prometheus_client.parser import text_string_to_metric_families
 
 from agent.coordination.history import HistoryReason
@@ -15,6 +16,7 @@ from agent.decision.command import PromoteService
 from agent.decision.group import FenceLayer
 from agent.decision.situation import SentinelSituation, Situation
 from agent.decision.view import CircuitState, EndpointView, VipState
+from agent.reporting.exposition import OPEN_METRICS, render
 from agent.reporting.metrics import (
     TABLE,
     ActionOutcome,
@@ -42,7 +44,7 @@ Series = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
 
 def scrape(metrics: Metrics, status: StatusDocument | None = None) -> Series:
-    text = metrics.exposition(status or document())[0].decode()
+    text = render(metrics, status or document()).decode()
     return {(s.name, frozenset(s.labels.items())): s.value for family in text_string_to_metric_families(text) for s in family.samples}
 
 
@@ -69,7 +71,7 @@ def record_all_metrics(metrics: Metrics) -> None:
 
 def test_every_metric_in_the_table_is_exposed(metrics: Metrics) -> None:
     record_all_metrics(metrics)
-    text = metrics.exposition(document())[0].decode()
+    text = render(metrics, document()).decode()
     assert {line.split()[2] for line in text.splitlines() if line.startswith("# TYPE")} == {row.name for row in TABLE}
     assert len({row.name for row in TABLE}) == len(TABLE)
 
@@ -200,18 +202,16 @@ def test_check_whose_type_changed_loses_its_old_series(metrics: Metrics) -> None
     assert kinds == {"tcp"}
 
 
-def test_openmetrics_format_is_used_when_requested(metrics: Metrics) -> None:
+def test_openmetrics_has_the_same_series_as_the_text_format(metrics: Metrics) -> None:
     record_all_metrics(metrics)
-    text, content_type = metrics.exposition(document(), "application/openmetrics-text;version=1.0.0")
-    assert content_type.startswith("application/openmetrics-text")
-    assert text.endswith(b"# EOF\n")
-    assert metrics.exposition(document())[1].startswith("text/plain; version=0.0.4")
+    families = openmetrics_parser.text_string_to_metric_families(render(metrics, document(), OPEN_METRICS).decode())
+    assert {(s.name, frozenset(s.labels.items())): s.value for family in families for s in family.samples} == scrape(metrics)
 
 
 def test_promtool_accepts_the_metrics(metrics: Metrics) -> None:
     promtool = require_part("promtool")
     record_all_metrics(metrics)
-    text = metrics.exposition(document())[0]
+    text = render(metrics, document())
     process = subprocess.run([promtool, "check", "metrics"], input=text, capture_output=True, timeout=240, check=False)
     assert (process.returncode, process.stdout, process.stderr) == (0, b"", b""), f"{process.stderr.decode()}\n{text.decode()}"
 
@@ -221,17 +221,10 @@ def test_promtool_accepts_the_measurements_of_every_check_type(metrics: Metrics)
     unique = {description.metric: (description, item.labels) for description, item in declared}
     samples = tuple(Sample(metric, 1.0, dict.fromkeys(labels, "x")) for metric, (_, labels) in unique.items())
     checks = (replace(document().checks[0], measurements=samples),)
-    text = metrics.exposition(replace(document(), checks=checks, measurements=tuple(item for item, _ in unique.values())))[0]
+    text = render(metrics, replace(document(), checks=checks, measurements=tuple(item for item, _ in unique.values())))
     assert [metric for metric in unique if text.count(f"# TYPE {metric} ".encode()) != 1] == []
     process = subprocess.run([require_part("promtool"), "check", "metrics"], input=text, capture_output=True, timeout=240, check=False)
     assert (process.returncode, process.stdout, process.stderr) == (0, b"", b"")
-
-
-def test_promtool_rejects_invalid_metrics() -> None:
-    promtool = require_part("promtool")
-    bad = b"# TYPE quorate_bad_total gauge\nquorate_bad_total 1\n"
-    process = subprocess.run([promtool, "check", "metrics"], input=bad, capture_output=True, timeout=240, check=False)
-    assert process.returncode != 0
 
 
 # ------------------------------------------------------------------ alerts/ and grafana/

@@ -7,6 +7,7 @@ import pytest
 from agent.decision.lease import Position
 from agent.decision.view import Observation, View
 from agent.notifications.conditions import alert_conditions
+from agent.reporting.exposition import render
 from agent.reporting.group_status import build_group_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import Metrics
@@ -83,7 +84,7 @@ def test_lost_site_raises_one_urgent_alert_that_includes_the_recovery_command(vi
     (condition,) = alert_conditions(document, {})
     assert (condition.event, condition.is_failing, condition.is_urgent, condition.level) == ("group.site_lost", True, True, Level.BAD)
     assert (condition.step.command, condition.is_selected_by(("group.no_writes",))) == (COMMAND, True)
-    lines = Metrics().exposition(document)[0].decode().splitlines()
+    lines = render(Metrics(), document).decode().splitlines()
     assert [line.split()[0] for line in lines if line.startswith("quorate_site_lost") and float(line.split()[1])] == [
         'quorate_site_lost{group="pg-main",site="east",survivor="west"}'
     ]

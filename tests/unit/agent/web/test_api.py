@@ -11,6 +11,7 @@ from agent.reporting.events import MAX_LISTENERS
 from agent.reporting.status import from_json
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.web import api
+from agent.web.single_flight import CHUNK_BYTES
 from tests.polling import eventually_async
 from tests.unit.agent.reporting.samples import document
 from tests.unit.agent.web.fake_agent import FakeAgent, HttpResponse, http_request, serving
@@ -47,7 +48,10 @@ async def test_metrics_are_served_in_prometheus_and_openmetrics_format() -> None
         other = await http_request(port, "/metrics", headers={"Accept": "application/openmetrics-text;version=1.0.0"})
     assert response.headers["Content-Type"].startswith("text/plain; version=0.0.4")
     assert b'quorate_group_epoch{group="pg-main"} 3.0' in response.body
+    assert other.headers["Content-Type"].startswith("application/openmetrics-text; version=1.0.0")
     assert other.body.endswith(b"# EOF\n")
+    assert len(response.body) < CHUNK_BYTES
+    assert response.headers["Content-Encoding"] == "gzip"
 
 
 # ------------------------------------------------------------------ operator requests

@@ -12,6 +12,7 @@ from agent.decision.situation import SentinelSituation
 from agent.engines.sentinel.reporter import SentinelReporter
 from agent.engines.sentinel.rules import Choice, Verdict
 from agent.reporting.events import EventLog
+from agent.reporting.exposition import render
 from agent.reporting.history_check import contradictions
 from agent.reporting.metrics import Metrics
 from tests.polling import eventually_async
@@ -54,7 +55,7 @@ async def test_each_change_of_master_is_recorded_with_the_duration_of_the_outage
     assert 3 <= first.duration_s < 4
     assert (second.previous_leader, second.duration_s) == ("r2", 0)
     assert contradictions((first, second)) == ()
-    exposition = harness.metrics.exposition(document())[0].decode()
+    exposition = render(harness.metrics, document()).decode()
     assert 'quorate_failovers_total{group="cache",outcome="done",reason="sentinel"} 1.0' in exposition, (
         "only the new master's node counts it"
     )

@@ -114,7 +114,8 @@ db-name:
 """
 
     def __init__(self, level: Level, options: DnsOptions) -> None:
-        super().__init__(level, options, f"the name {options.name}")
+        server = "this host's name server" if options.server is None else f"name server {_parse_server(options.server)[0]}"
+        super().__init__(level, options, server)
 
     async def _probe_target(self, progress: Progress) -> Result:
         options = self.options

@@ -65,7 +65,9 @@ async def test_hosts_configured_resolvers_are_tried_in_order(server: BindServer,
     assert (result.status, "127.0.0.2 is not responding" in result.sentence) == (Status.DEGRADED, True), result.sentence
 
 
-async def test_silent_server_is_unhealthy() -> None:
+@pytest.mark.parametrize("share", [0.1, 1000], ids=["the query times out first", "the whole probe times out first"])
+async def test_silent_server_is_unhealthy(share: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("checks.dns.TIMEOUT_SHARE", share)
     result = await probe(0.2, name=NAME, server="127.0.0.2:9")
     assert (result.status, "127.0.0.2 did not respond" in result.sentence) == (Status.UNHEALTHY, True), result.sentence
 

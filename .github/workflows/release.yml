@@ -1,0 +1,31 @@
+# Builds the wheel, the Debian package and the image, and attaches them to the run. It publishes nothing.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: make wheel package image
+      - uses: actions/upload-artifact@v4
+        with:
+          name: quorate
+          if-no-files-found: error
+          path: |
+            build/*.whl
+            build/*.deb
+            build/quorate-image.tar

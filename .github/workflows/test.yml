@@ -1,0 +1,38 @@
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.14"]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60  # includes building Consul when its cache has expired
+    container:
+      image: python:${{ matrix.python }}-bookworm
+      options: --privileged --init  # the tests make network namespaces and control groups
+    env:
+      XDG_CACHE_HOME: /var/cache
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/cache@v4
+        with:
+          path: /var/cache/quorate/bin/consul
+          key: consul-${{ runner.arch }}-${{ hashFiles('tests/lab/servers/consul/*') }}
+      - run: make consul
+      - run: make check
+      - run: make test

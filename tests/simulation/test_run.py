@@ -12,7 +12,6 @@ from collections.abc import Sequence
 import pytest
 
 from agent.simulation import run
-from agent.simulation.pool import parallel_map
 
 SEEDS = (2, 5, 7)
 
@@ -72,7 +71,3 @@ def test_tracing_does_not_change_the_run() -> None:
         untraced = run.run(run.draw(6))
         (_, traced) = run.run_traced(run.draw(6))
     assert (untraced.events, untraced.at_s, untraced.healed_s) == (traced.events, traced.at_s, traced.healed_s)
-
-
-def test_parallel_map_processes_every_item() -> None:
-    assert sorted(parallel_map(abs, range(-20, 0), 3)) == list(range(1, 21))

@@ -258,7 +258,9 @@ async def test_stop_of_a_stopped_server_reports_a_clean_shutdown(oldest: Member)
 async def test_fence_kills_all_processes_of_a_frozen_server(node: Member) -> None:
     await start_and_promote(node)
     node.server.signal_all(signal.SIGSTOP)
+    assert node.server.processes()
     await node.do(Fence(node.instance, node.session, budget_s=0.5))
+    assert node.server.processes() == ()
 
 
 async def test_fence_fails_if_a_process_survives(oldest: Member, monkeypatch: pytest.MonkeyPatch) -> None:

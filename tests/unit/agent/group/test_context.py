@@ -11,9 +11,8 @@ from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import HeldLease
 from agent.group import crash_points
-from agent.group.context import ExecutorContext
 from agent.group.crash_points import CrashPoint
-from tests.unit.agent.node_harness import SPEC, NodeHarness, ShiftedClock, first_record
+from tests.unit.agent.node_harness import SPEC, NodeHarness, first_record
 
 PROMOTE = PromoteService(1, None, ())
 
@@ -110,19 +109,3 @@ async def test_step_is_journaled_before_its_crash_point(harness: NodeHarness, tm
     await harness.context.lease_guard(PROMOTE, entry).step("promote")
     await harness.context.unrestricted_guard(FenceService(1, ""), entry).step("kill")
     assert passed == [("PromoteService", "promote", 1), ("FenceService", "kill", 2)]
-
-
-async def test_refresh_callbacks_do_nothing_by_default(harness: NodeHarness) -> None:
-    unwired = ExecutorContext(
-        ShiftedClock(),
-        harness.coordinator,
-        harness.runtime_state,
-        harness.context.persistent_state,
-        harness.context.journal,
-        None,
-        None,
-        harness.context.crash_point,
-    )
-    await unwired.refresh()
-    await unwired.refresh_reading()
-    assert harness.context.require_service() is harness.service

@@ -1,36 +1,58 @@
 # Run `make` to list the targets. Each target that needs Python creates .venv first, which is quick if it exists.
 PYTHON ?= python3
 VENV := .venv/bin
+IMAGE ?= quorate:local
+
+# Many tests wait for a server, so there are more workers than a small machine has cores.
+WORKERS ?= 4
+PYTEST_OPTIONS := -q --dist worksteal
+PYTEST := $(VENV)/pytest $(PYTEST_OPTIONS)
+DEFAULT_TESTS := -n $(WORKERS) -m "not extended"
 
 # Always cache bytecode. Otherwise several hundred test processes would each spend two seconds compiling.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help install demo fast test test-all walks sim lab bench check docs package
+.PHONY: help install demo fast test consul coverage test-all walks sim lab bench check docs package wheel image ready servers bytecode python
 
 help:  ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "make %-10s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-install:  ## create .venv with quorate, the demo's Postgres and the test tools (PYTHON=/path/to/python3.11 or newer)
-	@command -v $(PYTHON) >/dev/null || { echo "install: $(PYTHON) not found. quorate needs Python 3.11 or newer; run make PYTHON=/path/to/python3.11 ..." >&2; exit 1; }
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "install: $$($(PYTHON) --version 2>&1) is too old. quorate needs 3.11 or newer; run make PYTHON=/path/to/python3.11 ..." >&2; exit 1; }
+install: python  ## create .venv with quorate, the demo's Postgres and the test tools (PYTHON=/path/to/python3.11 or newer)
 	@$(PYTHON) tests/install/environment.py
 
 demo: install  ## start three local Postgres servers, kill the primary and show the failover (ARGS="--watch", PG_BIN=/usr/lib/postgresql/15/bin)
 	@$(VENV)/quorate demo $(if $(PG_BIN),--pg-bin "$(PG_BIN)") $(ARGS)
 
-fast: install  ## run the unit, scenario, contract and tidy tests; a few minutes on two cores
-	@$(VENV)/python -m tests.run fast
+fast: install  ## run the tests that start no server
+	@$(PYTEST) -n auto -m "not slow and not extended" $(addprefix tests/,tidy scenarios snapshots unit contract simulation)
 
-test: install  ## run the default tests, with failovers of real Postgres and Redis; changes nothing outside the checkout and its cache
-	@$(VENV)/python -m tests.run default
+test: ready  ## run the default tests, with failovers of real Postgres and Redis; changes nothing outside the checkout and its cache
+	@$(PYTEST) $(DEFAULT_TESTS) $(ARGS)
 
+consul: python  ## build Consul into the cache unless it is on PATH, so that make test includes its tests; up to 25 minutes, once
+	@$(PYTHON) -m tests.install.needs Consul
+
+coverage: ready  ## run the default tests and report their coverage, also in build/coverage/html (ARGS=tests/unit/checks)
+	@rm -rf build/coverage
+	@$(VENV)/coverage run -m pytest $(PYTEST_OPTIONS) $(DEFAULT_TESTS) $(ARGS); status=$$?; \
+	$(VENV)/coverage combine --quiet && $(VENV)/coverage html --quiet && $(VENV)/coverage report && exit $$status
+
+# The lab's hosts and the benchmark need more of the machine, so they get fewer workers. A failed step does not stop the later ones.
 test-all: install  ## run all tests, including end-to-end; asks before installing system packages (YES=1 confirms)
-	@$(VENV)/python -m tests.run all
+	@$(VENV)/python -m tests.install.needs
+	@failed=; \
+	$(PYTEST) -n $(WORKERS) $(addprefix --ignore=tests/,simulation lab bench) || failed="$$failed main"; \
+	$(PYTEST) -n auto --timeout 1800 tests/simulation || failed="$$failed simulation"; \
+	$(PYTEST) -n 2 -m "not walk" tests/lab || failed="$$failed lab"; \
+	.venv/python3.14/bin/pytest $(PYTEST_OPTIONS) -n $(WORKERS) tests/unit || failed="$$failed python3.14"; \
+	$(PYTEST) tests/bench || failed="$$failed bench"; \
+	$(PYTEST) -m walk tests/lab || failed="$$failed walks"; \
+	test -z "$$failed" || { echo "test-all: these steps failed:$$failed" >&2; exit 1; }
 
 walks: install  ## run the end-to-end tests: installation, reboots, containers, pipx, uv, migration from other tools, sites; needs root, 50 minutes
 	@$(VENV)/python -m tests.install.needs
-	@$(VENV)/python -m pytest -m walk tests/lab
+	@$(VENV)/pytest -m walk tests/lab
 
 sim: install  ## run 50,000 simulations (N=50000 SEED=0) and all mutants; a clean result is recorded in docs/measurements.md
 	@$(VENV)/python -m tests.simulation.tally $(if $(N),--runs $(N)) $(if $(SEED),--seed $(SEED)) $(ARGS)
@@ -60,3 +82,27 @@ docs:  ## build the manual as a site in build/site; a broken link is an error
 
 package: install  ## build a self-contained Debian package in build/ (ARGS="--pythons 3.13 --architecture arm64")
 	@$(VENV)/python -m config.debian.build $(ARGS)
+
+wheel: install  ## build the wheel in build/
+	@$(VENV)/python -m pip wheel --quiet --no-deps --wheel-dir build .
+	@ls build/*.whl
+
+image:  ## build the container image and save it in build/ (IMAGE=quorate:local)
+	@docker build --tag $(IMAGE) $(ARGS) .
+	@mkdir -p build
+	@docker save --output build/quorate-image.tar $(IMAGE)
+
+# The first time, the servers are fetched while .venv is made.
+ready:
+	@$(MAKE) --no-print-directory --jobs=2 servers bytecode
+
+servers: python
+	@$(PYTHON) -m tests.install.needs --default
+
+# One process fills the bytecode caches. Otherwise every worker would compile the same 4,000 files. The test run reports any error.
+bytecode: install
+	@test -d tests/unit/checks/__pycache__ || $(VENV)/pytest --collect-only >/dev/null || true
+
+python:
+	@command -v $(PYTHON) >/dev/null || { echo "install: $(PYTHON) not found. quorate needs Python 3.11 or newer; run make PYTHON=/path/to/python3.11 ..." >&2; exit 1; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "install: $$($(PYTHON) --version 2>&1) is too old. quorate needs 3.11 or newer; run make PYTHON=/path/to/python3.11 ..." >&2; exit 1; }

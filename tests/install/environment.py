@@ -29,6 +29,9 @@ LOCK = ROOT / "requirements.lock"
 INPUT_FILES = (ROOT / "pyproject.toml", LOCK)
 EXTRAS = "demo,test"
 MIN_PYTHON = (3, 11)
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "quorate")
+UV_VARIABLES = {"index-url": "UV_DEFAULT_INDEX", "cert": "SSL_CERT_FILE"}
+"""pip's settings, and the variables that mean the same to uv."""
 
 LOCK_HEADER = """\
 # The versions that were tried together. `make install` uses them as constraints, so a name that another Python does not need is harmless.
@@ -91,7 +94,10 @@ def install(venv: Path) -> None:
         _make_venv(venv)
     stamp.unlink(missing_ok=True)
     log(f"quorate, its demo's Postgres and its test tools ({_pinned_count()} packages, about 150 MB to fetch the first time)")
-    _pip(venv, "install", "--no-compile", "--editable", f"{ROOT}[{EXTRAS}]", constraints=LOCK)  # Python compiles what it imports
+    _pip(venv, "install", "--no-compile", "--no-deps", "uv", constraints=LOCK)
+    if not _install_with_uv(venv):
+        log("uv cannot be used here; using pip, which is slower")
+        _pip(venv, "install", "--no-compile", "--editable", f"{ROOT}[{EXTRAS}]", constraints=LOCK)  # Python compiles what it imports
     stamp.write_text(current_fingerprint, encoding="utf-8")
     log(f"ready in {time.monotonic() - began_s:.0f} s")
 
@@ -115,7 +121,7 @@ def renew_lock() -> None:
     with tempfile.TemporaryDirectory(prefix="q-lock-") as directory:
         venv = Path(directory) / "venv"
         _make_venv(venv)
-        _pip(venv, "install", "--editable", f"{ROOT}[{EXTRAS}]", "setuptools>=68", constraints=None)
+        _pip(venv, "install", "--editable", f"{ROOT}[{EXTRAS}]", "setuptools>=68", "uv", constraints=None)
         command = [str(venv / "bin/python"), "-m", "pip", "freeze", "--all", "--exclude", "pip", "--exclude-editable"]
         frozen = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     pins = [line for line in frozen.splitlines() if "==" in line]
@@ -166,11 +172,25 @@ def _make_venv(venv: Path) -> None:
         raise InstallError(f"{venv} cannot be made: {output[-1].strip()}")
 
 
+def _install_with_uv(venv: Path) -> bool:
+    """Install with uv, which downloads in parallel, and return whether that worked. It is given pip's index settings, which it ignores."""
+    environment = {"UV_CACHE_DIR": str(CACHE / "uv")}
+    command = [str(venv / "bin/python"), "-m", "pip", "config", "list"]
+    pip_settings = subprocess.run(command, check=False, capture_output=True, text=True).stdout
+    settings = dict(re.findall(r"^(?:global|install|:env:)\.([\w-]+)='(.*)'$", pip_settings, re.MULTILINE)[::-1])
+    if settings.keys() & {"no-index", "extra-index-url", "proxy"}:
+        return False
+    environment |= {variable: settings[name] for name, variable in UV_VARIABLES.items() if name in settings}
+    command = [str(venv / "bin/uv"), "pip", "install", "--quiet", f"--python={venv}/bin/python", "--editable", f".[{EXTRAS}]"]
+    command += ["--constraints", LOCK.name, "--build-constraints", LOCK.name]
+    return subprocess.run(command, check=False, stdout=sys.stderr, env=environment | os.environ, cwd=ROOT).returncode == 0
+
+
 def _pip(venv: Path, *arguments: str, constraints: Path | None) -> None:
     """Run pip, and report its progress every two seconds. Raise InstallError with a one-line cause if it fails."""
     environment = os.environ | {"PIP_DISABLE_PIP_VERSION_CHECK": "1", "PIP_NO_INPUT": "1"}
     environment.setdefault("PIP_RETRIES", "2")
-    environment.setdefault("PIP_CACHE_DIR", str(Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "quorate", "pip")))
+    environment.setdefault("PIP_CACHE_DIR", str(CACHE / "pip"))
     if constraints is not None:
         environment["PIP_CONSTRAINT"] = str(constraints)  # unlike -c, the variable also applies to build dependencies
     command = [str(venv / "bin/python"), "-m", "pip", *arguments, "--progress-bar", "off"]

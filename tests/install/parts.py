@@ -37,15 +37,13 @@ class Part:
     """Fetches the part, and reports progress if that takes long."""
     cost: str
     fallback: str | None = None
-    is_built: bool = False
-    """Whether it takes minutes to obtain. If so, tests/run.py builds it in the background and postpones the tests that need it."""
     system_packages: tuple[str, ...] = ()
     """What has to be installed on the machine before `obtain` runs. Never set for a part of `make test`."""
 
     @property
     def left_out(self) -> str:
         """The description of this part in the report of skipped tests."""
-        return f"{self.name}, needed to {self.purpose}"
+        return f"no {self.name}, needed to {self.purpose}"
 
 
 @dataclass(frozen=True)

@@ -58,9 +58,10 @@ class Scenario:
     steps: tuple[Step, ...]
 
 
+@functools.cache
 def load(path: Path) -> Scenario:
     """Read one scenario. Raise `InvalidScenario` if it has an unknown key or describes an impossible view."""
-    section = Section(path.name, yaml.safe_load(path.read_text(encoding="utf-8")))
+    section = Section(path.name, yaml.load(path.read_text(encoding="utf-8"), yaml.CSafeLoader))
     about = section.pop("about")
     initial_memory = memory(resolve(section.pop("memory", {}), 0.0))
     steps = tuple(_steps({"given": section.pop("given", {}), "expect": section.pop("expect")}, section.pop("then", [])))

@@ -24,7 +24,7 @@ def main() -> int:
         import json  # noqa: PLC0415 - see above
 
         sys.path[:] = json.loads(os.environ.pop("QUORATE_WORKER_PATH"))  # the same code and plugins as the agent that started it
-        from agent.monitoring.worker.main import main as check_worker  # noqa: PLC0415 - see above
+        from agent.monitoring.worker.supervisor import main as check_worker  # noqa: PLC0415 - see above
 
         check_worker(argv[1:])
     if argv == ["--version"]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -64,7 +63,7 @@ def _worker_check(pool: WorkerPool, name: str, entry: CheckEntry, health: frozen
         kind = load_kind_cached(entry.type)
         options = options_of(entry)
         return WorkerCheck(*identity, options, partial(kind, entry.level, options), kind.part, is_health=is_health, is_batched=is_batched)
-    check = WorkerCheck(
+    return WorkerCheck(
         *identity,
         (entry.extra_values, entry.severity, entry.labels),
         partial(build_check, entry),
@@ -72,8 +71,6 @@ def _worker_check(pool: WorkerPool, name: str, entry: CheckEntry, health: frozen
         is_health=is_health,
         is_batched=is_batched,
     )
-    # Restarting the worker of a health check would delay a failover, so other plugins are kept out of it.
-    return replace(check, worker="plugins") if health and not is_health else check
 
 
 def _scheduled(name: str, entry: CheckEntry, configuration: Configuration, check: AnyCheck | WorkerCheck) -> ScheduledCheck:

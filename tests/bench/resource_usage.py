@@ -43,7 +43,7 @@ from tests.servers.postgres import find_bin_dir
 
 CHECKS = 50
 EVERY_S = 5
-BUDGET_MB = 120
+BUDGET_MB = 135
 """PSS of an agent and its check workers together."""
 REQUESTS = 15
 WARM_UP_S = 20

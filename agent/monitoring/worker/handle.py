@@ -9,7 +9,6 @@ from typing import Protocol
 from agent.monitoring.probing import Outcome
 from checks.base import AnyCheck, Level
 
-SHARED = "shared"
 PARALLEL = 32
 """Concurrent runs in one process. In a worker, health checks do not count."""
 
@@ -40,8 +39,6 @@ class WorkerCheck:
     """True if a group's failover depends on the check. It then never queues behind other checks."""
     is_batched: bool = False
     """True if it may run up to a second late, together with others. Waking two processes costs more CPU time than most checks do."""
-    worker: str = SHARED
-    """The worker that runs it unless it is isolated."""
 
     async def run(self, timeout_s: float) -> Outcome:
         return await self.pool.run(self, timeout_s)

@@ -6,36 +6,37 @@ Keep the imports of this module small. They count towards the memory of every wo
 from __future__ import annotations
 
 import asyncio
-import contextvars
-import faulthandler
 import gc
 import json
 import os
 import pickle
 import socket
 import sys
+import threading
 import traceback
 from collections.abc import Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any, NoReturn
 
 from agent.monitoring.probing import Outcome, Prober, error_outcome
-from agent.monitoring.worker.activity import ExitReason
-from agent.monitoring.worker.confinement import DUMP_STACKS, confine
 from agent.monitoring.worker.protocol import LENGTH, Drop, Reply, Run, encode_reply, reply_of
-from agent.monitoring.worker.tracking import OWNER, Tracker, Usage
+from agent.monitoring.worker.supervisor import BLOCKED_S, EXIT_OUT_OF_MEMORY, LOAD_TIMEOUT_S, MAX_THREADS, Pulse
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.instant import NANOSECONDS
 from agent.toolkit.masked_output import masked_output
 from agent.toolkit.masking import mask, remember, secrets_in_variables
+from agent.toolkit.memory import use_single_arena
 from agent.toolkit.waiting import wait_for_future
 from checks.base import Result, Status
 from checks.findings import Cause
 
 TICK_S = 0.05
-"""While a check runs, a timer shows the agent that the event loop is alive and measures how late the loop is."""
-SPINNING_S = 0.5
-"""A plugin that uses less CPU time than this is not considered to be spinning."""
+"""While a check runs, a timer measures how late the event loop is."""
+BEAT_S = 0.25
+THREAD_STACK_BYTES = 2 << 20
+"""Thread stacks count towards the memory limit."""
 CLOSE_TIMEOUT_S = 0.5
 BATCH_WAIT_S = 0.1
 """For up to this long, batched runs wait for one another, so that they reuse connections and do not inflate their latencies."""
@@ -45,18 +46,17 @@ GC_AFTER_OBJECTS = 10_000
 """At Python's default of 700, most collections find only the objects of runs in progress."""
 
 
-def main(arguments: list[str]) -> NoReturn:
-    """Run `check-worker AGENT_PID run SOCKET_FD ACTIVITY_FD` or `check-worker AGENT_PID validate OUTPUT_FD`."""
-    confine(int(arguments[0]))
-    descriptors = [int(number) for number in arguments[2:]]
-    for descriptor in descriptors:
-        os.set_inheritable(descriptor, False)  # noqa: FBT003 - positional only
+def work(mode: str, descriptor: int, pulse: Pulse) -> NoReturn:
+    """In mode `run`, serve the agent on the socket `descriptor`. In mode `validate`, write the problems of a configuration to it."""
+    use_single_arena()
+    threading.stack_size(THREAD_STACK_BYTES)
+    os.set_inheritable(descriptor, False)  # noqa: FBT003 - positional only
     try:
-        if arguments[1] == "validate":
-            _validate(*descriptors)
+        if mode == "validate":
+            _validate(descriptor)
         else:
             with masked_output():  # the agent logs this output, but does not know the secrets that only the worker has read
-                _serve(*descriptors)
+                _serve(descriptor, pulse)
     except BaseException:  # noqa: BLE001 - includes sys.exit() in a plugin
         sys.stderr.write(mask(traceback.format_exc()))
         os._exit(1)  # a normal exit would run other checks' code and wait for their threads
@@ -76,37 +76,33 @@ def _validate(output: int) -> None:
         json.dump(problems[:50], file)
 
 
-def _serve(channel: int, activity: int) -> None:
+def _serve(channel: int, pulse: Pulse) -> None:
     remember("environment", secrets_in_variables(os.environ))
-    faulthandler.enable(activity)
-    faulthandler.register(DUMP_STACKS, activity)
     sys.setswitchinterval(0.001)
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
-    tracker = Tracker(activity, SystemClock())
-    tracker.install(loop)
+    loop.set_default_executor(ThreadPoolExecutor(MAX_THREADS))  # hung calls end the worker before they can starve other checks
     reader, writer = loop.run_until_complete(asyncio.open_unix_connection(sock=socket.socket(fileno=channel)))
     gc.freeze()
     gc.set_threshold(GC_AFTER_OBJECTS)
-    loop.run_until_complete(_Worker(tracker, writer).serve(reader))
+    loop.run_until_complete(_Worker(pulse, writer).serve(reader))
 
 
 @dataclass(slots=True)
 class _Entry:
     factory: bytes
-    usage: Usage
     prober: Prober | None = None
     run: asyncio.Task[None] | None = None
-    thread_cpu_sample: tuple[float, float] | None = None
-    """The time of the last run's end, and the CPU time of the check's threads by then."""
 
 
 class _Worker:
-    def __init__(self, tracker: Tracker, writer: asyncio.StreamWriter) -> None:
+    def __init__(self, pulse: Pulse, writer: asyncio.StreamWriter) -> None:
         self._writer = writer
         self._replies: list[bytes] = []
         self._last_batched: asyncio.Task[None] | None = None
-        self._tracker = tracker
+        self._pulse = pulse
+        self._may_block_s = BLOCKED_S
+        self._clock = SystemClock()
         self._entries: dict[int, _Entry] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._tick_due_s: float | None = None
@@ -114,6 +110,7 @@ class _Worker:
 
     async def serve(self, reader: asyncio.StreamReader) -> None:
         """Handle requests until the agent closes the connection."""
+        self._keep_beating()
         while True:
             try:
                 (length,) = LENGTH.unpack(await reader.readexactly(LENGTH.size))
@@ -124,10 +121,10 @@ class _Worker:
                 self._drop(request.check_id)
                 continue
             if request.factory is not None:
-                self._entries[request.check_id] = _Entry(request.factory, Usage(request.check_id, request.is_plugin))
+                self._entries[request.check_id] = _Entry(request.factory)
             entry = self._entries[request.check_id]
             predecessor = self._last_batched if request.is_batched and len(self._tasks) < MAX_BATCH else None
-            entry.run = self._start(entry, self._run_and_reply(entry, request, predecessor))
+            entry.run = self._start(self._run_and_reply(entry, request, predecessor))
             if request.is_batched:
                 self._last_batched = entry.run
             if self._tick_due_s is None:
@@ -137,13 +134,27 @@ class _Worker:
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=CLOSE_TIMEOUT_S)
 
-    def _start(self, entry: _Entry, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        context = contextvars.copy_context()
-        context.run(OWNER.set, entry.usage)
-        task = asyncio.create_task(work, context=context)
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work)
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(self._on_done)
         return task
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not self._tasks:
+            self._may_block_s = BLOCKED_S
+        self._beat()
+
+    def _beat(self) -> None:
+        self._pulse.beat(self._may_block_s, is_busy=bool(self._tasks))
+
+    def _keep_beating(self) -> None:
+        self._beat()
+        asyncio.get_running_loop().call_later(BEAT_S, self._keep_beating)
+
+    def _now_s(self) -> float:
+        return self._clock.now().boot_ns / NANOSECONDS
 
     def _drop(self, check_id: int) -> None:
         entry = self._entries.pop(check_id)
@@ -151,7 +162,7 @@ class _Worker:
             entry.run.cancel()
         if entry.prober is not None:
             entry.prober.cancel()
-            self._start(entry, _close(entry.prober))
+            self._start(_close(entry.prober))
 
     def _flush(self) -> None:
         if self._replies:
@@ -160,65 +171,51 @@ class _Worker:
 
     def _tick(self) -> None:
         self._flush()
-        now_s = self._tracker.now_s()
+        now_s = self._now_s()
         if self._tick_due_s is not None:
             late_s = now_s - self._tick_due_s
             self._lag_s += late_s if late_s > TICK_S / 2 else 0.0
-            self._tracker.enforce_memory_limit()
         self._tick_due_s = now_s + TICK_S if self._tasks else None
         if self._tasks:
             asyncio.get_running_loop().call_later(TICK_S, self._tick)
 
     def _total_lag_s(self) -> float:
         """Return the event loop's accumulated delay, including that of a tick which is overdue now."""
-        overdue_s = 0.0 if self._tick_due_s is None else self._tracker.now_s() - self._tick_due_s
+        overdue_s = 0.0 if self._tick_due_s is None else self._now_s() - self._tick_due_s
         return self._lag_s + max(0.0, overdue_s)
 
     async def _run_and_reply(self, entry: _Entry, request: Run, predecessor: asyncio.Task[None] | None) -> None:
         if predecessor is not None:
             await wait_for_future(predecessor, BATCH_WAIT_S)
         try:
-            reply = await self._run(entry, request.timeout_s)
+            reply = await self._run(entry, request)
         except MemoryError:
-            self._tracker.out_of_memory()
+            os._exit(EXIT_OUT_OF_MEMORY)
         except ConfigurationError as error:
             invalid = Result(Status.UNKNOWN, f"invalid configuration: {'; '.join(error.problems)}", causes=(Cause.CONFIGURATION_ERROR,))
-            reply = reply_of(entry.usage.check_id, Outcome(invalid), "")
+            reply = reply_of(request.check_id, Outcome(invalid), "")
         except Exception as error:  # noqa: BLE001 - from a plugin's constructor or facts
-            reply = reply_of(entry.usage.check_id, error_outcome(error), "")
+            reply = reply_of(request.check_id, error_outcome(error), "")
         self._replies.append(encode_reply(reply))
         if not request.is_batched:  # the next tick sends the replies of a batch together
             self._flush()
 
-    async def _run(self, entry: _Entry, timeout_s: float) -> Reply:
-        usage = entry.usage
+    async def _run(self, entry: _Entry, request: Run) -> Reply:
+        self._may_block_s = max(self._may_block_s, request.may_block_s)
         if entry.prober is None:
-            with self._tracker.loading():
-                entry.prober = Prober(pickle.loads(entry.factory)())  # noqa: S301 - from the agent
+            self._pulse.beat(LOAD_TIMEOUT_S, is_busy=True, is_loading=True)
+            entry.prober = Prober(pickle.loads(entry.factory)())  # noqa: S301 - from the agent
+            self._beat()
             await asyncio.sleep(0)  # other new checks load before this one's timeout starts
-        started_s = self._tracker.now_s()
+        self._beat()
+        started_s = self._now_s()
         lag_s = self._total_lag_s()
-        busy_s = usage.busy_s
-        outcome = await entry.prober.run(timeout_s)
-        elapsed_s = self._tracker.now_s() - started_s
-        lag_s = self._total_lag_s() - lag_s
-        busy_s = usage.busy_s - busy_s
+        outcome = await entry.prober.run(request.timeout_s)
         if outcome.out_of_memory:
-            self._tracker.out_of_memory()
-        if (outcome.timed_out and busy_s > max(SPINNING_S, timeout_s / 2)) or self._are_threads_spinning(entry, started_s, outcome):
-            self._tracker.terminate(ExitReason.SPINNING, usage)
-        reply = reply_of(usage.check_id, outcome, entry.prober.check.part)
-        was_delayed = lag_s - busy_s > max(TICK_S / 2, elapsed_s / 10)
-        return replace(reply, was_delayed=was_delayed, delays_others=usage.is_slow) if was_delayed or usage.is_slow else reply
-
-    def _are_threads_spinning(self, entry: _Entry, started_s: float, outcome: Outcome) -> bool:
-        """Return whether the check has leftover threads that used more than a quarter of a CPU core since its previous run."""
-        since_s, before_s = entry.thread_cpu_sample or (started_s, 0.0)
-        now_s = self._tracker.now_s()
-        cpu_s = entry.usage.thread_cpu_s()
-        entry.thread_cpu_sample = (now_s, cpu_s)
-        outlive_the_run = outcome.timed_out or before_s > 0  # otherwise it can be a thread that has just delivered its result
-        return outlive_the_run and cpu_s - before_s > max(SPINNING_S, (now_s - since_s) / 4)
+            raise MemoryError
+        was_delayed = self._total_lag_s() - lag_s > max(TICK_S / 2, (self._now_s() - started_s) / 10)
+        reply = reply_of(request.check_id, outcome, entry.prober.check.part)
+        return replace(reply, was_delayed=True) if was_delayed else reply
 
 
 async def _close(prober: Prober) -> None:

@@ -34,7 +34,8 @@ class Run:
 
     check_id: int
     timeout_s: float
-    is_plugin: bool
+    may_block_s: float
+    """How long the run may block the worker's event loop before the worker is killed."""
     is_batched: bool
     factory: bytes | None
 
@@ -113,9 +114,7 @@ class Reply:
     omitted_samples: int = 0
     is_alert_only: bool = False
     was_delayed: bool = field(default=False, kw_only=True)
-    """Something else delayed the worker during this run, so a failure may not be the target's fault."""
-    delays_others: bool = field(default=False, kw_only=True)
-    """This check delayed the worker."""
+    """The worker's event loop was held up during this run, so a failure may not be the target's fault."""
 
     @property
     def outcome(self) -> Outcome:

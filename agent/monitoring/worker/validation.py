@@ -11,9 +11,8 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from agent.monitoring.worker.confinement import child_command, child_environment
-from agent.monitoring.worker.process import describe_exit
 from agent.monitoring.worker.protocol import MAX_REPLY_BYTES
+from agent.monitoring.worker.supervisor import Failure, child_command, child_environment
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.linux import memory_file
 
@@ -37,14 +36,14 @@ def _problems(path: Path, environment: Mapping[str, str]) -> list[str]:
         process = subprocess.Popen(
             child_command("validate", str(output.fileno())),
             stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             pass_fds=(output.fileno(),),
             env=child_environment(),
             start_new_session=True,
         )
         try:
-            process.communicate(pickle.dumps((path, dict(environment))), VALIDATE_TIMEOUT_S)
+            report, _ = process.communicate(pickle.dumps((path, dict(environment))), VALIDATE_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             with contextlib.suppress(subprocess.TimeoutExpired):
@@ -53,4 +52,5 @@ def _problems(path: Path, environment: Mapping[str, str]) -> list[str]:
         try:
             return [str(problem) for problem in json.loads(os.pread(output.fileno(), MAX_REPLY_BYTES, 0))]
         except ValueError:
-            return [f"{path}: a check plugin crashed while loading ({describe_exit(process.returncode)}); fix it or remove its checks"]
+            reason = Failure.from_report(report).reason
+            return [f"{path}: a check plugin failed while loading (its process {reason}); fix it or remove its checks"]

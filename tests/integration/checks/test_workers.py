@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import json
 import os
-import resource
 import signal
 import sys
 from collections import defaultdict
@@ -35,9 +34,11 @@ from checks import loading
 from checks.base import Result, Status
 from tests.lab.faults import faulty_checks
 from tests.polling import eventually_async
+from tests.servers.misbehaving import answering
 
 Checks = Mapping[str, Mapping[str, object]]
-HEALTHY_CHECK = {"type": "faulty", "wait_s": 0.05, "timeout": "20s"}
+HEALTHY_CHECK = {"type": "faulty2", "wait_s": 0.05, "timeout": "20s"}
+BUILT_IN_CHECK = {"type": "exec", "command": ["/bin/sh", "-c", "echo $PPID"], "timeout": "20s"}
 
 
 @pytest.fixture(autouse=True)
@@ -83,7 +84,7 @@ class Node:
         return matching[0]
 
     async def pid_of(self, name: str) -> int:
-        return int((await self.next_result(name, Status.HEALTHY)).sentence)
+        return int((await self.next_result(name, Status.HEALTHY)).sentence.split()[-1])
 
     def statuses(self, name: str) -> set[Status]:
         return {result.status for result in self.results[name]}
@@ -122,104 +123,97 @@ def is_alive(pid: int) -> bool:
     [
         ({"fault": "sleep"}, "blocked its worker"),
         ({"fault": "gil", "in_thread": True}, "blocked its worker"),
-        pytest.param({"fault": "spin", "in_thread": True}, "kept using the CPU", marks=pytest.mark.extended),
+        pytest.param({"fault": "spin", "in_thread": True, "every": "5s"}, "kept using the CPU", marks=pytest.mark.extended),
         ({"fault": "abort"}, "SIGABRT"),
         pytest.param({"fault": "segfault", "in_thread": True}, "SIGSEGV", marks=pytest.mark.extended),
         pytest.param({"fault": "exit"}, "exit code 1", marks=pytest.mark.extended),
         ({"fault": "memory"}, "memory limit"),
         pytest.param({"fault": "leak", "timeout": "20s"}, "memory limit", marks=pytest.mark.extended),
+        pytest.param({"fault": "threads"}, "more than 256 threads", marks=pytest.mark.extended),
+        pytest.param({"fault": "children", "every": "500ms", "timeout": "20s"}, "more than 256 child", marks=pytest.mark.extended),
         ({"type": "faulty_import"}, "(SIGABRT) while it was being loaded"),
     ],
     ids=lambda value: "-".join(map(str, value.values())) if isinstance(value, dict) else "",
 )
-async def test_only_the_faulty_check_is_blamed(options: dict[str, object], problem: str, tmp_path: Path) -> None:
-    async with running_node(tmp_path, {"bad": {"type": "faulty", **options}, "good": HEALTHY_CHECK}) as node:
+async def test_faulty_plugin_is_named_and_other_types_are_not_interrupted(options: dict[str, object], problem: str, tmp_path: Path) -> None:
+    bad = {"type": "faulty", **options}
+    async with running_node(tmp_path, {"bad": bad, "plugin": HEALTHY_CHECK, "built-in": BUILT_IN_CHECK}) as node:
         result = await node.next_result("bad", Status.UNKNOWN)
-        await node.pid_of("good")
-    assert result.sentence.startswith("check bad ")
+        await node.pid_of("plugin")
+        await node.pid_of("built-in")
+    assert result.sentence.startswith(f"plugin {bad['type']} ")
     assert problem in result.sentence
-    assert node.statuses("good") == {Status.HEALTHY}
-    assert node.logged("check.isolated", check="bad")
+    assert result.causes == ("check_worker_failed",)
+    assert node.statuses("plugin") == node.statuses("built-in") == {Status.HEALTHY}
+    assert {line["worker"] for line in node.logged("check_worker.failed")} == {f"type {bad['type']}"}
+    assert {line["check"] for line in node.logged("check.isolated")} == {"bad"}
 
 
 @pytest.mark.extended
-async def test_repeatedly_crashing_check_is_isolated_and_returns_after_probation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_crashing_plugin_logs_its_stack_once_and_recovers_with_all_its_checks(tmp_path: Path) -> None:
     trigger = tmp_path / "trigger"
     trigger.touch()
-    async with running_node(
-        tmp_path, {"bad": {"type": "faulty", "fault": "abort", "while_exists": str(trigger)}, "good": HEALTHY_CHECK}
-    ) as node:
-        await eventually_async(lambda: len(node.logged("check_worker.failed")) >= 3)
-        assert len(node.logged("check_worker.failed", worker="shared")) == 1
+    checks = {"bad": {"type": "faulty", "fault": "abort", "while_exists": str(trigger)}, "sibling": {**HEALTHY_CHECK, "type": "faulty"}}
+    async with running_node(tmp_path, checks) as node:
+        await eventually_async(lambda: len(node.logged("check_worker.failed")) >= 2)
         (stacks,) = (line["exception"] for line in node.logged("check.isolated") if "exception" in line)
         assert "faulty_checks.py" in stacks
+        assert (await node.next_result("sibling", Status.UNKNOWN)).sentence.startswith("plugin faulty crashed")
         trigger.unlink()
-        assert await node.pid_of("bad") != await node.pid_of("good")
-        isolated = await node.pid_of("bad")
-        monkeypatch.setattr(pool_module, "PROBATION_S", 0.0)
-        await eventually_async(lambda: not is_alive(isolated))
-        assert await node.pid_of("bad") == await node.pid_of("good")
-        trigger.touch()
-        await node.next_result("bad", Status.UNKNOWN)
-        trigger.unlink()
-        assert await node.pid_of("bad") != await node.pid_of("good"), "after a second isolation there is no probation"
+        assert await node.pid_of("bad") == await node.pid_of("sibling")
 
 
-async def test_a_timeout_that_another_check_caused_is_not_reported(tmp_path: Path) -> None:
-    trigger = tmp_path / "trigger"
-    slow = {"type": "faulty", "fault": "nap", "while_exists": str(trigger), "timeout": "20s"}
-    async with running_node(
-        tmp_path, {"slow": slow, "good": {"type": "faulty", "wait_s": 0.2, "timeout": "500ms", "every": "10ms"}}
-    ) as node:
-        await node.pid_of("good")
-        trigger.touch()
-        await eventually_async(lambda: node.logged("check.isolated", check="slow"))
-        await node.pid_of("slow")
-        assert await node.pid_of("slow") != await node.pid_of("good")
+@pytest.mark.extended
+async def test_blocked_built_in_check_is_named_and_the_others_keep_their_status(tmp_path: Path) -> None:
+    tree = " | ".join(["[@, @]"] * 50)  # comparing two of these visits 2 ** 50 leaves
+    slow = {**BUILT_IN_CHECK, "command": ["/bin/sh", "-c", "sleep 0.3; echo $PPID"]}
+    async with contextlib.AsyncExitStack() as server:
+        port = await server.enter_async_context(answering(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", after_bytes=20))
+        bad = {"type": "http", "url": f"http://127.0.0.1:{port}/", "expect_json": {f"({tree}) == ({tree})": True}}
+        async with running_node(tmp_path, {"bad": bad, "good": slow, "health": slow}, ("health",)) as node:
+            result = await node.next_result("bad", Status.UNKNOWN)
+            assert result.sentence.startswith("check bad blocked its worker process for more than 2 s;")
+            (stacks,) = (line["exception"] for line in node.logged("check.isolated") if "exception" in line)
+            assert "jmespath" in stacks
+            await server.aclose()
+            await eventually_async(lambda: all(node.logged("check.isolation_ended", check=name) for name in ("bad", "good", "health")))
+            assert await node.pid_of("good") == await node.pid_of("health")
+    assert node.statuses("good") == node.statuses("health") == {Status.HEALTHY}
+    assert len(node.logged("check_worker.failed", worker="shared")) == 1
+    assert node.logged("check_worker.started", worker="check health")
+
+
+@pytest.mark.extended
+async def test_plugin_may_block_within_its_timeout_and_the_timeouts_that_it_causes_are_not_reported(tmp_path: Path) -> None:
+    slow = {"type": "faulty", "fault": "nap", "timeout": "20s", "every": "5s"}
+    async with running_node(tmp_path, {"slow": slow, "good": {"type": "faulty", "wait_s": 0.2, "timeout": "1s", "every": "10ms"}}) as node:
+        assert await node.pid_of("slow") == await node.pid_of("slow") == await node.pid_of("good")
     assert node.statuses("good") == node.statuses("slow") == {Status.HEALTHY}
 
 
-@pytest.mark.extended
 async def test_hung_threads_are_a_timeout_and_do_not_starve_other_checks(tmp_path: Path) -> None:
     hung = {"type": "faulty", "fault": "sleep", "in_thread": True, "timeout": "10ms"}
-    async with running_node(tmp_path, {**{f"hung{n}": hung for n in range(5)}, "good": {**HEALTHY_CHECK, "in_thread": True}}) as node:
+    good = {**HEALTHY_CHECK, "type": "faulty", "in_thread": True}
+    async with running_node(tmp_path, {**{f"hung{n}": hung for n in range(5)}, "good": good}) as node:
         await eventually_async(lambda: all(len(node.results[f"hung{n}"]) > 8 for n in range(5)))
         await node.pid_of("good")
     assert (node.statuses("hung0"), node.statuses("good")) == ({Status.UNHEALTHY}, {Status.HEALTHY})
 
 
 @pytest.mark.extended
-async def test_isolated_checks_share_limited_workers_and_a_faulty_plugin_is_moved_out(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(pool_module, "MAX_ISOLATED", 1)
-    trigger = tmp_path / "trigger"
-    names = ("a", "b", "c")
-    trigger.touch()
-    checks = {name: {"type": "faulty", "fault": "abort", "while_exists": str(trigger)} for name in names}
-    async with running_node(tmp_path, checks) as node:
-        await eventually_async(lambda: all(node.results[name] for name in names))
-        trigger.unlink()
-        pids = await asyncio.gather(*(node.pid_of(name) for name in names))
-        assert sum(map(is_alive, pids)) <= 1
-    assert len(node.logged("check_worker.failed", worker="shared")) == 2
-
-
-async def test_batch_survives_one_hanging_and_one_crashing_check(tmp_path: Path) -> None:
+async def test_batch_does_not_wait_for_a_hanging_check(tmp_path: Path) -> None:
     checks = {f"good{number}": {**HEALTHY_CHECK, "every": "5s"} for number in range(10)}
-    bad = {"type": "faulty", "fault": "abort", "every": "5s"}
-    hung = {"type": "faulty", "wait_s": 3600, "timeout": "1h", "every": "2h"}
-    async with running_node(tmp_path, {**checks, "bad": bad, "hung": hung}) as node:
-        await eventually_async(lambda: all(node.results[name] for name in (*checks, "bad")))
+    hung = {**HEALTHY_CHECK, "wait_s": 3600, "timeout": "1h", "every": "2h"}
+    async with running_node(tmp_path, {**checks, "hung": hung}) as node:
+        await eventually_async(lambda: all(node.results[name] for name in checks))
     assert {name: node.statuses(name) for name in checks} == {name: {Status.HEALTHY} for name in checks}
-    assert node.statuses("bad") == {Status.UNKNOWN}
 
 
 async def test_a_plugin_does_not_share_the_worker_of_a_health_check(tmp_path: Path) -> None:
-    async with running_node(tmp_path, {"bad": {"type": "faulty", "fault": "abort"}, "health": HEALTHY_CHECK}, ("health",)) as node:
+    async with running_node(tmp_path, {"bad": {**HEALTHY_CHECK, "fault": "abort"}, "health": HEALTHY_CHECK}, ("health",)) as node:
         await node.next_result("bad", Status.UNKNOWN)
         await node.pid_of("health")
-    assert len(node.logged("check_worker.started", worker="shared")) == 1
+    assert len(node.logged("check_worker.started", worker="type faulty2, health")) == 1
 
 
 @pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGSTOP])
@@ -252,6 +246,7 @@ async def test_the_commands_of_a_dead_worker_are_killed(tmp_path: Path, monkeypa
 
 async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) -> None:
     checks = {"bug": {"type": "faulty", "fault": "raise"}, "loud": {"type": "faulty", "fault": "print"}, "typo": {"type": "faulty", "x": 1}}
+    checks["absent"] = {"type": "missing"}
     async with running_node(tmp_path, checks) as node:
         await eventually_async(lambda: all(len(node.results[name]) >= 3 for name in checks))
     (raised,) = node.logged("check.raised")
@@ -259,8 +254,9 @@ async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) ->
     assert node.results["bug"][0] == Result(
         Status.UNKNOWN, "the check failed with an internal error (KeyError)", log=("fault: raise",), causes=("internal_error",)
     )
-    assert len(node.logged("check_worker.printed", worker="shared")) == OUTPUT_LINES_PER_MINUTE
+    assert len(node.logged("check_worker.printed", worker="type faulty")) == OUTPUT_LINES_PER_MINUTE
     assert node.results["typo"][0].sentence.startswith("invalid configuration")
+    assert node.results["absent"][0].sentence.endswith("type 'missing' cannot be used: the Python package missing is not installed")
 
 
 async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> None:
@@ -279,7 +275,7 @@ async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> N
             with pytest.raises(ConfigurationError, match="SIGABRT"):
                 await reload({"new": {"type": "faulty_import"}})
             before = node.scheduler.states()["good"].scheduled.check
-            await reload({"good": HEALTHY_CHECK, "new": {"type": "faulty"}})
+            await reload({"good": HEALTHY_CHECK, "new": {"type": "faulty2"}})
             assert await node.pid_of("new") == pid
             assert node.scheduler.states()["good"].scheduled.check is before
             assert before.part == "storage"
@@ -288,22 +284,22 @@ async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> N
 
 
 async def test_the_worker_of_a_real_agent_is_confined_and_dies_with_it(tmp_path: Path) -> None:
-    limit = {"type": "exec", "command": ["/bin/sh", "-c", f"ulimit -d > {tmp_path}/limit; echo $PPID >> {tmp_path}/pids"], "timeout": "20s"}
+    limit = {"type": "exec", "command": ["/bin/sh", "-c", f"cd {tmp_path}; ulimit -d > limit; sleep 600 & echo $PPID $! > pids; wait"]}
     path = write_configuration(tmp_path, {"limit": limit})
     tree = json.loads(path.read_text(encoding="ascii"))
     tree["nodes"]["n2"] = {"api": f"127.0.0.1:{free_port()}"}
     tree["groups"]["job"]["witnesses"] = ["n2"]  # a witness starts no watchdog and no service
-    tree["checks"]["limit"]["every"] = "1h"
+    tree["checks"]["limit"] |= {"every": "1h", "timeout": "10m"}
     path.write_text(json.dumps(tree), encoding="ascii")
     environment = {**os.environ, "NOTIFY_SOCKET": str(tmp_path / "notify")}
     agent = await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", "agent", "-c", path, "--node", "n2", env=environment)
     try:
         pids = tmp_path / "pids"
-        worker = int(await eventually_async(lambda: pids.exists() and pids.read_text(encoding="ascii")))
+        worker, command = map(int, await eventually_async(lambda: pids.exists() and pids.read_text(encoding="ascii").split()))
+        supervisor = int(stat_fields(worker)[1])
         proc = Path(f"/proc/{worker}")
-        assert int(stat_fields(worker)[1]) == agent.pid
+        assert int(stat_fields(supervisor)[1]) == agent.pid
         assert (proc / "oom_score_adj").read_text(encoding="ascii") == "1000\n"
-        assert resource.prlimit(worker, resource.RLIMIT_DATA)[0] == 1 << 30
         assert (tmp_path / "limit").read_text(encoding="ascii") == "unlimited\n"
         assert b"NOTIFY_SOCKET" not in (proc / "environ").read_bytes()
         status = dict(line.split(":", 1) for line in (proc / "status").read_text(encoding="ascii").splitlines())
@@ -311,11 +307,11 @@ async def test_the_worker_of_a_real_agent_is_confined_and_dies_with_it(tmp_path:
         os.kill(worker, signal.SIGSTOP)  # so that it cannot notice the closed socket
         await eventually_async(lambda: stat_fields(worker)[0] == b"T")
         shared = {name for name in open_files(worker) & open_files(agent.pid) if not name.startswith(("anon_inode", "/dev/null"))}
-        assert {name.partition(":")[0] for name in shared} == {"/memfd", "pipe"}
+        assert {name.partition(":")[0] for name in shared} == {"pipe"}
     finally:
         agent.kill()
         await agent.wait()
-    await eventually_async(lambda: not is_alive(worker))
+    await eventually_async(lambda: not any(map(is_alive, (supervisor, worker, command))))
 
 
 def open_files(pid: int) -> set[str]:

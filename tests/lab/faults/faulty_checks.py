@@ -1,4 +1,4 @@
-"""A check plugin that misbehaves on request. `install` makes it available as the types `faulty` and `faulty_import`."""
+"""A check plugin that misbehaves on request. `install` makes it available as each of TYPES, and adds two types that cannot be imported."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import os
 import re
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -15,6 +16,7 @@ from typing import ClassVar
 
 from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 
+TYPES = ("faulty", "faulty2", "faulty3", "faulty4")
 LEAKED_MEMORY: list[bytes] = []
 
 
@@ -41,7 +43,7 @@ def abort_with_a_child() -> None:
 FAULTS: dict[str, Callable[[], object]] = {
     "none": lambda: None,
     "sleep": lambda: time.sleep(60),
-    "nap": lambda: time.sleep(0.6),
+    "nap": lambda: time.sleep(1.5),
     "gil": hold_the_gil,
     "spin": spin,
     "abort": os.abort,
@@ -50,6 +52,8 @@ FAULTS: dict[str, Callable[[], object]] = {
     "exit": lambda: sys.exit(3),
     "memory": exhaust_memory,
     "leak": lambda: LEAKED_MEMORY.append(b"x" * (140 << 20)),
+    "threads": lambda: [threading.Thread(target=time.sleep, args=(600,)).start() for _ in range(100)],
+    "children": lambda: [subprocess.Popen(["/bin/sleep", "600"]) for _ in range(100)],
     "raise": lambda: {}["missing"],
     "print": lambda: sys.stdout.write("noise\n" * 50_000),
 }
@@ -93,8 +97,9 @@ def install(directory: Path) -> None:
     metadata = directory / "faulty_checks-1.0.dist-info"
     metadata.mkdir(parents=True)
     (metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: faulty-checks\nVersion: 1.0\n", encoding="ascii")
-    entry_points = "[quorate.checks]\nfaulty = faulty_checks:FaultyCheck\nfaulty_import = faulty_import:Check\n"
-    (metadata / "entry_points.txt").write_text(entry_points, encoding="ascii")
+    classes = dict.fromkeys(TYPES, "faulty_checks:FaultyCheck") | {"faulty_import": "faulty_import:Check", "missing": "missing:Check"}
+    entry_points = "".join(f"{kind} = {target}\n" for kind, target in classes.items())
+    (metadata / "entry_points.txt").write_text(f"[quorate.checks]\n{entry_points}", encoding="ascii")
     (directory / "faulty_checks.py").write_bytes(Path(__file__).read_bytes())
     (directory / "faulty_import.py").write_text("import os\nos.abort()\n", encoding="ascii")
 

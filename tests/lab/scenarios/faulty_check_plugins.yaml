@@ -8,9 +8,9 @@ before:
 steps:
   - {at: 1s, fault: config_change, host: h1, set: {checks.port: {type: tcp, address: "192.0.2.11:8480", every: 200ms, timeout: 500ms, fall: 1}}}
   - {at: 4s, phase: sleep, fault: config_change, host: h1, set: {checks.sleeps: {type: faulty, fault: sleep}}}
-  - {at: 12s, phase: gil, fault: config_change, host: h1, set: {checks.holds-gil: {type: faulty, fault: gil}}}
-  - {at: 20s, phase: abort, fault: config_change, host: h1, set: {checks.aborts: {type: faulty, fault: abort}}}
-  - {at: 28s, phase: memory, fault: config_change, host: h1, set: {checks.hoards: {type: faulty, fault: memory}}}
+  - {at: 12s, phase: gil, fault: config_change, host: h1, set: {checks.holds-gil: {type: faulty2, fault: gil}}}
+  - {at: 20s, phase: abort, fault: config_change, host: h1, set: {checks.aborts: {type: faulty3, fault: abort}}}
+  - {at: 28s, phase: memory, fault: config_change, host: h1, set: {checks.hoards: {type: faulty4, fault: memory}}}
   - at: 40s
     host: h1
     shell: |
@@ -24,9 +24,9 @@ steps:
       assert checks.pop("port")["status"] == "healthy"
       assert 'quorate_check_failures_total{check="port",kind="tcp",level="liveness"} 0.0' in get("/metrics")
       assert len(checks) == 4, checks
-      for name, check in checks.items():
+      for check in checks.values():
           print(check["sentence"])
-          assert check["status"] == "unknown" and check["sentence"].startswith(f"check {name} "), check
+          assert check["status"] == "unknown" and check["sentence"].startswith(f"plugin {check['kind']} "), check
       END
 until: 45s
 expect: {outage_s_max: 0.5, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true}

@@ -18,10 +18,11 @@ import h2.events
 import h2.exceptions
 from pydantic import Field
 
+from agent.toolkit.connections import abort, first_reachable
 from agent.toolkit.text import as_suffix, clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, healthy, unhealthy, unknown
-from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address
+from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, split_address
 from checks.tls_trust import TlsCheckOptions, context_for, explain_certificate, explain_handshake
 
 MAX_RESPONSE_BYTES = 64 << 10
@@ -113,15 +114,11 @@ orders:
         """Connect to the first of the host's addresses that accepts. Each address gets a share of the time."""
         host, port = split_address(self.options.address)
         progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
-        *others, last = await RESOLVER.resolve(host)
+        addresses = await RESOLVER.resolve(host)
         progress.enter(f"connecting to port {port}")
-        for address in others:
-            try:
-                async with asyncio.timeout(progress.timeout_s / (len(others) + 1)):
-                    return await asyncio.open_connection(address, port)
-            except OSError as error:
-                progress.log.add(f"{address}: {error.strerror or 'no response'}")
-        return await asyncio.open_connection(last, port)
+        return await first_reachable(
+            addresses, lambda address: asyncio.open_connection(address, port), timeout_s=progress.timeout_s, log=progress.log.add
+        )
 
     async def _start_tls(self, writer: asyncio.StreamWriter, progress: Progress) -> None:
         progress.enter("loading the CA certificates", local_reason=Reason.LOCAL)

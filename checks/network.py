@@ -7,7 +7,6 @@ unknown name, an untrusted certificate: UNHEALTHY, but only for alerts). Message
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import math
 import re
@@ -190,12 +189,6 @@ class Progress:
     @property
     def elapsed_s(self) -> float:
         return time.monotonic() - self.started
-
-
-def abort(transport: asyncio.WriteTransport) -> None:
-    """Close a connection at once. It may already be closed."""
-    with contextlib.suppress(AttributeError):  # Python 3.11 raises one if close() has finished in the meantime
-        transport.abort()
 
 
 async def run_probe(target: str, timeout_s: float, progress: Progress, probe: Awaitable[Result]) -> Result:

@@ -13,6 +13,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field
 
+from agent.toolkit.connections import first_reachable
 from agent.toolkit.option_types import Duration
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, conclude, degraded, healthy, joined, unhealthy
@@ -77,7 +78,7 @@ router:
     async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
         progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
-        address, connected = _connect_to_first(await RESOLVER.resolve(options.host))
+        address, connected = await first_reachable(await RESOLVER.resolve(options.host), _socket_for)
         progress.enter(f"pinging {address}")
         with connected:
             round_trips_s = await _ping(connected, options.count, TIMEOUT_SHARE * (progress.timeout_s - progress.elapsed_s))
@@ -94,12 +95,8 @@ router:
         return conclude(findings, joined(findings), PingFacts(address, lost / options.count, average_s))
 
 
-def _connect_to_first(addresses: list[str]) -> tuple[str, socket.socket]:
-    """Return the first address that has a route, and an ICMP socket for it. Raises the last address's OSError."""
-    for address in addresses[:-1]:
-        with contextlib.suppress(OSError):
-            return address, _connect(address)
-    return addresses[-1], _connect(addresses[-1])
+async def _socket_for(address: str) -> tuple[str, socket.socket]:
+    return address, _connect(address)
 
 
 def _connect(address: str) -> socket.socket:

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import ClassVar
 
+from agent.toolkit.connections import first_reachable
 from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.network import RESOLVER, HostPort, Progress, Reason, Resolver, TargetCheck, split_address
 
@@ -47,23 +48,12 @@ async def try_connect(host: str, port: int, timeout_s: float, progress: Progress
     Raises ProbeFailed if the name cannot be resolved, and otherwise the last address's OSError. The caller enforces the deadline.
     """
     progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
-    *others, last = await resolver.resolve(host)
-    for position, address in enumerate(others):
+    addresses = await resolver.resolve(host)
+
+    async def connect(address: str) -> str:
         progress.enter(f"connecting to {address} port {port}")
-        share_s = (timeout_s - progress.elapsed_s) / (len(others) + 1 - position)
-        try:
-            await _connect(address, port, share_s)
-        except OSError as error:
-            progress.log.add(f"{address}: {error.strerror or 'no response'}")
-        else:
-            return address
-    progress.enter(f"connecting to {last} port {port}")
-    await _connect(last, port, None)
-    return last
-
-
-async def _connect(address: str, port: int, timeout_s: float | None) -> None:
-    """Connect and disconnect. If `timeout_s` is None, the caller enforces the deadline."""
-    async with asyncio.timeout(timeout_s):
         transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, address, port)
-    transport.abort()
+        transport.abort()
+        return address
+
+    return await first_reachable(addresses, connect, timeout_s=timeout_s - progress.elapsed_s, log=progress.log.add)

@@ -14,11 +14,12 @@ from typing import Any, ClassVar, Literal, NamedTuple, Self
 
 from pydantic import model_validator
 
+from agent.toolkit.connections import abort
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, degraded, healthy, unhealthy
-from checks.network import POSTGRES_SSL_REQUEST, RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address
+from checks.network import POSTGRES_SSL_REQUEST, RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, split_address
 from checks.tls_trust import DAY_S, EXPIRED, HOSTNAME_MISMATCH, TlsCheckOptions, context_for, time_left
 
 

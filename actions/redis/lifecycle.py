@@ -229,7 +229,7 @@ class Stop(RedisAction[int | None]):
                 try:
                     return await self._pause_writes(session)
                 except BaseException:
-                    session.send("CLIENT", "UNPAUSE")
+                    session.send(("CLIENT", "UNPAUSE"))
                     raise
         except (ActionError, TimeoutError, KeyError, ValueError) as error:
             reason = str(error) or "timed out"

@@ -1,18 +1,17 @@
-"""A short-lived Redis connection for actions: authenticate, send commands and read replies. Passwords never appear in messages.
-
-The caller enforces the deadline: every await ends when it is cancelled, and the connection is aborted, never closed gracefully.
-"""
+"""A short-lived Redis connection for actions. Its failures are ActionErrors without passwords. The caller enforces the deadline."""
 
 from __future__ import annotations
 
 import asyncio
-import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 
 from actions.base import ActionError
 from actions.redis.instance import Address
-from agent.toolkit.resp import MAX_REPLY_BYTES, ErrorReply, InvalidReply, Reply, ReplyTooLarge, RespConnection, info_fields
+from agent.toolkit.connections import Streams, first_reachable, open_stream, reached_no_server
+from agent.toolkit.redis_client import ErrorReply, InvalidReply, RedisClient, info_fields
+from agent.toolkit.relay import ReplyTooLarge
+from agent.toolkit.resolver import addresses_of
 
 
 class RedisRefused(ActionError):
@@ -27,31 +26,17 @@ class RedisAbsent(ActionError):
     """Nothing listens at the address, or its host is known to be unreachable."""
 
 
-class RedisSession:
-    """An open, authenticated connection."""
+class RedisSession(RedisClient):
+    """An open, authenticated connection. Raises RedisRefused for an error reply, and ActionError for any other failure."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, name: str) -> None:
-        self._connection = RespConnection(reader, writer)
-        self._name = name
-
-    def send(self, *command: str | int) -> None:
-        """Send a command without waiting for the reply. A hung server executes it when it resumes."""
-        self._connection.send(command)
-
-    async def execute(self, *command: str | int) -> Reply:
-        """Execute a command and return the reply. Raises RedisRefused for an error reply, and ActionError for any other failure."""
-        verb = command[0]
-        self._connection.send(command)
-        try:
-            return await self._connection.read()
-        except ErrorReply as error:
-            raise RedisRefused(f"{self._name} rejected {verb}: {error}", error.code) from None
-        except ReplyTooLarge:
-            raise ActionError(f"{self._name} sent a reply to {verb} larger than the limit of {MAX_REPLY_BYTES >> 20} MiB") from None
-        except InvalidReply:
-            raise ActionError(f"{self._name} did not send a valid Redis response") from None
-        except (OSError, EOFError) as error:
-            raise ActionError(f"{self._name} closed the connection during {verb} ({type(error).__name__})") from None
+    def explain(self, error: Exception, verb: str) -> ActionError:
+        if isinstance(error, ErrorReply):
+            return RedisRefused(f"{self.name} rejected {verb}: {error}", error.code)
+        if isinstance(error, ReplyTooLarge):
+            return ActionError(f"{self.name} sent a reply to {verb} {error}")
+        if isinstance(error, InvalidReply):
+            return ActionError(f"{self.name} did not send a valid Redis response")
+        return ActionError(f"{self.name} closed the connection during {verb} ({type(error).__name__})")
 
     async def info(self) -> dict[str, str]:
         """Return the fields of INFO."""
@@ -61,18 +46,21 @@ class RedisSession:
 @asynccontextmanager
 async def connected(address: Address) -> AsyncIterator[RedisSession]:
     """Connect to `address` and authenticate. Raises ActionError; the caller enforces the deadline."""
-    try:
-        if address.socket is not None:
-            reader, writer = await asyncio.open_unix_connection(str(address.socket))
-        else:
-            reader, writer = await asyncio.open_connection(address.host, address.port, ssl=address.tls)
-    except OSError as error:
-        kind = ActionError if isinstance(error, ssl.SSLError | ConnectionResetError | TimeoutError) else RedisAbsent
-        raise kind(f"cannot connect to {address}: {error.strerror or type(error).__name__}") from None
-    try:
-        session = RedisSession(reader, writer, str(address))
+    async with AsyncExitStack() as stack:
+        streams = None
+        try:
+            streams = await _open(address)
+            session = await stack.enter_async_context(RedisSession(str(address)).attached(streams))
+        except OSError as error:
+            is_absent = streams is None and reached_no_server(error) and not isinstance(error, TimeoutError)
+            kind = RedisAbsent if is_absent else ActionError
+            raise kind(f"cannot connect to {address}: {error.strerror or type(error).__name__}") from None
         if address.login.password is not None:
             await session.execute("AUTH", address.login.user, address.login.password)
         yield session
-    finally:
-        writer.transport.abort()
+
+
+async def _open(address: Address) -> Streams:
+    if address.socket is not None:
+        return await asyncio.open_unix_connection(str(address.socket))
+    return await first_reachable(await addresses_of(address.host), lambda ip: open_stream(ip, address.port, address.tls, address.host))

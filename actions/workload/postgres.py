@@ -14,6 +14,7 @@ from psycopg.sql import SQL, Composed, Identifier
 
 from actions.base import ActionError
 from actions.postgres.session import Connection, PostgresSession, error_summary, fetch, with_deadline
+from agent.toolkit.connections import first_reachable
 from agent.toolkit.resolver import addresses_of
 
 DRILL_TABLE = "quorate_drill"
@@ -42,14 +43,15 @@ class PostgresServer:
     async def _log_in(self) -> Connection:
         """Connect to the first address that works. The name is resolved here, because psycopg would use the event loop's threads."""
         host = self.parameters.get("hostaddr") or self.parameters["host"]
-        problem = ""
-        for address in [""] if host.startswith(("/", "@")) else await addresses_of(host):
-            conninfo = make_conninfo("", **{**self.parameters, "hostaddr": address})
-            try:
-                return await psycopg.AsyncConnection.connect(conninfo, autocommit=True, prepare_threshold=None)
-            except psycopg.Error as error:
-                problem = error_summary(error).rpartition(" failed: ")[2]
-        raise ActionError(problem)
+        addresses = [""] if host.startswith(("/", "@")) else await addresses_of(host)
+        try:
+            return await first_reachable(addresses, self._log_in_at, skips=lambda error: isinstance(error, psycopg.Error))
+        except psycopg.Error as error:
+            raise ActionError(error_summary(error).rpartition(" failed: ")[2]) from None
+
+    async def _log_in_at(self, address: str) -> Connection:
+        conninfo = make_conninfo("", **{**self.parameters, "hostaddr": address})
+        return await psycopg.AsyncConnection.connect(conninfo, autocommit=True, prepare_threshold=None)
 
 
 def servers_of(dsn: str, password: str | None = None, table: str = DRILL_TABLE) -> tuple[PostgresServer, ...]:

@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from actions.base import ActionError
 from actions.redis.instance import Address
 from actions.redis.session import RedisSession, connected
-from agent.toolkit.resolver import addresses_of
 
 KEY = "quorate:drill"
 
 
 @dataclass(frozen=True, slots=True)
 class RedisServer:
-    """One address. Its TLS context must have the server's name, because the connection is made to an IP address."""
+    """The server at one address."""
 
     address: Address
 
@@ -26,17 +25,9 @@ class RedisServer:
 
     @contextlib.asynccontextmanager
     async def connect(self) -> AsyncIterator[_Set]:
-        async with contextlib.AsyncExitStack() as stack:
-            session = await self._log_in(stack)
+        async with connected(self.address) as session:
             await session.execute("SREM", KEY, 0)  # changes nothing, but a replica rejects it
             yield _Set(session)
-
-    async def _log_in(self, stack: contextlib.AsyncExitStack) -> RedisSession:
-        *others, last = await addresses_of(self.address.host)
-        for host in others:
-            with contextlib.suppress(ActionError):
-                return await stack.enter_async_context(connected(replace(self.address, host=host)))
-        return await stack.enter_async_context(connected(replace(self.address, host=last)))
 
 
 class _Set:

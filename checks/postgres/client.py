@@ -24,6 +24,7 @@ from psycopg.errors import error_from_result
 from psycopg.pq.abc import PGconn, PGresult
 from pydantic import SecretStr
 
+from agent.toolkit.connections import first_reachable
 from agent.toolkit.resolver import is_address
 from agent.toolkit.text import clean
 from agent.toolkit.waiting import shielded
@@ -113,14 +114,11 @@ async def connect(target: Target, progress: Progress, resolver: Resolver = RESOL
     if not is_address(target.host):
         progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
         addresses = await resolver.resolve(target.host)
-    for address in addresses[:-1]:
-        # A name may have several addresses, as localhost does. Try the next one only if no server was reached at this one.
-        try:
-            return await _connect_once(target, address, progress)
-        except ProbeFailed as error:
-            if error.failure.reason not in {Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.LOCAL}:
-                raise
-    return await _connect_once(target, addresses[-1], progress)
+    return await first_reachable(addresses, lambda address: _connect_once(target, address, progress), skips=_reached_no_server)
+
+
+def _reached_no_server(error: Exception) -> bool:
+    return isinstance(error, ProbeFailed) and error.failure.reason in {Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.LOCAL}
 
 
 async def _connect_once(target: Target, address: str | None, progress: Progress) -> Connection:

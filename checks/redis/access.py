@@ -9,7 +9,8 @@ from typing import TypeVar
 
 from pydantic import SecretStr, model_validator
 
-from checks.base import Level
+from agent.toolkit.redis_client import load_redis
+from checks.base import Level, Result, RunLog
 from checks.network import Progress, TargetCheck
 from checks.redis.client import Login, Session, Target, connected
 from checks.secret_file import at_most_one, secret_of
@@ -44,6 +45,10 @@ class AccessCheck(TargetCheck[AccessT]):
         super().__init__(level, options, target.name)
         self._target = target
         self._context: ssl.SSLContext | None = None
+
+    async def probe(self, timeout_s: float, log: RunLog) -> Result:
+        await load_redis()
+        return await super().probe(timeout_s, log)
 
     def _session(self, progress: Progress) -> AbstractAsyncContextManager[Session]:
         """Return a context manager for an authenticated session. Raises ProbeFailed."""

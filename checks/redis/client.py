@@ -15,17 +15,18 @@ from urllib.parse import urlsplit
 
 from pydantic import SecretStr
 
-from agent.toolkit.resp import MAX_REPLY_BYTES, ErrorReply, InvalidReply, Reply, ReplyTooLarge, RespConnection
+from agent.toolkit.connections import Streams, first_reachable, open_stream
+from agent.toolkit.redis_client import ErrorReply, InvalidReply, RedisClient, Reply
+from agent.toolkit.relay import ReplyTooLarge
 from agent.toolkit.text import clean
 from checks.findings import Cause
-from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Resolver, abort, explain_os_error
+from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Resolver, explain_os_error
 from checks.tls_trust import explain_certificate, explain_handshake
 
 DEFAULT_PORT = 6379
 SCHEMES = {"redis": False, "valkey": False, "rediss": True, "valkeys": True}
 """The URL schemes, and whether each means TLS."""
 _INVALID_URL = "expected a URL such as redis://127.0.0.1:6379/0, rediss://redis.example.test or unix:///run/redis/redis.sock"
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,19 +94,20 @@ class Refused(ProbeFailed):
         self.text = text
 
 
-class Session:
+class Session(RedisClient):
     """An open connection. Its methods raise ProbeFailed, and the caller enforces the deadline."""
 
-    def __init__(self, connection: RespConnection, name: str, progress: Progress, hint: str = "") -> None:
-        self._connection = connection
+    def __init__(self, name: str, progress: Progress, hint: str = "") -> None:
+        super().__init__(name)
         self._progress = progress
         self._hint = hint
-        self.name = name
+
+    def explain(self, error: Exception, verb: str) -> ProbeFailed:  # noqa: ARG002 - a check's messages do not name the command
+        return explain(error, self.name, self._hint)
 
     async def execute(self, *command: str | int) -> str:
         """Execute a command whose reply is a string or a number, and return the reply as text."""
-        self._connection.send(command)
-        reply = await self.read_reply()
+        reply = await super().execute(*command)
         if not isinstance(reply, str | int):
             raise ProbeFailed(Reason.GARBAGE, f"{self.name} {_GARBAGE}")
         return str(reply)
@@ -115,7 +117,7 @@ class Session:
 
         If the server rejects only an individual command, the list has a `Refused` object in place of that command's reply.
         """
-        self._connection.send(*commands)
+        self.send(*commands)
         return [await self._reply_or_refusal() for _ in commands]
 
     async def _reply_or_refusal(self) -> Reply | Refused:
@@ -126,12 +128,8 @@ class Session:
                 raise
             return error
 
-    async def read_reply(self) -> Reply:
-        """Wait for the next reply, or for the next message after SUBSCRIBE."""
-        try:
-            reply = await self._connection.read()
-        except (ErrorReply, InvalidReply, OSError, EOFError) as error:
-            raise explain(error, self.name, self._hint) from None
+    async def read_reply(self, verb: str = "") -> Reply:
+        reply = await super().read_reply(verb)
         self._progress.awaited_protocol = ""
         return reply
 
@@ -162,19 +160,16 @@ async def connected(
     target: Target, login: Login, context: ssl.SSLContext | None, progress: Progress, resolver: Resolver = RESOLVER
 ) -> AsyncIterator[Session]:
     """Connect and log in, and abort the connection on exit. Raises ProbeFailed or OSError; the caller enforces the deadline."""
-    reader, writer = await _open(target, context, progress, resolver)
+    streams = await _open(target, context, progress, resolver)
     progress.awaited_protocol = "Redis" if context is None else ""
     hint = " (it may require a client certificate)" if context is not None else ""
-    session = Session(RespConnection(reader, writer), target.name, progress, hint)
-    try:
+    async with Session(target.name, progress, hint).attached(streams) as session:
         first_step = "selecting the database" if target.db else "connected"
         progress.enter("logging in" if login.password is not None else first_step)
         await session.log_in(login)
         if target.db:
             await session.select(target.db)
         yield session
-    finally:
-        abort(writer.transport)
 
 
 async def _open(target: Target, context: ssl.SSLContext | None, progress: Progress, resolver: Resolver) -> Streams:
@@ -183,21 +178,13 @@ async def _open(target: Target, context: ssl.SSLContext | None, progress: Progre
         return await asyncio.open_unix_connection(target.socket)
     progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
     addresses = await resolver.resolve(target.host)
-    for address in addresses[:-1]:
-        # A name may have several addresses, as localhost does. Try the next one only if no server was reached at this one.
-        try:
-            return await _open_at(address, target, context, progress)
-        except OSError as error:
-            progress.log.add(f"{address}: {clean(error.strerror or 'no response')}")
-    return await _open_at(addresses[-1], target, context, progress)
+    return await first_reachable(addresses, lambda address: _open_at(address, target, context, progress), log=progress.log.add)
 
 
 async def _open_at(address: str, target: Target, context: ssl.SSLContext | None, progress: Progress) -> Streams:
     progress.enter(f"connecting {'' if context is None else 'over TLS '}to {address} port {target.port}")
-    if context is None:
-        return await asyncio.open_connection(address, target.port)
     try:
-        return await asyncio.open_connection(address, target.port, ssl=context, server_hostname=target.host)
+        return await open_stream(address, target.port, context, target.host)
     except ssl.SSLCertVerificationError as error:
         raise explain_certificate(error, target.name).error from None
     except ssl.SSLError as error:
@@ -232,11 +219,11 @@ _FAILURE_PATTERNS: tuple[tuple[str, Reason, str], ...] = (
 
 
 def explain(error: Exception, name: str, hint: str = "") -> ProbeFailed:
-    """Classify an error of RespConnection. `hint` is a possible reason why the server closed the connection."""
+    """Classify an error of RedisClient. `hint` is a possible reason why the server closed the connection."""
     if isinstance(error, ErrorReply):
         return _explain_error_reply(error, name)
     if isinstance(error, ReplyTooLarge):
-        return ProbeFailed(Reason.GARBAGE, f"{name} sent a reply larger than the limit of {MAX_REPLY_BYTES >> 20} MiB")
+        return ProbeFailed(Reason.GARBAGE, f"{name} sent a reply {error}")
     if isinstance(error, InvalidReply):
         return ProbeFailed(Reason.GARBAGE, f"{name} {_GARBAGE}")
     return _explain_disconnect(error, name, hint).error

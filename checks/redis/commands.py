@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
+from agent.toolkit.redis_client import load_redis
 from checks.base import RunLog
 from checks.network import (
     MAY_STILL_SERVE,
@@ -51,6 +52,7 @@ async def execute_once(server: Server, timeout_s: float, *command: str | int, re
 @asynccontextmanager
 async def _with_deadline(server: Server, timeout_s: float) -> AsyncIterator[Progress]:
     """Enforce the deadline, and convert a timeout or a socket error into ProbeFailed."""
+    await load_redis()
     progress = Progress(RunLog())
     try:
         async with asyncio.timeout(timeout_s):

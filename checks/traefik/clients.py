@@ -12,11 +12,12 @@ from collections.abc import Iterable, Iterator
 
 from yarl import URL
 
+from agent.toolkit.connections import abort
 from agent.toolkit.tls import Tls
 from checks.base import CheckOptions
 from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.http_client import HttpClient, HttpResponse, HttpUrl, StatusCodes
-from checks.network import RESOLVER, ProbeFailed, Progress, Reason, abort, explain_os_error, split_address
+from checks.network import RESOLVER, ProbeFailed, Progress, Reason, explain_os_error, split_address
 from checks.tls_trust import HOSTNAME_MISMATCH, explain_certificate, explain_handshake, time_left
 from checks.traefik.facts import Certificate
 

@@ -16,9 +16,10 @@ from pydantic import SecretStr
 
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance, Upstream
+from agent.toolkit.connections import abort
 from agent.toolkit.resolver import addresses_of
 from checks.base import RunLog
-from checks.network import POSTGRES_SSL_REQUEST, ProbeFailed, Progress, Reason, abort
+from checks.network import POSTGRES_SSL_REQUEST, ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, Target, connect, parse_target
 from checks.postgres.facts import read_settings
 

@@ -1,0 +1,54 @@
+"""Opens and aborts stream connections. The caller enforces the deadline."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+T = TypeVar("T")
+
+
+def reached_no_server(error: Exception) -> bool:
+    """Return whether a connection failed before any server had accepted it."""
+    return isinstance(error, OSError) and not isinstance(error, ssl.SSLError | ConnectionResetError)
+
+
+async def first_reachable(
+    addresses: Sequence[str],
+    connect: Callable[[str], Awaitable[T]],
+    *,
+    skips: Callable[[Exception], bool] = reached_no_server,
+    timeout_s: float | None = None,
+    log: Callable[[str], None] = lambda _: None,
+) -> T:
+    """Connect to the first of a host's addresses that works, or raise the last one's error.
+
+    The next address is tried only after an error that `skips` accepts. With `timeout_s`, each address except the last is limited to an
+    equal share of that time.
+    """
+    for address in addresses[:-1]:
+        try:
+            async with asyncio.timeout(None if timeout_s is None else timeout_s / len(addresses)):
+                return await connect(address)
+        except Exception as error:
+            if not skips(error):
+                raise
+            log(f"{address}: {getattr(error, 'strerror', None) or str(error) or 'no response'}")
+    return await connect(addresses[-1])
+
+
+async def open_stream(address: str, port: int, tls: ssl.SSLContext | None, host: str) -> Streams:
+    """Connect to one IP address of `host`, which is the name that TLS sends and verifies."""
+    if tls is None:
+        return await asyncio.open_connection(address, port)
+    return await asyncio.open_connection(address, port, ssl=tls, server_hostname=host)
+
+
+def abort(transport: asyncio.WriteTransport) -> None:
+    """Close a connection at once. It may already be closed."""
+    with contextlib.suppress(AttributeError):  # Python 3.11 raises one if close() has finished in the meantime
+        transport.abort()

@@ -16,7 +16,7 @@ import structlog
 from actions.base import ActionError
 from agent.engines.backup_tool import BackupTool
 from agent.jobs.backups.reports import FileRequest, LeaderReport, ReportStore
-from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s
+from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s, with_overdue
 from agent.jobs.contract import JobRefused
 from agent.jobs.control import JobControl
 from agent.jobs.host import Host
@@ -241,7 +241,7 @@ class Survey:
             name,
             host.node,
             self._group.objectives.restore.rpo,
-            tuple(replace(entry, is_overdue=entry.newest is not None and entry.newest.ended_wall_s < due_wall_s) for entry in statuses),
+            tuple(with_overdue(entry, due_wall_s) for entry in statuses),
             unread=tuple(entry.number for entry in self._repositories if entry.status is None),
             repairing=frozenset(entry.number for entry in self._repositories if _is_repairing(entry, now)),
             archive_lag_s=lag_s,

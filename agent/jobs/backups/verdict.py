@@ -106,6 +106,11 @@ def overdue_before_wall_s(schedules: Sequence[Schedule], now_wall_s: float) -> f
     return max((schedule.surrounding_times(latest - 1)[0] for schedule in schedules), default=0) if latest else 0
 
 
+def with_overdue(repository: RepositoryStatus, due_wall_s: float) -> RepositoryStatus:
+    """Return a copy that says whether the newest usable backup ended before `due_wall_s`."""
+    return replace(repository, is_overdue=repository.newest is not None and repository.newest.ended_wall_s < due_wall_s)
+
+
 def abridged(repository: RepositoryStatus) -> RepositoryStatus:
     """Return a shortened copy for the status document, keeping the newest usable backup and the start of the restorable period."""
     older = [entry for entry in repository.backups[:-MAX_LISTED_BACKUPS] if entry is repository.newest]

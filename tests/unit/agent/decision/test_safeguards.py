@@ -8,6 +8,7 @@ import pytest
 from agent.decision.safeguards import (
     lease_remaining_s,
     min_promotion_time_s,
+    must_yield_to_votes,
     promotion_blockers,
     promotion_failure_cause,
     promotion_keeps_failing,
@@ -184,3 +185,14 @@ def test_minimum_promotion_time_doubles_with_each_epoch_without_a_promotion(prom
     if seconds:
         early = context(merge(ELECTED, {"lease": {"promotions": promotions}, "fences": {"standing": []}}), unwritable_since=-seconds + 0.1)
         assert not promotion_failure_cause(early)
+
+
+@pytest.mark.parametrize(
+    ("change", "yields"),
+    [({}, True), ({"held_lease": {"record": {"epoch": 8}}}, False)],
+    ids=["votes of its epoch", "votes from before it reacquired the lease"],
+)
+def test_leader_yields_only_to_votes_against_its_current_epoch(change: Mapping[str, Any], yields: bool) -> None:
+    ctx = context({"node": "pg1", "votes": {"pg2": "down", "pg3": "down"}, **change})
+    assert ctx.is_voted_out
+    assert must_yield_to_votes(ctx) is yields

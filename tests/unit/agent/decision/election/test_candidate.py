@@ -220,3 +220,10 @@ def test_leader_that_was_never_promoted_releases_the_lease_to_the_previous_sync_
     ctx = context(merge(NEVER_PROMOTED, change))
     assert ctx.record is not None
     assert candidate.record_for_release(ctx.record, ctx.view.node, ctx.view.service).sync_set == eligible
+
+
+def test_restricting_the_candidates_leaves_only_the_named_member_eligible() -> None:
+    group = context({}).group
+    restricted = candidate.with_only_candidate(group, "pg3")
+    assert [name for name, candidacy in restricted.members.items() if not candidacy.nofailover] == ["pg3"]
+    assert candidate.with_only_candidate(group, None) == group

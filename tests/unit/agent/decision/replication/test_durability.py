@@ -9,7 +9,7 @@ import pytest
 from agent.decision.election.candidate import ObjectionKind
 from agent.decision.lease import Position
 from agent.decision.replication import durability
-from agent.decision.replication.durability import SyncPlan
+from agent.decision.replication.durability import SyncPlan, SyncWait
 from agent.decision.view import Replica, ServiceState, ServiceView
 from agent.toolkit.instant import Instant
 from tests.scenarios.building import context
@@ -249,3 +249,19 @@ def test_commits_in_strict_mode_wait_indefinitely_unless_another_standby_is_avai
     wait = durability.sync_wait(replace(ctx.group, is_strict=True), ctx.record, ctx.view.service, ctx.memory.sync_missing_since)
     assert wait is not None
     assert (wait.standbys, wait.is_indefinite) == expected
+
+
+@pytest.mark.parametrize(
+    ("reported", "is_waiting", "expected"),
+    [
+        ("", False, ""),
+        ("", True, "standby_silent"),
+        ("standby_flush", False, "standby_flush"),
+        ("standby_flush", True, "standby_silent"),
+        ("disk_full", True, "disk_full"),
+    ],
+)
+def test_unresponsive_standby_explains_waiting_commits_but_hides_no_other_refusal(reported: str, is_waiting: bool, expected: str) -> None:
+    service = ServiceView(ServiceState.PRIMARY, refusal_cause=reported, write_refusal=reported and "the server's message")
+    waiting = SyncWait(("pg2",), Instant(0, 0), Instant(0, 0).after(3)) if is_waiting else None
+    assert durability.write_refusal(service, waiting)[0] == expected

@@ -6,7 +6,7 @@ from datetime import datetime
 import pytest
 
 from agent.decision.event_kind import ConditionKind
-from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s
+from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s, with_overdue
 from agent.jobs.schedules import Schedule
 from agent.notifications.conditions import alert_conditions
 from agent.reporting.backup_status import BackupEntry, BackupStatus, RepositoryStatus, TimeRange
@@ -78,3 +78,10 @@ def test_backup_status_appears_in_verdicts_and_notifications(status, levels, is_
         for condition in alert_conditions(status_document, {})
         if condition.event is ConditionKind.CHECK
     ] == [("main-backup", is_unhealthy)]
+
+
+@pytest.mark.parametrize(
+    ("backups", "due_wall_s", "expected"), [((GOOD,), 20, False), ((GOOD,), 21, True), ((GOOD, UNUSABLE), 21, True), ((), 21, False)]
+)
+def test_repository_is_overdue_if_its_newest_usable_backup_ended_before_the_due_time(backups, due_wall_s, expected):
+    assert with_overdue(replace(HEALTHY, backups=backups), due_wall_s).is_overdue is expected

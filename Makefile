@@ -42,7 +42,7 @@ coverage: ready  ## run the default tests and report their coverage, also in bui
 test-all: install  ## run all tests, including end-to-end; asks before installing system packages (YES=1 confirms)
 	@$(VENV)/python -m tests.install.needs
 	@failed=; \
-	$(PYTEST) -n $(WORKERS) $(addprefix --ignore=tests/,simulation lab bench) || failed="$$failed main"; \
+	$(PYTEST) -n $(WORKERS) --hypothesis-profile=thorough $(addprefix --ignore=tests/,simulation lab bench) || failed="$$failed main"; \
 	$(PYTEST) -n auto --timeout 1800 tests/simulation || failed="$$failed simulation"; \
 	$(PYTEST) -n 2 -m "not walk" tests/lab || failed="$$failed lab"; \
 	.venv/python3.14/bin/pytest $(PYTEST_OPTIONS) -n $(WORKERS) tests/unit || failed="$$failed python3.14"; \

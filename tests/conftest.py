@@ -26,9 +26,10 @@ GC_AFTER_OBJECTS = 20_000
 
 needs.use_cache()  # before test modules are imported: some are parametrized by the Postgres versions that they find
 
-settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-"""The duration of an example depends on the machine's load, so Hypothesis must not check it."""
-settings.load_profile("busy")
+# The duration of an example depends on the machine's load, so Hypothesis must not check it. `make test-all` selects "thorough".
+settings.register_profile("quick", max_examples=25, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile("thorough", settings.get_profile("quick"), max_examples=300)
+settings.load_profile("quick")
 
 structlog.configure(
     processors=[

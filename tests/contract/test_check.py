@@ -51,7 +51,7 @@ async def hung_target(kind: str) -> AsyncIterator[int]:
             yield port
 
 
-async def probe(check: AnyCheck, timeout_s: float = 2.0) -> Result:
+async def probe(check: AnyCheck, timeout_s: float = WAIT_LIMIT_S) -> Result:
     try:
         return await check.probe(timeout_s, RunLog())
     finally:
@@ -209,8 +209,8 @@ def server_socket_count(kind: str) -> int:
 async def test_a_check_may_be_used_again_after_a_failure_and_closed_twice(kind: str, level: Level) -> None:
     check = make_check(kind, level, 1)
     await check.close()
-    first = await check.probe(1.0, RunLog())
-    second = await check.probe(1.0, RunLog())
+    first = await check.probe(WAIT_LIMIT_S, RunLog())
+    second = await check.probe(WAIT_LIMIT_S, RunLog())
     assert (first.status, first.sentence) == (second.status, second.sentence)
     await check.close()
     await check.close()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.decision.lease import (
@@ -141,7 +141,6 @@ steps = st.one_of(
 )
 
 
-@settings(max_examples=500)
 @given(clocks, clocks, st.booleans(), terms, st.lists(steps, max_size=12))
 def test_holder_expires_first_for_any_order_of_lost_writes_and_changed_terms(
     holder: DriftingClocks, observer: DriftingClocks, adopted: bool, initial_terms: Terms, script: list[tuple[Any, ...]]

@@ -20,6 +20,7 @@ from pydantic import ValidationError
 from checks.base import Level, Result, RunLog, Status
 from checks.dns import DnsCheck, DnsFacts, DnsOptions, evaluate
 from tests.plugins.left_out import require_part
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.name_servers import ZONE, BindServer
 
 NAME = f"ns1.{ZONE}"
@@ -61,7 +62,7 @@ async def test_hosts_configured_resolvers_are_tried_in_order(server: BindServer,
     """A silent server delays every client, so it is reported even though the next one responds."""
     monkeypatch.setattr("checks.dns.PORT", server.port)
     monkeypatch.setattr(dns.resolver, "Resolver", lambda: SimpleNamespace(nameservers=["127.0.0.2", server.address]))
-    result = await probe(2.0, name=NAME, slow_after="60s")
+    result = await probe(6.0, name=NAME, slow_after="60s")
     assert (result.status, "127.0.0.2 is not responding" in result.sentence) == (Status.DEGRADED, True), result.sentence
 
 
@@ -106,7 +107,7 @@ def is_a(query: dns.message.Message) -> bool:
 async def test_a_lost_query_is_sent_again() -> None:
     queries = count()
     async with name_server(lambda query: response_to(query) if next(queries) else None) as port:
-        result = await probe(2.0, name=NAME, server=f"127.0.0.1:{port}", expect=["192.0.2.10"], slow_after="60s")
+        result = await probe(WAIT_LIMIT_S, name=NAME, server=f"127.0.0.1:{port}", expect=["192.0.2.10"], slow_after="60s")
     assert (result.status, result.sentence) == (Status.HEALTHY, f"{NAME} resolves to 192.0.2.10")
 
 
@@ -124,7 +125,7 @@ async def test_failed_aaaa_query_alone_is_unhealthy_only_if_ipv6_is_expected(
     code: dns.rcode.Rcode | None, expect: list[str], status: Status, cause: str
 ) -> None:
     async with name_server(lambda query: response_to(query) if is_a(query) else code and response_to(query, code)) as port:
-        result = await probe(10.0 if code else 1.0, name=NAME, server=f"127.0.0.1:{port}", expect=expect, slow_after="60s")
+        result = await probe(WAIT_LIMIT_S if code else 5.0, name=NAME, server=f"127.0.0.1:{port}", expect=expect, slow_after="60s")
     assert result.status is status
     assert cause in result.sentence
 

@@ -23,6 +23,7 @@ from checks.network import (
     run_probe,
     split_address,
 )
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.fake_resolver import NameService
 from tests.servers.misbehaving import answering, hung
 
@@ -74,7 +75,7 @@ async def test_steps_of_a_probe_are_recorded_in_its_log() -> None:
         return Result(Status.HEALTHY, "well")
 
     progress = Progress(RunLog())
-    result = await run_probe("x", 1.0, progress, answer())
+    result = await run_probe("x", WAIT_LIMIT_S, progress, answer())
     assert [line.split(": ", 1)[1] for line in result.log] == ["asking", "healthy: well"]
     assert result.latency_s > 0
 
@@ -112,7 +113,7 @@ async def test_bug_in_a_check_yields_an_unknown_result_without_details() -> None
     async def buggy_probe() -> Result:
         raise KeyError("secret")
 
-    result = await run_probe("x", 1.0, Progress(RunLog()), buggy_probe())
+    result = await run_probe("x", WAIT_LIMIT_S, Progress(RunLog()), buggy_probe())
     assert result.status is Status.UNKNOWN
     assert "KeyError" in result.sentence
     assert "secret" not in result.sentence
@@ -145,17 +146,17 @@ async def test_verdict_from_the_last_known_address_of_an_unresolvable_name_is_un
 async def test_silent_server_is_distinguished_from_one_that_closes_the_connection(kind: str, url_template: str, protocol: str) -> None:
     """The port may belong to another program, or the server may hang. An operator investigates either differently from an outage."""
 
-    async def probe(port: int) -> Result:
+    async def probe(port: int, timeout_s: float) -> Result:
         check_type = load_kind(kind)
         check = check_type(Level.LIVENESS, check_type.options_model.model_validate({"url": url_template.format(f"127.0.0.1:{port}")}))
-        return await check.probe(0.3, RunLog())
+        return await check.probe(timeout_s, RunLog())
 
     async with hung() as port:
-        silent = await probe(port)
+        silent = await probe(port, 3)
     async with answering(b"") as port:
-        closed = await probe(port)
+        closed = await probe(port, WAIT_LIMIT_S)
     assert (silent.status, closed.status) == (Status.UNHEALTHY, Status.UNHEALTHY)
-    assert "accepted the connection but did not respond within 0.3 s" in silent.sentence
+    assert "accepted the connection but did not respond within 3 s" in silent.sentence
     assert closed.sentence.endswith(f"closed the connection without sending any {protocol} response")
 
 

@@ -8,6 +8,7 @@ from actions.instance import Login
 from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, find_program, run
 from actions.postgres.instance import PostgresInstance
 from actions.program import Tail
+from tests.polling import WAIT_LIMIT_S
 from tests.unit.actions.examples import instance
 
 
@@ -43,13 +44,13 @@ async def test_password_is_passed_in_the_environment_and_inherited_pg_variables_
     monkeypatch.setenv("PGHOST", "elsewhere")
     monkeypatch.setenv("PGSERVICE", "other")
     tool = with_program(tmp_path, 'echo "$PGPASSWORD|$PGHOST|$PGSERVICE|$LC_ALL|$*"')
-    result = await run(tool, "tool", "a b", "$HOME", timeout_s=5, login=Login("u", "hunter2"))
+    result = await run(tool, "tool", "a b", "$HOME", timeout_s=WAIT_LIMIT_S, login=Login("u", "hunter2"))
     assert result.output == "hunter2|||C|a b $HOME\n"
 
 
 async def test_missing_program_is_reported_clearly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ActionError, match=r"cannot run .*: No such file"):
-        await run(instance(bin_dir=tmp_path), "pg_nothing", timeout_s=1)
+        await run(instance(bin_dir=tmp_path), "pg_nothing", timeout_s=WAIT_LIMIT_S)
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(ActionError, match=r"not on PATH; set postgres\.bin_dir"):
         find_program(instance(), "pg_nothing")

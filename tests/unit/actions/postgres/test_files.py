@@ -8,7 +8,7 @@ import pytest
 from actions.base import ActionError
 from actions.postgres import files
 from agent.toolkit.text import format_lsn
-from tests.polling import eventually
+from tests.polling import WAIT_LIMIT_S, eventually
 
 ALL_ROLE_SETTINGS = {"primary_conninfo": "host=b password='it''s'", "primary_slot_name": "s", "synchronous_standby_names": 'FIRST 1 ("b")'}
 
@@ -100,8 +100,8 @@ def test_seal_is_restored_when_it_is_removed(data_dir: Path) -> None:
     watcher = threading.Thread(target=files.reseal_when_removed, args=(data_dir, threading.Event()))
     watcher.start()
     (data_dir / "standby.signal").unlink()
-    eventually(lambda: files.is_sealed(data_dir), within_s=2)
-    watcher.join(timeout=2)
+    eventually(lambda: files.is_sealed(data_dir))
+    watcher.join(WAIT_LIMIT_S)
     assert not watcher.is_alive(), "the watcher exits after restoring the seal once"
 
 

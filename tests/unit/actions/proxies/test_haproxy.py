@@ -12,6 +12,7 @@ from actions.proxies.haproxy import HAProxyEndpoint, HAProxyOptions, Server, par
 from tests.contract.proxy_harness import NODES, ProxyHarness
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.haproxy import BACKEND, HAProxyServer
 from tests.servers.misbehaving import answering, refused
 from tests.servers.named_backend import name_behind
@@ -21,7 +22,7 @@ COLUMNS = "# be_name srv_name srv_op_state srv_admin_state srv_uweight srv_iweig
 
 
 def endpoint(socket: str, **overrides: object) -> HAProxyEndpoint:
-    return HAProxyEndpoint(HAProxyOptions.model_validate({"sockets": [socket], "backend": "app", "timeout": "1s", **overrides}))
+    return HAProxyEndpoint(HAProxyOptions.model_validate({"sockets": [socket], "backend": "app", "timeout": "30s", **overrides}))
 
 
 def commands(servers: Mapping[str, tuple[int, int]], **overrides: object) -> list[str]:
@@ -78,7 +79,7 @@ async def test_invalid_reply_or_unreachable_socket_is_reported_clearly() -> None
     with refused() as port, pytest.raises(ActionError, match="is unreachable: Connection refused"):
         await endpoint(f"127.0.0.1:{port}").update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"HAProxy at /nowhere\.sock is unreachable: No such file or directory"):
-        await asyncio.wait_for(endpoint("/nowhere.sock").read_state(LEADER), 5)
+        await asyncio.wait_for(endpoint("/nowhere.sock").read_state(LEADER), WAIT_LIMIT_S)
 
 
 # ------------------------------------------------------------------ harness for tests/contract

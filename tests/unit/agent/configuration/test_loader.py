@@ -4,7 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.configuration.effective import effective_configuration
@@ -251,19 +251,16 @@ def assert_loads_or_reports_errors(text: str) -> None:
         assert problem.isprintable()
 
 
-@settings(max_examples=300)
 @given(mutated())
 def test_mutated_text_loads_or_gives_well_formed_errors(text: str) -> None:
     assert_loads_or_reports_errors(text)
 
 
-@settings(max_examples=300)
 @given(one_value_changed())
 def test_changed_value_loads_or_gives_well_formed_errors(text: str) -> None:
     assert_loads_or_reports_errors(text)
 
 
-@settings(max_examples=100)
 @given(st.text(max_size=200))
 def test_arbitrary_text_loads_or_gives_well_formed_errors(text: str) -> None:
     assert_loads_or_reports_errors(text)

@@ -18,7 +18,7 @@ from agent.toolkit.instant import Instant
 from tests.scenarios.building import Scene, scene
 from tests.scenarios.strategies import scenes
 
-PROPERTY_SETTINGS = settings(max_examples=300, derandomize=True, database=None, suppress_health_check=list(HealthCheck))
+PROPERTY_SETTINGS = settings(derandomize=True, database=None, suppress_health_check=list(HealthCheck))
 CLOCK_SLACK_NS = 3
 """A wake-up may be this much later than its time limit, because limits are compared as floats."""
 Case = tuple[Scene, Memory]

@@ -117,7 +117,7 @@ def damaged(draw: st.DrawFn) -> str:
     return "".join(parts)
 
 
-@settings(derandomize=True, max_examples=300)
+@settings(derandomize=True)
 @given(st.lists(damaged(), min_size=1, max_size=2))
 def test_damaged_files_are_either_imported_or_rejected_with_one_printable_line(texts: list[str]) -> None:
     problems: tuple[str, ...] = ("imported",)

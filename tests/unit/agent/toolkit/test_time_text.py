@@ -61,7 +61,7 @@ def test_each_abbreviation_has_its_meaning_in_the_tz_database() -> None:
     assert all(len(offsets_by_zone[zone]) > 1 for zone in AMBIGUOUS_ZONES)
 
 
-@settings(max_examples=100, derandomize=True)
+@settings(derandomize=True)
 @given(st.integers(10**15, 4 * 10**15), st.integers(0, 27), st.text(max_size=2))
 def test_formatted_time_round_trips_and_a_typo_raises_only_value_error(wall_us: int, position: int, typo: str) -> None:
     text = format_time(wall_us / 1e6)

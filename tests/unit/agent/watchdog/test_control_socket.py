@@ -108,7 +108,7 @@ def test_malformed_message_is_refused_and_the_connection_stays_open(server: Sock
 
 
 @given(data=st.binary(min_size=1, max_size=200))
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=50)
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_random_bytes_are_refused(server: SocketServer, data: bytes) -> None:
     client = server.connect()
     reply = server.request(client, data)

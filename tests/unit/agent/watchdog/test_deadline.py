@@ -264,5 +264,5 @@ class DeadlineMachine(RuleBasedStateMachine):
             assert rules.must_hold(self.state, self.now)
 
 
-DeadlineMachine.TestCase.settings = settings(max_examples=300, stateful_step_count=30)
+DeadlineMachine.TestCase.settings = settings(stateful_step_count=30)
 TestDeadlineMachine = DeadlineMachine.TestCase

@@ -17,6 +17,7 @@ from agent.configuration.loader import parse
 from agent.demo.throwaway_postgres import free_port
 from agent.engines.service.probe import ServiceProbe
 from checks.network import LAST_KNOWN
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.fake_resolver import NameService
 
 CONFIG_TEMPLATE = """\
@@ -39,10 +40,10 @@ async def test_singleton_is_active_while_its_port_accepts_connections() -> None:
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     probe = make_probe("leader", port=port)
-    assert await probe.probe_writable("a", 1.0) == (True, f"a accepts connections on port {port}")
+    assert await probe.probe_writable("a", WAIT_LIMIT_S) == (True, f"a accepts connections on port {port}")
     server.close()
     await server.wait_closed()
-    assert (await probe.probe_writable("a", 1.0))[0] is False
+    assert (await probe.probe_writable("a", WAIT_LIMIT_S))[0] is False
 
 
 @asynccontextmanager
@@ -70,7 +71,7 @@ async def agent_responding_with(status: int, requests: list[str] | None = None) 
 async def test_service_that_runs_everywhere_is_probed_through_its_agent(status: int, active: bool | None) -> None:
     requests: list[str] = []
     async with agent_responding_with(status, requests) as api:
-        assert (await make_probe("everywhere", api=api, port=80).probe_writable("a", 1.0))[0] is active
+        assert (await make_probe("everywhere", api=api, port=80).probe_writable("a", WAIT_LIMIT_S))[0] is active
     assert requests == ["HEAD /groups/g/leader"]
 
 
@@ -85,7 +86,7 @@ async def test_tls_error_gives_an_unknown_result(monkeypatch: pytest.MonkeyPatch
     async with server:
         probe = make_probe("everywhere", api=server.sockets[0].getsockname()[1])
         monkeypatch.setattr(probe, "_urls", {name: url.replace("http:", "https:") for name, url in probe._urls.items()})
-        is_active, sentence = await probe.probe_writable("a", 1.0)
+        is_active, sentence = await probe.probe_writable("a", WAIT_LIMIT_S)
     assert is_active is None
     assert "TLS" in sentence
 
@@ -147,5 +148,5 @@ async def test_probe_reports_inactive_for_an_unreachable_port_but_unknown_for_a_
 
 async def test_probe_reports_inactive_for_a_dead_agent_and_unknown_for_an_unconfigured_member() -> None:
     probe = make_probe("everywhere", api=free_port())
-    assert (await probe.probe_writable("a", 1.0))[0] is False
+    assert (await probe.probe_writable("a", WAIT_LIMIT_S))[0] is False
     assert (await probe.probe_writable("z", 1.0))[0] is None

@@ -20,6 +20,7 @@ from agent.group.disk import state_directory as node_state
 from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent, Writer
 from agent.toolkit.errors import AlreadyRunning
 from agent.toolkit.files import StorageError
+from tests.polling import WAIT_LIMIT_S
 
 WRITER = Writer("boot-1", "machine-1", "incarnation-1")
 FULL_STATE = GroupState(
@@ -242,13 +243,14 @@ async def test_save_to_a_hung_disk_times_out_and_is_not_applied_later(
     assert sorted(file.name for file in (path / "groups").iterdir()) == ["redis.json"]
 
 
-async def test_hung_disk_does_not_block_a_renewal(open_state_dir: OpenStateDir) -> None:
+async def test_hung_disk_does_not_block_a_renewal(open_state_dir: OpenStateDir, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each renewal saves its high-water mark before it arms the watchdog. A hung state directory must not get a healthy primary killed."""
+    monkeypatch.setattr(node_state, "SAVE_TIMEOUT_S", 2 * WAIT_LIMIT_S)
     state_dir = open_state_dir()
     release = threading.Event()
-    state_dir._worker.post(lambda: release.wait(10))
+    state_dir._worker.post(lambda: release.wait(2 * WAIT_LIMIT_S))
     try:
-        async with asyncio.timeout(1.0):
+        async with asyncio.timeout(WAIT_LIMIT_S):
             assert not await state_dir.save("pg", FULL_STATE, durable=False)
     finally:
         release.set()

@@ -7,22 +7,21 @@ and uses the expected image. A paused container or an unreachable engine is unkn
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Annotated, ClassVar
 
-import aiohttp
 from pydantic import AfterValidator, Field, model_validator
 
-from actions.base import ActionError
-from actions.docker_engine import Container, ContainerState, DockerEngine, Replicas
+from agent.toolkit.background_import import import_in_thread
+from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState, DockerClient, DockerError, Replicas
 from agent.toolkit.text import clean
-from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
+from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, RunLog, Status, Unit
 from checks.findings import Cause, Finding, alert_only, degraded, healthy, joined, unhealthy, unknown
-from checks.http_client import explain_client_error
 from checks.network import Progress, Reason, TargetCheck
-from checks.tls_trust import TlsCheckOptions
+from checks.tls_trust import TlsCheckOptions, explain_connect_error
 
 TIMEOUT_SHARE = 0.95
 """The request ends before the run does, so that the check can say what the timeout means."""
@@ -36,8 +35,8 @@ def _validate_compose_service(value: str) -> str:
 
 
 def _validate_host(value: str) -> str:
-    if not value.startswith(("unix:///", "tcp://")):
-        raise ValueError("expected unix:///var/run/docker.sock or tcp://HOST:PORT")
+    if value != "env" and not value.startswith(("unix:///", "tcp://")) and not re.fullmatch(r"context://\S+", value):
+        raise ValueError("expected unix:///var/run/docker.sock, tcp://HOST:PORT, context://NAME or env")
     return value
 
 
@@ -53,7 +52,7 @@ class DockerOptions(TlsCheckOptions):
     replicas: int | None = Field(default=None, ge=1, le=10_000)
     """How many replicas of the service must run. Default: as many as Compose has created, or as Swarm wants."""
     host: Annotated[str, AfterValidator(_validate_host)] = "unix:///var/run/docker.sock"
-    """The address of the Docker Engine."""
+    """The Docker Engine: unix:///path, tcp://HOST:PORT, context://NAME, or `env` for the one that the `docker` command would use."""
     image: str | None = None
     """deep: the expected image, as `docker ps` shows it."""
 
@@ -115,7 +114,7 @@ shop-container:
   #compose_service: shop/web         # PROJECT/SERVICE
   #swarm_service: shop_web           # the Docker Engine must be a manager
   #replicas: 3                       # how many must run; default: as many as Compose has created, or as Swarm wants
-  host: unix:///var/run/docker.sock  # or tcp://HOST:PORT
+  host: unix:///var/run/docker.sock  # or tcp://HOST:PORT, context://NAME, or env (DOCKER_HOST or the current context)
   #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
   #image: shop:2                     # deep: the expected image, as `docker ps` shows it
 """
@@ -123,18 +122,22 @@ shop-container:
     def __init__(self, level: Level, options: DockerOptions) -> None:
         super().__init__(level, options, "the Docker Engine")
         self._restarts: int | None = None
+        self._engine = DockerClient(options.host, math.inf, options.client_tls)
+
+    async def probe(self, timeout_s: float, log: RunLog) -> Result:
+        await import_in_thread(SDK_MODULE)
+        return await super().probe(timeout_s, log)
 
     async def _probe_target(self, progress: Progress) -> Result:
         progress.enter(f"querying {self.options.host}", local_reason=Reason.LOCAL)
-        engine = DockerEngine(self.options.host, progress.timeout_s, self.options.client_tls)
         try:
             async with asyncio.timeout(TIMEOUT_SHARE * progress.timeout_s):
                 if self.options.container is None:
-                    return await self._probe_service(engine)
-                container = await engine.inspect(self.options.container)
+                    return await self._probe_service()
+                container = await self._engine.inspect(self.options.container)
         except TimeoutError:
             return alert_only(Cause.TIMEOUT, f"Docker did not respond within {progress.timeout_s:g} s").result()
-        except ActionError as error:
+        except DockerError as error:
             return _engine_failure(error).result()
         previous_restarts = container.restarts if self._restarts is None else self._restarts
         if container.state is ContainerState.RUNNING:  # restarts are reported only while it is running
@@ -142,14 +145,14 @@ shop-container:
         finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
         return finding.result(DockerFacts(container.state.value, container.health, container.restarts, container.image))
 
-    async def _probe_service(self, engine: DockerEngine) -> Result:
+    async def _probe_service(self) -> Result:
         options = self.options
         name = options.compose_service or options.swarm_service or ""
         replicas: Replicas | None
         if options.compose_service is None:
-            replicas = await engine.swarm_replicas(name)
+            replicas = await self._engine.swarm_replicas(name)
         else:
-            replicas = await engine.compose_replicas(*name.split("/"))
+            replicas = await self._engine.compose_replicas(*name.split("/"))
         if replicas is None or (options.compose_service is not None and not replicas.expected):
             return unhealthy(Cause.NOT_FOUND, f"service {name} does not exist").result()
         is_liveness = self.level is Level.LIVENESS
@@ -160,14 +163,14 @@ shop-container:
         return (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, sentence).result(facts)
 
 
-def _engine_failure(error: ActionError) -> Finding:
+def _engine_failure(error: DockerError) -> Finding:
     """Return the finding for a failed request to the Docker Engine.
 
     A stopped engine is reported as an alert-only failure, because its containers stop with it unless `live-restore` is enabled.
     """
     sentence = clean(str(error))
-    if isinstance(error.__context__, aiohttp.ClientConnectorError):
-        finding = explain_client_error(error.__context__, "Docker").failure.finding
+    if (cause := error.connect_error) is not None:
+        finding = explain_connect_error(cause, "Docker").finding
         if finding.status is Status.UNHEALTHY:
             return finding._replace(sentence=sentence, is_alert_only=True)
     return unknown(Cause.PROBE_FAILED, sentence)

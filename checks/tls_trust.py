@@ -11,7 +11,7 @@ from agent.toolkit.tls import Tls, TlsError
 from agent.toolkit.tls_options import TlsOptions
 from checks.base import CheckOptions
 from checks.findings import Cause
-from checks.network import Failure, ProbeFailed, Reason
+from checks.network import Failure, ProbeFailed, Reason, explain_os_error
 
 EXPIRED = 10
 HOSTNAME_MISMATCH = 62
@@ -37,6 +37,13 @@ def context_for(tls: Tls) -> ssl.SSLContext:
 def time_left(remaining_s: float) -> str:
     """Format a certificate's remaining lifetime for a message."""
     return f"{remaining_s / 3600:.0f} h" if remaining_s < 3 * DAY_S else f"{remaining_s / DAY_S:.0f} days"
+
+
+def explain_connect_error(error: OSError, name: str) -> Failure:
+    """Classify an error of a socket, a TLS handshake or a certificate."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return explain_certificate(error, name)
+    return explain_handshake(error.reason, name) if isinstance(error, ssl.SSLError) else explain_os_error(error, name)
 
 
 def explain_certificate(error: Exception, name: str) -> Failure:

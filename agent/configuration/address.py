@@ -17,9 +17,9 @@ def host_and_port(address: str) -> tuple[str, int]:
 
 
 def docker_address(text: str) -> str:
-    """Return `text` if it is the address of a Docker Engine in Docker's own syntax. Raises ValueError otherwise."""
-    if re.fullmatch(r"unix:///\S+|tcp://(\[[0-9A-Fa-f:.]+\]|[^\s:/]+):[0-9]{1,5}", text, re.ASCII) is None:
-        raise ValueError("expected unix:///path/of/the/socket or tcp://HOST:PORT")
+    """Return `text` if it names one Docker Engine, by its address or its context. Raises ValueError otherwise."""
+    if re.fullmatch(r"unix:///\S+|tcp://(\[[0-9A-Fa-f:.]+\]|[^\s:/]+):[0-9]{1,5}|context://[\w.+-]+", text, re.ASCII) is None:
+        raise ValueError("expected unix:///path/of/the/socket, tcp://HOST:PORT or context://NAME")
     return text
 
 

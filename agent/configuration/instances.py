@@ -234,7 +234,7 @@ class Service(Instance):
     container: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]+$", max_length=255)] | None = None
     """Existing Docker container. If `runs` is leader, it must have the restart policy `no` and must not use --rm."""
     docker_host: Annotated[Text, AfterValidator(docker_address)] = "unix:///var/run/docker.sock"
-    """Address of this node's Docker Engine: unix:///path or tcp://HOST:PORT."""
+    """Address of this node's Docker Engine: unix:///path, tcp://HOST:PORT or context://NAME."""
     program: tuple[Text, ...] | None = None
     """Program that quorate runs in `directory`: absolute path and arguments. No shell is used."""
     start: tuple[Text, ...] | None = None

@@ -277,7 +277,7 @@ class DockerFence(TlsOptions):
     """Fence the old primary by killing its container."""
 
     engine: Text = "unix:///var/run/docker.sock"
-    """Address of the old primary's Docker Engine: unix:///path or tcp://HOST:PORT. HOST can be {address}. Any TLS key enables TLS."""
+    """The old primary's Docker Engine: unix:///path, tcp://{address}:PORT or context://{node}. Any TLS key enables TLS."""
     containers: dict[Name, Text]
     """Container name of each member."""
 

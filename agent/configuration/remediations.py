@@ -82,8 +82,8 @@ class Restart(Section):
 
     container: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$")] | None = None
     """Name of the container."""
-    host: Annotated[str, AfterValidator(docker_address)] = "unix:///var/run/docker.sock"
-    """Address of the container's Docker Engine."""
+    host: Annotated[str, AfterValidator(lambda text: text if text == "env" else docker_address(text))] = "unix:///var/run/docker.sock"
+    """The container's Docker Engine: unix:///path, tcp://HOST:PORT, context://NAME or env."""
     unit: Annotated[str, Field(pattern=r"^[A-Za-z0-9:_.@\\-]+\.[a-z]+$")] | None = None
     """Name of the systemd unit."""
 

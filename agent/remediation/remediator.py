@@ -17,7 +17,7 @@ import structlog
 
 from actions.base import ActionError
 from actions.command import inherited_environment, run_checked
-from actions.docker_engine import ContainerState, DockerEngine
+from actions.docker_engine import DockerEngine
 from actions.http_exchange import Request, send
 from agent.configuration.model import Configuration, Group
 from agent.configuration.remediation_references import action_of, limits_of, node_aliases, remediation_specs, step_kind
@@ -49,6 +49,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.remediation_status import remediations_status
 from agent.reporting.status import RemediationsStatus
 from agent.toolkit.clock import Clock
+from agent.toolkit.docker_client import ContainerState
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning

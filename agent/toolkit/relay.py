@@ -56,6 +56,7 @@ class Relay:
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        self.error = self.error or EOFError()
         self._listening.close()
         for task in self._tasks:
             task.cancel()

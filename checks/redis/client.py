@@ -21,7 +21,7 @@ from agent.toolkit.relay import ReplyTooLarge
 from agent.toolkit.text import clean
 from checks.findings import Cause
 from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Resolver, explain_os_error
-from checks.tls_trust import explain_certificate, explain_handshake
+from checks.tls_trust import explain_connect_error, explain_handshake
 
 DEFAULT_PORT = 6379
 SCHEMES = {"redis": False, "valkey": False, "rediss": True, "valkeys": True}
@@ -185,10 +185,8 @@ async def _open_at(address: str, target: Target, context: ssl.SSLContext | None,
     progress.enter(f"connecting {'' if context is None else 'over TLS '}to {address} port {target.port}")
     try:
         return await open_stream(address, target.port, context, target.host)
-    except ssl.SSLCertVerificationError as error:
-        raise explain_certificate(error, target.name).error from None
     except ssl.SSLError as error:
-        raise explain_handshake(error.reason, target.name).error from None
+        raise explain_connect_error(error, target.name).error from None
 
 
 # ------------------------------------------------------------------ failure classification

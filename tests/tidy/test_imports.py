@@ -161,10 +161,6 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "setup": "watchdog toolkit actions decision configuration coordination engines jobs daemon",
 }
 """What each directory may import besides itself. The command line and the daemon connect them all."""
-UPWARD_IMPORT_EXCEPTIONS: Mapping[str, frozenset[str]] = {
-    "checks/docker.py": frozenset({"actions.base", "actions.docker_engine"}),
-}
-"""The remaining imports that violate ALLOWED_IMPORTS, by module. Remove an entry when its import is gone."""
 
 
 def directory_of(name: str) -> str:
@@ -184,10 +180,9 @@ def upward_imports(module: Module) -> Iterator[tuple[str, str]]:
 
 
 def direction_violations(module: Module) -> Iterator[str]:
-    """Yield a message for each upward import that is not a listed exception."""
+    """Yield a message for each upward import."""
     for location, name in upward_imports(module):
-        if not any(is_within(name, entry) for entry in UPWARD_IMPORT_EXCEPTIONS.get(module.path, ())):
-            yield f"{location}: {directory_of(module.name)} may not import {name}"
+        yield f"{location}: {directory_of(module.name)} may not import {name}"
 
 
 def layer_violations(module: Module) -> Iterator[str]:
@@ -281,16 +276,6 @@ def test_every_layer_exists() -> None:
     layer_paths = {layer.package.replace(".", "/") for layer in LAYERS}
     assert [
         package for package in sorted(layer_paths) if not any(path.startswith((f"{package}/", f"{package}.py")) for path in code.files())
-    ] == []
-
-
-def test_no_upward_import_exception_is_stale() -> None:
-    upward = {module.path: {name for _, name in upward_imports(module)} for module in code.modules(*code.PRODUCT)}
-    assert [
-        (path, name)
-        for path, names in UPWARD_IMPORT_EXCEPTIONS.items()
-        for name in names
-        if not any(is_within(n, name) for n in upward.get(path, ()))
     ] == []
 
 

@@ -12,9 +12,10 @@ import contextlib
 from pathlib import Path
 
 from actions.base import ActionError
-from actions.docker_engine import Container, ContainerState, DockerEngine
+from actions.docker_engine import DockerEngine
 from agent.configuration.instances import Service as Section
 from agent.engines.service.processes import MOUNTS, cgroup_root, kill_during, slice_directory
+from agent.toolkit.docker_client import Container, ContainerState
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.targets import can_kill, pids_of
 

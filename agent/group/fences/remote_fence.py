@@ -14,6 +14,8 @@ from actions.docker_engine import DockerEngine
 from actions.http_exchange import Request, send
 from agent.configuration.model import RemoteFence
 from agent.configuration.remote_fence import fill_placeholders
+from agent.toolkit.background_import import start_import
+from agent.toolkit.docker_client import SDK_MODULE
 
 
 class RemoteFencer:
@@ -22,6 +24,8 @@ class RemoteFencer:
     def __init__(self, fence: RemoteFence, addresses: Mapping[str, str]) -> None:
         self._fence = fence
         self._addresses = addresses
+        if fence.docker is not None:
+            start_import(SDK_MODULE)  # now, so that a fence does not wait for it
 
     async def fence(self, node: str, epoch: int) -> str:
         """Fence the service on `node` and return a description of how it was done. Raises `ActionError`."""

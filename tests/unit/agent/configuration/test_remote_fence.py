@@ -46,7 +46,7 @@ def test_valid_remote_fence_is_accepted(fence: dict[str, Any]) -> None:
         ),
         (
             {"docker": {"engine": "/var/run/docker.sock", **DOCKER}},
-            "remote_fence.docker.engine: expected unix:///path/of/the/socket or tcp://HOST:PORT; HOST may be {address}",
+            "remote_fence.docker.engine: expected unix:///path/of/the/socket, tcp://HOST:PORT or context://NAME; HOST may be {address}",
         ),
         (
             {"http": {"url": "https://u:p@power.example.test/"}},

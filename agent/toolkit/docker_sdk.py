@@ -1,0 +1,90 @@
+"""The use of the Docker SDK, for docker_client.py. Importing this module and calling its functions block, so both happen in threads."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+from urllib.parse import SplitResult, unquote
+
+import docker
+from docker.utils import kwargs_from_env, parse_host
+from docker.utils.config import find_config_file
+
+from agent.toolkit.relay import Relay
+from agent.toolkit.tls import Tls
+
+SUCCESS_STATUSES = range(200, 300)
+ASSUMED_VERSION = "1.41"
+"""The oldest API version that has every request that quorate makes."""
+
+
+class Client(docker.APIClient):
+    """The SDK's client for one request to the Engine at `url`, through a relay.
+
+    A status other than 2xx raises APIError, because the SDK would take a redirect of a kill for its success.
+    """
+
+    def __init__(self, url: SplitResult, relay: Relay, version: str) -> None:
+        """Without a `version`, the paths have none, which selects the Engine's own."""
+        super().__init__("unix:///relay", version or ASSUMED_VERSION, timeout=None)  # type: ignore[arg-type]  # the relay ends a request
+        self._relay = relay
+        self._is_versioned = bool(version)
+        self.trust_env = False
+        self.headers["Accept-Encoding"] = "identity"
+        self.hooks["response"].append(_require_success)
+        if url.scheme != "unix":
+            self.base_url += url.path
+            self.headers["Host"] = url.netloc.rpartition("@")[2]
+            self.auth = (unquote(url.username), unquote(url.password or "")) if url.username else None
+
+    def prepare_request(self, request: Any) -> Any:
+        if not self._is_versioned:
+            request.url = request.url.replace(f"/v{ASSUMED_VERSION}/", "/", 1)
+        return super().prepare_request(request)
+
+    def get_adapter(self, url: str) -> Any:
+        if self._relay.error is not None:
+            raise ConnectionAbortedError
+        adapter: Any = super().get_adapter(url)
+        adapter.socket_path = self._relay.path  # a URL cannot name a socket that has no file
+        return adapter
+
+    def ping_version(self) -> str:
+        """Return the Engine's API version as the `docker` command finds it, or "". Unlike /version, this runs no program there."""
+        return self.get(f"{self.base_url}/_ping").headers.get("Api-Version", "")
+
+
+def _require_success(response: Any, **_: object) -> None:
+    if response.headers.get("Content-Encoding", "identity") != "identity":  # it could expand beyond the relay's limit
+        response.close()
+        raise ValueError("the response is compressed")
+    if response.status_code not in SUCCESS_STATUSES:
+        try:
+            explanation = str(response.json()["message"])
+        except (ValueError, KeyError, TypeError):
+            explanation = response.content.decode("utf-8", "replace")
+        raise docker.errors.APIError("", response, explanation)
+
+
+def find_engine(context_name: str | None) -> tuple[str, Tls | None]:
+    """Return the URL and the TLS settings of a context, or without a name those that the environment selects.
+
+    A context that does not exist raises ValueError. The SDK's own functions would use the default Engine instead.
+    """
+    if context_name is None and os.environ.get("DOCKER_HOST"):
+        settings = kwargs_from_env()
+        host, tls = settings["base_url"], settings.get("tls")
+    else:
+        name = context_name or os.environ.get("DOCKER_CONTEXT")
+        is_findable = name in (None, "", "default") or find_config_file() is not None  # the SDK looks beside that file
+        context = docker.ContextAPI.get_context(name) if is_findable else None
+        if context is None or not context.Host:
+            raise ValueError(f"the context {name or 'in use'} was not found beside Docker's config.json")
+        host, tls = context.Host, context.TLSConfig
+    url = str(parse_host(host, tls=tls is not None)).removeprefix("http+")
+    if not url.startswith(("unix:", "http:", "https:")):
+        raise ValueError("only unix:// and tcp:// addresses are supported")
+    if tls is None or tls.cert is None:
+        return url, None
+    return url, Tls(Path(tls.ca_cert) if tls.verify and tls.ca_cert else None, bool(tls.verify), Path(tls.cert[0]), Path(tls.cert[1]))

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from typing import NamedTuple, Unpack
 
 from actions.base import ActionError, ActionTimeout
-from actions.program import Credentials, Tail, run_to_end
 from agent.toolkit.masking import mask
+from agent.toolkit.program import Credentials, StartOptions, Tail, run_to_end
 
 OUTPUT_LIMIT_BYTES = 4096
 MAX_LINE_LENGTH = 200
@@ -33,15 +33,20 @@ def inherited_environment() -> dict[str, str]:
 
 
 async def run_command(
-    label: str, command: tuple[str, ...], environment: Mapping[str, str], timeout_s: float, **privileges: Unpack[Credentials]
+    label: str,
+    command: tuple[str, ...],
+    environment: Mapping[str, str],
+    timeout_s: float,
+    output: Tail | None = None,
+    **options: Unpack[StartOptions],
 ) -> CommandResult:
     """Run a command and return its result, whatever the exit code. `label` names the command in messages.
 
     Raises ActionTimeout after killing its process group, and ActionError if it cannot be started.
     """
-    output = Tail(OUTPUT_LIMIT_BYTES)
+    output = output or Tail(OUTPUT_LIMIT_BYTES)
     try:
-        code = await run_to_end(command, environment, timeout_s, output, **privileges)
+        code = await run_to_end(command, environment, timeout_s, output, **options)
     except TimeoutError:  # a subclass of OSError, so it must be caught first
         raise ActionTimeout(f"{label} was killed after the timeout of {timeout_s:g} s{_as_suffix(_last_line(output))}") from None
     except OSError as error:

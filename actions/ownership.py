@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from actions.base import ActionError
-from agent.toolkit.files import sync_directory
+from agent.toolkit.files import replacing
 
 RENAME_IMPOSSIBLE = frozenset({errno.EBUSY, errno.EACCES, errno.EPERM, errno.EROFS})
 """The errors that prevent a rename over a file: it is a mount point (a container's redis.conf), or its directory is not writable."""
@@ -53,19 +53,11 @@ def create_file(path: Path, owner_stat: os.stat_result, *, exclusive: bool = Tru
 
 def replace_file(path: Path, content: bytes, owner_stat: os.stat_result, mode: int, *, durable: bool = True) -> None:
     """Replace a file atomically, or overwrite it in place if a rename is impossible. Never follows a final symbolic link. Blocks."""
-    temporary = path.with_name(f".{path.name}.quorate")
     try:
-        temporary.unlink(missing_ok=True)
-        with create_file(temporary, owner_stat) as file:
-            os.fchmod(file.fileno(), mode)
+        with replacing(path, path.with_name(f".{path.name}.quorate"), durable=durable) as file:
+            set_owner_like(file.fileno(), owner_stat, mode)
             file.write(content)
-            _flush(file, durable=durable)
-        temporary.rename(path)
-        if durable:
-            sync_directory(path.parent)
     except OSError as error:
-        with contextlib.suppress(OSError):
-            temporary.unlink(missing_ok=True)
         if error.errno not in RENAME_IMPOSSIBLE or not path.exists():
             raise
         _write_in_place(path, content, durable=durable)
@@ -85,13 +77,9 @@ def _write_in_place(path: Path, content: bytes, *, durable: bool) -> None:
         file.seek(common_length)
         file.write(content[common_length:])
         file.truncate()
-        _flush(file, durable=durable)
-
-
-def _flush(file: BinaryIO, *, durable: bool) -> None:
-    file.flush()
-    if durable:
-        os.fsync(file.fileno())
+        file.flush()
+        if durable:
+            os.fsync(file.fileno())
 
 
 def set_path_owner(path: Path, uid: int, gid: int = -1, mode: int | None = None) -> None:

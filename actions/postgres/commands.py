@@ -7,7 +7,6 @@ never on a command line. The output that is kept is bounded.
 from __future__ import annotations
 
 import os
-import pwd
 import shutil
 import subprocess
 import threading
@@ -16,10 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
 
-from actions.base import ActionError, ActionTimeout
+from actions.base import ActionError
+from actions.command import run_command
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance
-from actions.program import Credentials, Tail, run_to_end
+from agent.toolkit.program import Credentials, Tail, credentials_of_user
 
 OUTPUT_LIMIT_BYTES = 64 * 1024
 
@@ -67,15 +67,8 @@ async def run_as_owner(
     """Run any command to completion as the server's user. Raises like `run`."""
     environment = environment or program_environment(None)
     output = output or Tail(OUTPUT_LIMIT_BYTES)
-    try:
-        code = await run_to_end(command, environment, timeout_s, output, umask=0o077, **_privileges(instance.os_user))
-    except TimeoutError:  # a subclass of OSError, so it must be caught first
-        tail = output.text[-200:].strip()
-        program = Path(command[0]).name
-        raise ActionTimeout(f"{program} was killed after the timeout of {timeout_s:g} s{': ' if tail else ''}{tail}") from None
-    except OSError as error:
-        raise ActionError(f"cannot run {command[0]}: {error.strerror}") from error
-    return ProgramResult(code, output.text)
+    result = await run_command(command[0], command, environment, timeout_s, output, umask=0o077, **_privileges(instance.os_user))
+    return ProgramResult(result.code, output.text)
 
 
 def launch(instance: PostgresInstance, program: str, *arguments: str) -> subprocess.Popen[bytes]:
@@ -126,7 +119,4 @@ def program_environment(login: Login | None) -> Mapping[str, str]:
 
 def _privileges(os_user: str | None) -> Credentials:
     """Return the arguments that drop root's privileges to `os_user`. They are empty if this process is not root and cannot switch users."""
-    if os_user is None or os.geteuid() != 0:
-        return {}
-    account = pwd.getpwnam(os_user)
-    return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": os.getgrouplist(os_user, account.pw_gid)}
+    return {} if os_user is None or os.geteuid() != 0 else credentials_of_user(os_user, with_groups=True)

@@ -13,9 +13,9 @@ import shutil
 import struct
 from pathlib import Path
 
-from actions.ownership import create_file
+from actions.ownership import set_owner_like
 from actions.postgres.files import segment_suffix
-from agent.toolkit.files import sync_directory
+from agent.toolkit.files import replacing
 
 _PAGE_HEADER = struct.Struct("=HHIQI4x")
 """A WAL page header: magic number, flags, timeline, page address, and the remaining length of a continued record."""
@@ -51,15 +51,12 @@ def create_first_segment(data_dir: Path, parent: int, switch_lsn: int, child: in
     parent_segment = _segment_path(data_dir, parent, switch_lsn)
     size = parent_segment.stat().st_size
     temporary = parent_segment.with_name("xlogtemp.quorate")  # Postgres removes files with this prefix at startup
-    temporary.unlink(missing_ok=True)
-    with create_file(temporary, data_dir.stat()) as file:
+    with replacing(parent_segment.with_name(f"{child:08X}{parent_segment.name[8:]}"), temporary, durable=True) as file:
+        set_owner_like(file.fileno(), data_dir.stat())
         with parent_segment.open("rb") as source:
             shutil.copyfileobj(source, file)
         file.truncate(switch_lsn % size)
         os.posix_fallocate(file.fileno(), 0, size)
-        os.fsync(file.fileno())
-    temporary.rename(parent_segment.with_name(f"{child:08X}{parent_segment.name[8:]}"))
-    sync_directory(parent_segment.parent)
 
 
 def _segment_path(data_dir: Path, timeline: int, lsn: int) -> Path:

@@ -1,16 +1,12 @@
 """Connections for actions: one persistent admin session over the local socket, and short-lived ones to an upstream.
 
-Every query has a deadline that holds even if the server is frozen. When cancelled, psycopg first asks the server to cancel and waits (6 s
-were seen for a deadline of 1 s), so the socket is shut down instead. A failed session is dropped, and the next query opens a new one.
+Every query has a deadline that holds even if the server is frozen. A failed session is dropped, and the next query opens a new one.
 Passwords are passed to libpq as arguments and never appear in messages.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import os
-import socket
 from collections.abc import AsyncIterator, Coroutine, Sequence
 from contextlib import asynccontextmanager
 from typing import LiteralString, TypeVar
@@ -23,11 +19,11 @@ from psycopg.sql import Composed
 from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance, Upstream
+from agent.toolkit.postgres_queries import run_bounded
 
 Connection = psycopg.AsyncConnection[TupleRow]
 T = TypeVar("T")
 
-_ABORT_GRACE_S = 1.0
 _LOCAL_COMMIT = "-c synchronous_commit=local"
 """The admin session never waits for a standby to acknowledge."""
 
@@ -138,24 +134,10 @@ async def fetch(connection: Connection, query: LiteralString | Composed, paramet
 
 async def with_deadline(connection: Connection, operation: Coroutine[object, object, T], timeout_s: float) -> T:
     """Await `operation` on `connection`. On timeout or cancellation, shut down the socket, so that nothing waits for the server."""
-    task = asyncio.ensure_future(operation)
     try:
-        done, _ = await asyncio.wait({task}, timeout=timeout_s)
-    except asyncio.CancelledError:
-        await _abort(connection, task)
-        raise
-    if not done:
-        await _abort(connection, task)
-        raise ActionTimeout(f"Postgres did not respond within {timeout_s:g} s")
-    return task.result()
-
-
-async def _abort(connection: Connection, task: asyncio.Future[T]) -> None:
-    with contextlib.suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(connection.pgconn.socket)) as sock:
-        sock.shutdown(socket.SHUT_RDWR)
-    await asyncio.wait({task}, timeout=_ABORT_GRACE_S)
-    if task.done() and not task.cancelled():
-        task.exception()
+        return await run_bounded(connection, operation, timeout_s)
+    except TimeoutError:
+        raise ActionTimeout(f"Postgres did not respond within {timeout_s:g} s") from None
 
 
 def error_summary(error: BaseException) -> str:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict, dataclass
@@ -19,6 +18,7 @@ from actions.base import ActionError, ActionTimeout, ActionTooLate, Guard
 from actions.endpoint import EndpointState, Leader, Superseded
 from actions.ownership import set_owner
 from agent.toolkit import resolver
+from agent.toolkit.files import replacing
 from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import shielded
@@ -188,16 +188,12 @@ def _read_text(path: Path) -> str:
 def _write_atomically(path: Path, text: str) -> None:
     """Replace a file atomically, keeping its mode and owner. A reader sees the old or the new text, even after a crash."""
     target = path.resolve()
-    temporary = target.with_name(f".{target.name}.half")
     try:
-        with temporary.open("w", encoding="utf-8") as file:
-            file.write(text)
+        with replacing(target, target.with_name(f".{target.name}.half"), durable=True, mode=0o666) as file:
+            file.write(text.encode())
             if target.exists():
                 status = target.stat()
                 set_owner(file.fileno(), status.st_uid, status.st_gid, status.st_mode & 0o7777)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(target)
     except OSError as error:
         raise ActionError(f"cannot write {path}: {error.strerror}") from None
 

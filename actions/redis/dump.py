@@ -8,11 +8,11 @@ from pathlib import Path
 
 from actions.base import ActionError
 from actions.disk_space import RESERVE_BYTES, require_space
-from actions.program import Tail
 from actions.redis import programs
 from actions.redis.instance import RedisInstance
 from actions.redis.session import connected
 from actions.redis.snapshots import Snapshot, parse_check
+from agent.toolkit.program import Tail
 from agent.toolkit.text import clean
 from agent.toolkit.tls import Tls
 

@@ -17,13 +17,13 @@ from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance_process import Process, last_lines, poll_until, signal_process
-from actions.program import Credentials, credentials_of_user
 from actions.redis import files
 from actions.redis.action import RedisAction
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.process import find_server, processes_of
 from actions.redis.replication import read_published_timeline
 from actions.redis.session import RedisRefused, RedisSession, connected
+from agent.toolkit.program import Credentials, credentials_of_user
 
 KILL_BUDGET_S = 5.0
 CATCH_UP_TIMEOUT_S = 1.5

@@ -8,10 +8,11 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
-from actions.base import ActionError, ActionTimeout
+from actions.base import ActionError
+from actions.command import run_command
 from actions.ownership import set_path_owner
-from actions.program import Credentials, Tail, credentials_of_user, run_to_end
 from actions.redis.instance import RedisInstance
+from agent.toolkit.program import Credentials, Tail, credentials_of_user
 from agent.toolkit.text import reason_of
 
 OUTPUT_BYTES = 1 << 16
@@ -52,15 +53,12 @@ async def run(
     stdin: int = asyncio.subprocess.DEVNULL,
 ) -> int:
     """Run a command as the server's user and return its exit code. Raises ActionError."""
-    name = Path(command[0]).name
     variables = {"PATH": os.environ.get("PATH", os.defpath), **(environment or {})}
     try:
         privileges = await asyncio.to_thread(privileges_for, instance)
-        return await run_to_end(command, variables, timeout_s, output, umask=0o077, stdin=stdin, **privileges)
-    except TimeoutError:
-        raise ActionTimeout(f"{name} did not finish within {timeout_s:g} s") from None
     except OSError as error:
         raise ActionError(f"cannot run {command[0]}: {reason_of(error)}") from None
+    return (await run_command(command[0], command, variables, timeout_s, output, umask=0o077, stdin=stdin, **privileges)).code
 
 
 def last_line(output: Tail) -> str:

@@ -16,13 +16,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout
-from actions.program import Tail
 from actions.redis import programs
 from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
 from actions.redis.snapshots import TAG, Entry, MissingData, Snapshot, parse_listing, parse_unreadable
 from agent.toolkit.files import open_nonblocking
 from agent.toolkit.masking import mask, remember, secrets_in_variables
+from agent.toolkit.program import Tail
 from agent.toolkit.text import clean, reason_of
 
 FILE_NAME = "dump.rdb"
@@ -63,12 +63,11 @@ class _CheckOutput(Tail):
         self.trees: set[str] = set()
         self.missing_pack: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
-    def read_from(self, fd: int) -> bool:
-        has_read = super().read_from(fd)
+    def append(self, chunk: bytes) -> None:
+        super().append(chunk)
         self.trees.update(tree.decode() for tree in _BROKEN_TREE.findall(self.content))
         if not self.missing_pack.done() and _MISSING_PACK.search(self.content):
             self.missing_pack.set_result(None)
-        return has_read
 
 
 @dataclass(frozen=True, slots=True)

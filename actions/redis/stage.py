@@ -12,7 +12,6 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.disk_space import RESERVE_BYTES, require_space
 from actions.memory import require_memory
-from actions.program import Tail
 from actions.redis import files, programs
 from actions.redis.instance import Address
 from actions.redis.persistence import read_persistence
@@ -20,6 +19,7 @@ from actions.redis.restic import FILE_NAME, Restic
 from actions.redis.session import RedisRefused, connected
 from actions.redis.snapshots import Snapshot
 from actions.relocation import delete, move
+from agent.toolkit.program import Tail
 from agent.toolkit.text import clean, size_text
 
 POLL_S = 0.05

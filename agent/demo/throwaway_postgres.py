@@ -27,11 +27,11 @@ from typing import Any
 
 from actions.ownership import set_path_owner
 from actions.postgres.passwords import scram_verifier
-from actions.program import credentials_of_user
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import has_passed
 from agent.toolkit.processes import stat_fields
+from agent.toolkit.program import credentials_of_user
 
 OS_USER: str | None = "nobody" if os.geteuid() == 0 else None
 """The system user that runs Postgres, or None for the current user."""

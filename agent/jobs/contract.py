@@ -75,8 +75,8 @@ class JobContext(Protocol[R]):
 
     A step is cancelled on an abort, when its time limit expires, and when its agent loses ownership of the job or stops.
 
-    A program that a step starts with `actions.program.run_to_end` waits for `ensure_owner`, runs at low priority, and is treated as `adopt`
-    describes.
+    A program that a step starts with `agent.toolkit.program.run_to_end` waits for `ensure_owner`, runs at low priority, and is treated as
+    `adopt` describes.
     """
 
     @property

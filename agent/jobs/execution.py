@@ -14,7 +14,6 @@ from typing import Any, cast
 import structlog
 
 from actions.base import ActionError
-from actions.program import SUPERVISOR
 from agent.decision.event_kind import EventKind
 from agent.jobs import rules
 from agent.jobs.contract import JobFailed, JobKind
@@ -26,6 +25,7 @@ from agent.toolkit.codec import CodecError, from_json, to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 from agent.toolkit.masking import mask
+from agent.toolkit.program import SUPERVISOR
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_elapsed
 from agent.toolkit.waiting import wait_for_event

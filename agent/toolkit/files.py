@@ -10,6 +10,7 @@ import errno
 import fcntl
 import os
 import stat
+from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
@@ -33,27 +34,43 @@ def make_private_dir(path: Path) -> Path:
     return path
 
 
-def replace_file(path: Path, content: bytes, durable: bool) -> None:
-    """Replace the file atomically. If `durable`, the contents survive a power failure once this returns. Raises `StorageError`."""
-    temp_path = path.with_name(f"{path.name}.new")
-    is_renamed = False
+class NotDurable(OSError):
+    """A file was replaced, but the change may not survive a power failure."""
+
+
+@contextlib.contextmanager
+def replacing(path: Path, temporary: Path, *, durable: bool, mode: int = 0o600, is_shared: bool = True) -> Iterator[BinaryIO]:
+    """Yield the file `temporary`, which atomically replaces `path` when the block ends. Raises OSError, or NotDurable after the rename.
+
+    `is_shared` means that another user may write to the directory, so whatever is at `temporary` is removed instead of opened.
+    """
     try:
-        fd = os.open(temp_path, os.O_CREAT | os.O_TRUNC | os.O_WRONLY | os.O_CLOEXEC, 0o600)
-        try:
-            write_all(fd, content)
+        if is_shared:
+            temporary.unlink(missing_ok=True)
+        with open(temporary, "xb" if is_shared else "wb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
+            yield file
+            file.flush()
             if durable:
-                os.fsync(fd)
-        finally:
-            os.close(fd)
-        temp_path.replace(path)
-        is_renamed = True
+                os.fsync(file.fileno())
+        temporary.replace(path)
+    except OSError:
+        with contextlib.suppress(OSError):
+            temporary.unlink()
+        raise
+    try:
         if durable:
             sync_directory(path.parent)
     except OSError as error:
-        with contextlib.suppress(OSError):
-            temp_path.unlink()
-        sentence = str(write_error(path, error))
-        raise (WriteOutcomeUnknown(sentence) if is_renamed else StorageError(sentence)) from error
+        raise NotDurable(error.errno, error.strerror) from error
+
+
+def replace_file(path: Path, content: bytes, durable: bool) -> None:
+    """Replace a file of the agent atomically. If `durable`, it survives a power failure once this returns. Raises `StorageError`."""
+    try:
+        with replacing(path, path.with_name(f"{path.name}.new"), durable=durable, is_shared=False) as file:
+            file.write(content)
+    except OSError as error:
+        raise (WriteOutcomeUnknown if isinstance(error, NotDurable) else StorageError)(str(write_error(path, error))) from error
 
 
 def write_all(fd: int, content: bytes) -> None:

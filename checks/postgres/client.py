@@ -12,7 +12,7 @@ import contextlib
 import os
 import re
 import socket
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -25,9 +25,9 @@ from psycopg.pq.abc import PGconn, PGresult
 from pydantic import SecretStr
 
 from agent.toolkit.connections import first_reachable
+from agent.toolkit.postgres_queries import shut_down_socket
 from agent.toolkit.resolver import is_address
 from agent.toolkit.text import clean
-from agent.toolkit.waiting import shielded
 from checks.base import RunLog
 from checks.findings import Cause
 from checks.network import (
@@ -44,7 +44,6 @@ Connection = psycopg.AsyncConnection[tuple[Any, ...]]
 
 T = TypeVar("T")
 
-_SHUTDOWN_GRACE_S = 1.0
 _RAW_STARTUP_TIMEOUT_S = 1.0
 _NO_FILE = "/dev/null/none"
 _PROTOCOL_3 = (196608).to_bytes(4, "big")
@@ -132,23 +131,6 @@ async def _connect_once(target: Target, address: str | None, progress: Progress)
         return await log_in(make_conninfo(target.conninfo, **extra), progress)
     except psycopg.Error as error:
         raise (await _explain_connect(error, target, address)).error from None
-
-
-async def run_bounded(connection: Connection, operation: Coroutine[Any, Any, T]) -> T:
-    """Await `operation` on `connection`. On cancellation the socket is shut down, so nothing waits and the connection is unusable."""
-    task = asyncio.ensure_future(operation)
-    try:
-        return await shielded(task)
-    except asyncio.CancelledError:
-        shut_down_socket(connection)
-        await asyncio.wait({task}, timeout=_SHUTDOWN_GRACE_S)
-        raise
-
-
-def shut_down_socket(connection: Connection) -> None:
-    """Abort whatever is in progress on `connection` at once, without notifying the server."""
-    with contextlib.suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(connection.pgconn.socket)) as sock:
-        sock.shutdown(socket.SHUT_RDWR)
 
 
 async def query_value(connection: Connection, sql: str, target_name: str) -> Any:

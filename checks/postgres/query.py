@@ -9,11 +9,12 @@ from typing import Any
 
 import psycopg
 
+from agent.toolkit.postgres_queries import run_bounded
 from agent.toolkit.text import clean
 from checks.base import Measurement, Unit
 from checks.findings import Cause, Finding, healthy, unhealthy, unknown
 from checks.network import Progress
-from checks.postgres.client import Connection, bounded_sql, explain_query, run_bounded
+from checks.postgres.client import Connection, bounded_sql, explain_query
 from checks.thresholds import Thresholds, ValueFacts
 
 QUERY_VALUE: Measurement[ValueFacts] = Measurement("query_value", Unit.NONE, "The result of `query`.", lambda f: f.value, title="query")

@@ -21,7 +21,6 @@ from pathlib import Path
 import structlog
 
 from actions.base import ActionError, Guard
-from actions.program import Credentials
 from actions.program_service import privileges_for, run_service_command, start_program, wait_for_port
 from agent.configuration.engine_section import service_of
 from agent.configuration.instances import Service as Section
@@ -44,6 +43,7 @@ from agent.engines.service.rules import FIXED_POSITION
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.machine import boot_id
+from agent.toolkit.program import Credentials
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.process import start_ticks
 from agent.watchdog.targets import kill_target, pids_of

@@ -17,7 +17,7 @@ PROGRAM = """
 import asyncio, json, os, sys
 from pathlib import Path
 from agent.daemon import app
-from actions.program import Tail, run_to_end
+from agent.toolkit.program import Tail, run_to_end
 
 def capabilities_of(pid):
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()

@@ -15,13 +15,13 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from actions.program import Tail, run_to_end
 from agent.cli.main import run
 from agent.configuration.section import Section
 from agent.jobs import execution, kinds, runner, scheduler
 from agent.jobs.contract import JobFailed, JobKind, Plan
 from agent.jobs.record import Placement, Step
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.program import Tail, run_to_end
 
 DIRECTORY = Path(os.environ["JOB_DIRECTORY"])
 WAIT_SCRIPT = 'sleep 600 & echo $$ $! > "$0/pids"; while [ ! -e "$0/go" ]; do sleep 0.1; done; kill $!'

@@ -1,7 +1,5 @@
 from __future__ import annotations
 
-import asyncio
-import os
 import sys
 from pathlib import Path
 
@@ -9,7 +7,6 @@ import pytest
 
 from actions.base import ActionError, ActionTimeout
 from actions.command import MAX_LINE_LENGTH, inherited_environment, run_checked, run_program
-from tests.polling import eventually, eventually_async
 
 
 async def command(*args: str, timeout_s: float = 10.0) -> str:
@@ -39,37 +36,9 @@ async def test_failure_reports_the_exit_status_and_the_last_output() -> None:
         await command("/nowhere/x")
 
 
-def is_alive(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
-
-
-async def test_timeout_kills_the_command_and_its_children(tmp_path: Path) -> None:
-    script = f"sleep 60 & echo $! > {tmp_path}/child; echo begun; wait"
+async def test_timeout_reports_the_last_output() -> None:
     with pytest.raises(ActionTimeout, match=r"was killed after the timeout of 2 s: begun"):
-        await shell(script, timeout_s=2)
-    child = int((tmp_path / "child").read_text(encoding="ascii"))
-    assert eventually(lambda: not is_alive(child))
-
-
-async def test_cancelled_command_is_killed(tmp_path: Path) -> None:
-    pid_file = tmp_path / "pid"
-    task = asyncio.create_task(shell(f"echo $$ > {pid_file}.new; mv {pid_file}.new {pid_file}; exec sleep 60"))
-    await eventually_async(pid_file.exists)
-    task.cancel()
-    with pytest.raises(asyncio.CancelledError):
-        await task
-    pid = int(pid_file.read_text(encoding="ascii"))
-    assert eventually(lambda: not is_alive(pid))
-
-
-async def test_background_process_does_not_delay_the_commands_result() -> None:
-    async with asyncio.timeout(60):
-        leftover_pid = int(await shell("sleep 60 & echo $!"))
-    assert is_alive(leftover_pid)
-    os.kill(leftover_pid, 9)
+        await shell("echo begun; sleep 60", timeout_s=2)
 
 
 async def test_program_gets_its_arguments_but_not_the_agents_secrets(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

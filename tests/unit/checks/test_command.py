@@ -74,8 +74,7 @@ def _is_alive(pid: str) -> bool:
 
 async def test_unkillable_command_is_not_waited_for(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A program that accesses a dead network share cannot be killed either."""
-    monkeypatch.setattr(command_module.os, "killpg", lambda *_: None)
-    monkeypatch.setattr(command_module, "KILL_WAIT_S", 0.1)
+    monkeypatch.setattr(os, "killpg", lambda *_: None)
     args = ("sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 600")
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(2):

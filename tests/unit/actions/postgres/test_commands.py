@@ -7,7 +7,7 @@ from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, find_program, run
 from actions.postgres.instance import PostgresInstance
-from actions.program import Tail
+from agent.toolkit.program import Tail
 from tests.polling import WAIT_LIMIT_S
 from tests.unit.actions.examples import instance
 
@@ -31,11 +31,6 @@ def test_error_line_prefers_an_error_then_the_last_line_then_the_exit_code() -> 
     assert ProgramResult(1, "a\nFATAL:  b\nc\n").error_line == "FATAL:  b"
     assert ProgramResult(1, "a\nb\n\n").error_line == "b"
     assert ProgramResult(7, "").error_line == "exit code 7"
-
-
-async def test_timeout_error_names_the_program_and_its_last_output(tmp_path: Path) -> None:
-    with pytest.raises(ActionTimeout, match=r"tool was killed after the timeout of 2 s: working"):
-        await run(with_program(tmp_path, "echo working; sleep 60"), "tool", timeout_s=2)
 
 
 async def test_password_is_passed_in_the_environment_and_inherited_pg_variables_are_not(

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from actions.program import Tail, run_to_end
+from agent.toolkit.program import Tail, run_to_end
 from tests.polling import eventually_async, holds_async
 
 LIMIT_BYTES = 64

@@ -1,0 +1,41 @@
+"""Aborts a Postgres query at once, even if the server is frozen.
+
+When cancelled, psycopg first asks the server to cancel and waits (6 s were seen for a deadline of 1 s), so the socket is shut down instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+from collections.abc import Coroutine
+from typing import Any, TypeVar
+
+import psycopg
+
+from agent.toolkit.waiting import wait_for_future
+
+T = TypeVar("T")
+_ABORT_GRACE_S = 1.0
+
+
+async def run_bounded(connection: psycopg.AsyncConnection[Any], operation: Coroutine[Any, Any, T], timeout_s: float | None = None) -> T:
+    """Await `operation` on `connection`. Raises TimeoutError. After that or a cancellation, the connection is unusable."""
+    task = asyncio.ensure_future(operation)
+    task.add_done_callback(lambda done: done.cancelled() or done.exception())
+    try:
+        await wait_for_future(task, timeout_s)
+        if task.done():
+            return task.result()
+        raise TimeoutError
+    finally:
+        if not task.done():
+            shut_down_socket(connection)
+            await wait_for_future(task, _ABORT_GRACE_S)
+
+
+def shut_down_socket(connection: psycopg.AsyncConnection[Any]) -> None:
+    """Abort whatever is in progress on `connection` at once, without notifying the server."""
+    with contextlib.suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(connection.pgconn.socket)) as sock:
+        sock.shutdown(socket.SHUT_RDWR)

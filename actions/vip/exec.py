@@ -35,7 +35,7 @@ class ExecVip(ExternalVip):
     async def is_assigned(self) -> bool:
         """Return the result of `check`, or its previous result while it is still running."""
         if self._check_task is None:
-            self._check_task = asyncio.create_task(self._run_check(), name=f"look at {self.name}")
+            self._check_task = asyncio.create_task(self._run_check(), name=f"poll {self.name}")
         task = self._check_task
         await asyncio.wait({task}, timeout=CHECK_WAIT_S)
         if task.done() and self._check_task is task:  # otherwise a change has superseded this run

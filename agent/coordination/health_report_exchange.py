@@ -6,9 +6,10 @@ import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from agent.coordination.coordinator import Coordinator
+from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.health_report import KEY_PREFIX, NodeHealthReport, ReceivedHealthReport, health_report_key, merge_reports
 from agent.coordination.values import encode
+from agent.coordination.watch import Then, watch
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
@@ -26,7 +27,6 @@ MIN_PUBLISH_INTERVAL_S = 0.2
 READ_GAP_PER_NODE_S = 0.02
 MAX_READ_GAP_S = 2.0
 """Each read returns all reports. If every node read after every write, the traffic would grow with the cube of the number of nodes."""
-WAIT_TIMEOUT_S = 10.0
 RETRY_DELAY_S = 1.0
 STOP_TIMEOUT_S = 1.0
 
@@ -68,7 +68,7 @@ class HealthReportExchange:
         if not self._tasks:
             self._first_read_done.clear()
             self._wakeup.set()
-            self._tasks = (start_loop(self._publish_loop, "tell checks"), start_loop(self._read_loop, "hear checks"))
+            self._tasks = (start_loop(self._publish_loop, "publish health reports"), start_loop(self._read_loop, "read health reports"))
 
     async def stop(self) -> None:
         """Stop publishing and reading. The other nodes notice when this node's report becomes stale."""
@@ -107,30 +107,21 @@ class HealthReportExchange:
 
     async def _read_loop(self) -> None:
         warning = RepeatedWarning("checks.not_heard", "", self._clock)
-        index = 0
-        while True:
-            try:
-                request = (
-                    self._coordinator.read(KEY_PREFIX, WAIT_TIMEOUT_S)
-                    if self._reports is None
-                    else self._coordinator.wait(KEY_PREFIX, index, WAIT_TIMEOUT_S)
-                )
-                snapshot = await request
-                self.is_disconnected = False
-                warning.clear()
-            except CoordinationError as error:
-                self.is_disconnected = True
-                warning.warn(str(error))
-                await asyncio.sleep(RETRY_DELAY_S)
-                continue
-            known_incarnations = self._peer_incarnations()
-            index = snapshot.index
-            self._reports = merge_reports(self._reports, snapshot, self._clock.now())
-            self._first_read_done.set()
-            if not self._peer_incarnations() <= known_incarnations:
-                self.publish_soon()
-            self._on_reports()
-            await asyncio.sleep(min(MAX_READ_GAP_S, READ_GAP_PER_NODE_S * len(self._reports)))
+        await watch(self._coordinator, KEY_PREFIX, self._on_snapshot, warning, on_error=self._on_read_error)
+
+    async def _on_snapshot(self, snapshot: Snapshot) -> Then:
+        self.is_disconnected = False
+        known_incarnations = self._peer_incarnations()
+        self._reports = merge_reports(self._reports, snapshot, self._clock.now())
+        self._first_read_done.set()
+        if not self._peer_incarnations() <= known_incarnations:
+            self.publish_soon()
+        self._on_reports()
+        await asyncio.sleep(min(MAX_READ_GAP_S, READ_GAP_PER_NODE_S * len(self._reports)))
+        return Then.WAIT
+
+    def _on_read_error(self) -> None:
+        self.is_disconnected = True
 
     def _peer_incarnations(self) -> set[str]:
         """Return the IDs of the other agents' current runs (their incarnations), from their health reports.

@@ -41,7 +41,7 @@ class Supervisor:
     def start(self, program: Program) -> None:
         """Start the program, and restart it whenever it exits."""
         self.programs[program.name] = program
-        self._tasks[program.name] = asyncio.create_task(self._supervise(program), name=f"keep {program.name}")
+        self._tasks[program.name] = asyncio.create_task(self._supervise(program), name=f"supervise {program.name}")
 
     async def _supervise(self, program: Program) -> None:
         while program.should_run:

@@ -13,6 +13,7 @@ from typing import Any
 import structlog
 
 from agent.coordination.coordinator import Snapshot
+from agent.coordination.watch import Then, watch
 from agent.jobs import rules
 from agent.jobs.contract import JobKind, JobRefused
 from agent.jobs.control import JobControl, load_kind, log_job_end
@@ -21,12 +22,12 @@ from agent.jobs.host import Host
 from agent.jobs.record import Job, Runner, Summary
 from agent.jobs.scheduler import JobScheduler
 from agent.jobs.status import job_status, kind_statuses
-from agent.jobs.store import OPEN_PREFIX, TIMEOUT_S, JobStore, OpenJob, open_jobs_in
+from agent.jobs.store import OPEN_PREFIX, JobStore, OpenJob, open_jobs_in
 from agent.jobs.stores import JobStores
 from agent.jobs.workspace import Workspace, recover_workspaces
 from agent.reporting.job_status import JobsStatus
-from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import keep_running
 from agent.toolkit.waiting import wait_for_event
 
@@ -47,7 +48,7 @@ class _JobObservation:
 
 
 @dataclass(slots=True)
-class _Watch:
+class _WatchedStore:
     """The state that was last read from one job store."""
 
     store: JobStore
@@ -66,7 +67,7 @@ class JobRunner:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._stores = JobStores(host)
-        self._watches = tuple(_Watch(store) for store in self._stores.all)
+        self._watched = tuple(_WatchedStore(store) for store in self._stores.all)
         self._schedules_wakeup = asyncio.Event()
         self.control = JobControl(host, self._stores, self.wake, self._read_offered)
         self._scheduler = JobScheduler(host, self._stores, self.control)
@@ -77,17 +78,17 @@ class JobRunner:
         self._spawn(self._start())
 
     def wake(self) -> None:
-        for watch in self._watches:
-            watch.wakeup.set()
+        for watched in self._watched:
+            watched.wakeup.set()
 
     def reconfigure(self) -> None:
         self.wake()
         self._schedules_wakeup.set()
 
     def status(self) -> JobsStatus:
-        summaries = rules.merged_summaries([watch.summaries for watch in self._watches])
+        summaries = rules.merged_summaries([watched.summaries for watched in self._watched])
         local_summaries = {key: summary for key, summary in summaries.items() if self._host.has_subject(key[0])}
-        jobs = sorted((entry.job for watch in self._watches for entry in watch.open.values()), key=lambda job: job.subject)
+        jobs = sorted((entry.job for watched in self._watched for entry in watched.open.values()), key=lambda job: job.subject)
         open_jobs = tuple(job_status(job) for job in jobs if self._host.has_subject(job.subject))
         return JobsStatus(open_jobs, kind_statuses(local_summaries, self.control.next_times))
 
@@ -118,7 +119,7 @@ class JobRunner:
     async def _start(self) -> None:
         self._workspaces = await asyncio.to_thread(recover_workspaces, self._host.directory / "jobs")
         loops: list[Callable[[], Coroutine[None, None, None]]] = [
-            *(partial(self._watch_loop, watch) for watch in self._watches),
+            *(partial(self._watch_loop, watched) for watched in self._watched),
             self._schedule_loop,
         ]
         await asyncio.gather(*(keep_running(loop, REFRESH_INTERVAL_S, "jobs.internal_error") for loop in loops))
@@ -130,48 +131,44 @@ class JobRunner:
             if self.control.next_times:  # another agent may have skipped a scheduled time
                 self.wake()
 
-    async def _watch_loop(self, watch: _Watch) -> None:
-        coordinator = watch.store.coordinator
-        index = 0
-        while True:
-            watch.wakeup.clear()
-            try:
-                snapshot = await (
-                    coordinator.wait(OPEN_PREFIX, index, WATCH_TIMEOUT_S) if watch.open else coordinator.read(OPEN_PREFIX, TIMEOUT_S)
-                )
-                index = snapshot.index
-                await self._apply_snapshot(watch, snapshot)
-            except CoordinationError:
-                watch.observations.clear()
-                self._abandon_jobs_in_former_site(watch)
-                await asyncio.sleep(WATCH_TIMEOUT_S)
-                continue
-            if not watch.open:
-                await (wait_for_event(watch.wakeup, SENTINEL_POLL_S) if self._has_sentinel_drills() else watch.wakeup.wait())
+    async def _watch_loop(self, watched: _WatchedStore) -> None:
+        async def on_snapshot(snapshot: Snapshot) -> Then:
+            await self._apply_snapshot(watched, snapshot)
+            if not watched.open:
+                await (wait_for_event(watched.wakeup, SENTINEL_POLL_S) if self._has_sentinel_drills() else watched.wakeup.wait())
+            watched.wakeup.clear()
+            return Then.WAIT if watched.open else Then.READ
 
-    def _abandon_jobs_in_former_site(self, watch: _Watch) -> None:
+        def on_error() -> None:
+            watched.observations.clear()
+            self._abandon_jobs_in_former_site(watched)
+
+        warning = RepeatedWarning("jobs.not_read", "", self._host.clock)
+        await watch(watched.store.coordinator, OPEN_PREFIX, on_snapshot, warning, on_error=on_error, timeout_s=WATCH_TIMEOUT_S)
+
+    def _abandon_jobs_in_former_site(self, watched: _WatchedStore) -> None:
         """Clean up locally after the jobs that are stored in an unreachable site, if their group has moved to the other site.
 
         That site's coordinator may never respond again. If it does, the jobs are marked as ended there.
         """
-        if watch.last_read_at is not None and observer_elapsed_s(watch.last_read_at, self._host.clock.now()) >= rules.ORPHANED_AFTER_S:
+        if watched.last_read_at is not None and observer_elapsed_s(watched.last_read_at, self._host.clock.now()) >= rules.ORPHANED_AFTER_S:
             abandoned = (
                 job_subject
-                for job_subject, entry in watch.open.items()
-                if self._stores.moved_to_site(entry.job, watch.store) and not entry.job.is_past_point_of_no_return
+                for job_subject, entry in watched.open.items()
+                if self._stores.moved_to_site(entry.job, watched.store) and not entry.job.is_past_point_of_no_return
             )
             for subject in tuple(abandoned):
-                self._clean_up(watch.open.pop(subject).job.identity)
+                self._clean_up(watched.open.pop(subject).job.identity)
 
     def _has_sentinel_drills(self) -> bool:
         groups = self._host.configuration.groups.items()
         return any(group.has_external_failover and group.drills is not None and self._host.groups.has_group(name) for name, group in groups)
 
-    async def _apply_snapshot(self, watch: _Watch, snapshot: Snapshot) -> None:
+    async def _apply_snapshot(self, watched: _WatchedStore, snapshot: Snapshot) -> None:
         host = self._host
         now = self._host.clock.now()
         # A long gap between two reads may be a pause of this process or of the coordinator, during which no runner could write.
-        elapsed_s = min(2 * WATCH_TIMEOUT_S, math.inf if watch.last_read_at is None else observer_elapsed_s(watch.last_read_at, now))
+        elapsed_s = min(2 * WATCH_TIMEOUT_S, math.inf if watched.last_read_at is None else observer_elapsed_s(watched.last_read_at, now))
         open_jobs = {
             subject: entry
             for subject, entry in open_jobs_in(snapshot).items()
@@ -180,23 +177,23 @@ class JobRunner:
         identities = {entry.job.identity for entry in open_jobs.values()}
         observations = {}
         for entry in open_jobs.values():
-            previous = watch.observations.get(entry.job.identity)
+            previous = watched.observations.get(entry.job.identity)
             is_unchanged = previous is not None and previous.index == entry.index
             observations[entry.job.identity] = _JobObservation(
                 entry.index, previous.unchanged_s + elapsed_s if previous and is_unchanged else 0.0
             )
-        watch.observations = observations
-        watch.last_read_at = now
-        if not open_jobs or identities != {entry.job.identity for entry in watch.open.values()}:
-            watch.summaries = await watch.store.summaries()
-        watch.open = open_jobs
-        watch.has_been_read = True
-        if all(entry.has_been_read for entry in self._watches if entry.store in self._stores.reachable()):
-            still_open = {entry.job.identity for other in self._watches for entry in other.open.values()}
+        watched.observations = observations
+        watched.last_read_at = now
+        if not open_jobs or identities != {entry.job.identity for entry in watched.open.values()}:
+            watched.summaries = await watched.store.summaries()
+        watched.open = open_jobs
+        watched.has_been_read = True
+        if all(entry.has_been_read for entry in self._watched if entry.store in self._stores.reachable()):
+            still_open = {entry.job.identity for other in self._watched for entry in other.open.values()}
             for identity in (self._workspaces.keys() | self._pending_reports.keys()) - still_open:
                 self._clean_up(identity)
         for entry in open_jobs.values():
-            await self._advance_job(watch, entry)
+            await self._advance_job(watched, entry)
 
     def _clean_up(self, identity: str) -> None:
         async def remove(task: asyncio.Task[None] | None, workspace: Workspace) -> None:
@@ -210,11 +207,11 @@ class JobRunner:
         if (workspace := self._workspaces.pop(identity, None)) is not None:
             self._spawn(remove(task, workspace))
 
-    async def _advance_job(self, watch: _Watch, open_job: OpenJob) -> None:
+    async def _advance_job(self, watched: _WatchedStore, open_job: OpenJob) -> None:
         job = open_job.job
         host = self._host
-        if (moved := rules.after_move(job, self._stores.moved_to_site(job, watch.store))) != job:
-            await watch.store.write(moved, open_job.index)
+        if (moved := rules.after_move(job, self._stores.moved_to_site(job, watched.store))) != job:
+            await watched.store.write(moved, open_job.index)
             return
         execution, task = self._executions.get(job.identity, (None, None))
         if execution is not None and task is not None and not task.done():
@@ -231,7 +228,7 @@ class JobRunner:
         observer = rules.Observer(
             Runner(host.node, host.incarnation),
             host.clock.wall_s(),
-            watch.observations[job.identity].unchanged_s,
+            watched.observations[job.identity].unchanged_s,
             is_member=group is not None and host.node in group.members,
             is_leader=host.groups.is_primary_here(job.subject),
             knows_step=kind is not None,
@@ -242,14 +239,14 @@ class JobRunner:
             return
         if changed.ended_wall_s is not None:
             self._pending_reports[job.identity] = changed
-            if not await watch.store.close(changed, open_job.index):
+            if not await watched.store.close(changed, open_job.index):
                 del self._pending_reports[job.identity]
         elif kind is not None and changed.runner == observer.runner:
             workspace = self._workspaces.setdefault(job.identity, Workspace(host.directory / "jobs" / f"{job.identity}.json"))
-            execution = Execution(kind, watch.store, workspace, changed, open_job.index)
+            execution = Execution(kind, watched.store, workspace, changed, open_job.index)
             self._executions[job.identity] = execution, self._spawn(execution.run())
         else:
-            await watch.store.write(changed, open_job.index)
+            await watched.store.write(changed, open_job.index)
 
     async def _kind_for(self, job: Job) -> JobKind[Any, Any] | None:
         """Return the implementation of the job's kind, or None if this agent cannot claim the job's current step.

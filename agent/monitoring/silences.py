@@ -11,6 +11,7 @@ from agent.configuration.maintenance import MaintenanceWindow
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.silences import KEY, StoredSilence, parse_silences, write_operation
+from agent.coordination.watch import Then, watch
 from agent.decision.event_kind import EventKind
 from agent.reporting.events import EventLog
 from agent.reporting.status import SilenceStatus
@@ -26,7 +27,7 @@ MAX_SILENCES = 50
 MAX_ATTEMPTS = 5
 TIMEOUT_S = 2.0
 WATCH_TIMEOUT_S = 60.0
-RETRY_DELAY_S = 1.0
+READ_GAP_S = 1.0
 
 
 class Silences:
@@ -107,21 +108,16 @@ class Silences:
         raise CoordinationError("the silences are being changed concurrently; try again")
 
     async def _watch(self) -> None:
-        """Follow the key. A single node reads it only once, because no other node writes it."""
         warning = RepeatedWarning("silences.not_read", "", self._clock)
-        index = 0
-        while True:
-            try:
-                snapshot = await self._coordinator.wait(KEY, index, WATCH_TIMEOUT_S)
-                self._stored = parse_silences(snapshot)[0]
-                if self._is_single_node:
-                    return
-                await self._create_key(snapshot)
-                index = snapshot.index
-                warning.clear()
-            except CoordinationError as error:
-                warning.warn(str(error))
-            await asyncio.sleep(RETRY_DELAY_S)
+        await watch(self._coordinator, KEY, self._on_snapshot, warning, timeout_s=WATCH_TIMEOUT_S)
+
+    async def _on_snapshot(self, snapshot: Snapshot) -> Then:
+        self._stored = parse_silences(snapshot)[0]
+        if self._is_single_node:  # no other node writes the key
+            return Then.STOP
+        await self._create_key(snapshot)
+        await asyncio.sleep(READ_GAP_S)
+        return Then.WAIT
 
     async def _create_key(self, snapshot: Snapshot) -> None:
         """Create the key if it is missing, because Consul ends a wait for a missing key whenever a neighbouring key changes."""

@@ -16,7 +16,8 @@ import structlog
 from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.model import Configuration
 from agent.configuration.notifications import Channel
-from agent.coordination.coordinator import Coordinator
+from agent.coordination.coordinator import Coordinator, Snapshot
+from agent.coordination.watch import Then, watch
 from agent.monitoring.gates import GateKeeper
 from agent.notifications.conditions import alert_conditions, channel_condition
 from agent.notifications.dedup import KEY_PREFIX, RateLimit, VersionedLog, parse_logs
@@ -28,7 +29,6 @@ from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, StatusDocument, Verdict
 from agent.toolkit.clock import Clock
-from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import keep_running
@@ -37,8 +37,6 @@ log = structlog.get_logger()
 
 POLL_INTERVAL_S = 1.0
 RESTART_DELAY_S = 10.0
-WAIT_TIMEOUT_S = 10.0
-RETRY_DELAY_S = 1.0
 STOP_TIMEOUT_S = 1.0
 
 
@@ -177,23 +175,17 @@ class Notifier:
     async def _watch_logs(self) -> None:
         """Watch the coordinator for the notifications that other nodes and earlier runs of this agent have sent."""
         warning = RepeatedWarning("notifications.not_shared", "", self._clock)
-        index = 0
-        while True:
-            try:
-                snapshot = await self._coordinator.wait(KEY_PREFIX, index, WAIT_TIMEOUT_S)
-            except CoordinationError as error:
-                self._is_disconnected = True
-                warning.warn(str(error))
-                await asyncio.sleep(RETRY_DELAY_S)
-                continue
-            warning.clear()
-            self._is_disconnected = False
-            index = snapshot.index
-            self._sent_logs = parse_logs(snapshot)
-            for dispatcher in self._dispatchers():
-                dispatcher.set_sent_log(self._sent_logs.get(dispatcher.name, VersionedLog()))
-            if self._is_single_node:
-                return
+        await watch(self._coordinator, KEY_PREFIX, self._on_logs, warning, on_error=self._on_read_error)
+
+    async def _on_logs(self, snapshot: Snapshot) -> Then:
+        self._is_disconnected = False
+        self._sent_logs = parse_logs(snapshot)
+        for dispatcher in self._dispatchers():
+            dispatcher.set_sent_log(self._sent_logs.get(dispatcher.name, VersionedLog()))
+        return Then.STOP if self._is_single_node else Then.WAIT
+
+    def _on_read_error(self) -> None:
+        self._is_disconnected = True
 
 
 def _start_supervised(name: str, run: Callable[[], Coroutine[None, None, None]]) -> asyncio.Task[None]:

@@ -35,6 +35,7 @@ from agent.coordination.remediation_runs import (
     parse_runs,
     write_operation,
 )
+from agent.coordination.watch import Then, watch
 from agent.daemon.group_operations import GroupOperations
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
@@ -58,7 +59,6 @@ from checks.base import Status
 
 POLL_INTERVAL_S = 2.0
 """Interval between evaluations while a run is open."""
-WATCH_TIMEOUT_S = 10.0
 TIMEOUT_S = 5.0
 RETRY_DELAY_S = 1.0
 MAX_WRITE_ATTEMPTS = 60
@@ -132,21 +132,13 @@ class Remediator:
             await asyncio.wait(tasks, timeout=TIMEOUT_S)
 
     async def _loop(self) -> None:
-        warning = RepeatedWarning("remediations.not_seen", "", self._clock)
-        index = 0
-        while True:
-            try:
-                snapshot = await self._coordinator.wait(KEY_PREFIX, index, WATCH_TIMEOUT_S)
-                has_open_runs = await self._advance_runs(snapshot)
-                warning.clear()
-            except CoordinationError as error:
-                warning.warn(str(error))
-                await asyncio.sleep(RETRY_DELAY_S)
-                continue
-            index = snapshot.index
-            if has_open_runs:
-                await asyncio.sleep(POLL_INTERVAL_S)
-                index = 0  # do not wait for a change: time or a check result can also affect an open run
+        await watch(self._coordinator, KEY_PREFIX, self._on_snapshot, RepeatedWarning("remediations.not_seen", "", self._clock))
+
+    async def _on_snapshot(self, snapshot: Snapshot) -> Then:
+        if not await self._advance_runs(snapshot):
+            return Then.WAIT
+        await asyncio.sleep(POLL_INTERVAL_S)
+        return Then.READ  # time or a check result can also affect an open run
 
     # ------------------------------------------------------------ evaluation
 

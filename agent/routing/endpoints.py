@@ -80,7 +80,7 @@ class LeaderEndpoints:
     def _start_reconcilers(self) -> None:
         self._cancel_reconcilers()
         if self._target is not None:
-            self._tasks = [asyncio.create_task(item.run(*self._target), name=f"turn {item.view.name}") for item in self._reconcilers]
+            self._tasks = [asyncio.create_task(item.run(*self._target), name=f"update {item.view.name}") for item in self._reconcilers]
 
     def _cancel_reconcilers(self) -> None:
         for task in self._tasks:

@@ -11,16 +11,16 @@ from agent.configuration.model import Configuration
 from agent.configuration.traffic_references import proxy_nodes
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.job_marker import TRAFFIC_PREFIX
+from agent.coordination.watch import Then, watch
 from agent.reporting.traffic_status import TrafficStatus
-from agent.toolkit.errors import CoordinationError
+from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
 from agent.traffic.context import TrafficContext
 
 if TYPE_CHECKING:
     from agent.traffic.split import TrafficSplit
 
-WAIT_TIMEOUT_S = 10.0
-RETRY_S = 1.0
+STOP_TIMEOUT_S = 1.0
 READ_GAP_S = 0.05
 
 
@@ -66,22 +66,19 @@ class Traffic:
         self._watch_task = None
         self._snapshot = None
         if watch_task is not None and watch_task.cancel():
-            await asyncio.wait({watch_task}, timeout=RETRY_S)
+            await asyncio.wait({watch_task}, timeout=STOP_TIMEOUT_S)
         await asyncio.gather(*(split.stop() for split in self.splits.values()))
 
     async def _watch(self) -> None:
-        coordinator = self._context.coordinator
-        while True:
-            try:
-                previous = self._snapshot
-                request = (
-                    coordinator.read(TRAFFIC_PREFIX, WAIT_TIMEOUT_S)
-                    if previous is None
-                    else coordinator.wait(TRAFFIC_PREFIX, previous.index, WAIT_TIMEOUT_S)
-                )
-                self._snapshot = await request
-            except CoordinationError:
-                self._snapshot = None
-            for split in self.splits.values():
-                split.on_snapshot(self._snapshot)
-            await asyncio.sleep(RETRY_S if self._snapshot is None else READ_GAP_S)
+        warning = RepeatedWarning("traffic.not_read", "", self._context.clock)
+        await watch(self._context.coordinator, TRAFFIC_PREFIX, self._on_snapshot, warning, on_error=lambda: self._distribute(None))
+
+    async def _on_snapshot(self, snapshot: Snapshot) -> Then:
+        self._distribute(snapshot)
+        await asyncio.sleep(READ_GAP_S)
+        return Then.WAIT
+
+    def _distribute(self, snapshot: Snapshot | None) -> None:
+        self._snapshot = snapshot
+        for split in self.splits.values():
+            split.on_snapshot(snapshot)

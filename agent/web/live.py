@@ -41,7 +41,7 @@ class LiveUpdates:
         wakeup.set()
         self._pages.add(wakeup)
         if len(self._pages) == 1 or self._poll_task is None:
-            self._poll_task = start_loop(self._poll_status, "look for pages")
+            self._poll_task = start_loop(self._poll_status, "update the web UI")
         try:
             return await self._streams.stream(request, lambda response: _send_signals(response, wakeup), MAX_STREAM_S)
         finally:

@@ -193,7 +193,7 @@ class ConsulClient:
         """Skip the address until it responds again, and start probing it in the background."""
         self.addresses.unresponsive.add(url)
         if url not in self._probes and len(self.addresses.in_order) > 1 and not self._reads.closed:
-            self._probes[url] = asyncio.create_task(self._probe_until_up(url), name=f"knocking at {url}")
+            self._probes[url] = asyncio.create_task(self._probe_until_up(url), name=f"probe {url}")
 
     async def _probe_until_up(self, url: str) -> None:
         try:

@@ -110,7 +110,7 @@ class SentinelWatch:
                 (reply,) = await subscriber.pipeline(("SUBSCRIBE", *CHANNELS))
             if isinstance(reply, Refused):
                 log.warning("sentinel.not_heard", reason=f"{reply}; polling every {self._settings.every:g} s without a subscription")
-            listener = asyncio.create_task(self._listen(subscriber), name=f"hears {self.view.name}")
+            listener = asyncio.create_task(self._listen(subscriber), name=f"subscription to {self.view.name}")
             try:
                 while not listener.done():
                     await self._sleep(self._interval_s())

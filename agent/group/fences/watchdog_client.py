@@ -298,7 +298,7 @@ class WatchdogClient:
         """Repeat the handshake on a new connection, in the background, because the watchdog may only have been stalled."""
         self._has_timed_out = True
         self._disconnect()
-        self._recheck_task = asyncio.create_task(self._recheck(previous_greeting), name="greet the watchdog again")
+        self._recheck_task = asyncio.create_task(self._recheck(previous_greeting), name="reconnect to the watchdog")
 
     async def _recheck(self, previous_greeting: protocol.Greeting) -> None:
         """Reconnect to the watchdog. If the same process responds, it still has all its state. Otherwise it counts as dead."""

@@ -11,15 +11,17 @@ from typing import ClassVar
 
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.values import decode, encode
+from agent.coordination.watch import Then, watch
 from agent.decision.transaction import Operation, Verb
 from agent.reporting.backup_status import BackupStatus
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.repeated_warning import RepeatedWarning
 
 WATCH_TIMEOUT_S = 30.0
 WRITE_TIMEOUT_S = 5.0
-RETRY_S = 2.0
+READ_GAP_S = 0.05
 STALE_S = 120.0
 
 
@@ -63,6 +65,7 @@ class ReportStore:
         self._coordinator = coordinator
         self._clock = clock
         self._key_prefix = f"_backups/{group}/"
+        self._warning = RepeatedWarning("backups.not_read", group, clock)
         self._changed_at: Instant | None = None
         self.leader: LeaderReport | None = None
         self.members: dict[str, MemberReport] = {}
@@ -72,22 +75,9 @@ class ReportStore:
         return self._changed_at is None or observer_elapsed_s(self._changed_at, self._clock.now()) > STALE_S
 
     async def watch(self) -> None:
-        index = 0
-        while True:
-            try:
-                snapshot = await (
-                    self._coordinator.wait(self._key_prefix, index, WATCH_TIMEOUT_S)
-                    if index
-                    else self._coordinator.read(self._key_prefix, WATCH_TIMEOUT_S)
-                )
-            except CoordinationError:
-                await asyncio.sleep(RETRY_S)
-                continue
-            self._apply_snapshot(snapshot)
-            index = snapshot.index
-            await asyncio.sleep(0.05 if index else RETRY_S)
+        await watch(self._coordinator, self._key_prefix, self._on_snapshot, self._warning, timeout_s=WATCH_TIMEOUT_S)
 
-    def _apply_snapshot(self, snapshot: Snapshot) -> None:
+    async def _on_snapshot(self, snapshot: Snapshot) -> Then:
         values = {key.removeprefix(self._key_prefix): entry.value for key, entry in snapshot.entries.items()}
         reports = {key.removeprefix("members/"): decode(MemberReport, value) for key, value in values.items() if key.startswith("members/")}
         self.members = {node: report for node, report in reports.items() if report is not None}
@@ -97,6 +87,8 @@ class ReportStore:
             is_old = self.leader is None and self._clock.wall_s() - leader.wall_s > STALE_S
             self.leader = leader
             self._changed_at = None if is_old else self._clock.now()
+        await asyncio.sleep(READ_GAP_S)
+        return Then.WAIT
 
     async def write_leader(self, report: LeaderReport) -> bool:
         self.leader = report

@@ -67,5 +67,5 @@ async def test_polling_stops_when_no_live_stream_is_open(monkeypatch: pytest.Mon
     async with serving(FakeAgent()) as port, aiohttp.ClientSession() as session:
         (await session.get(f"http://127.0.0.1:{port}/api/v1/live")).close()
         await eventually_async(
-            lambda: not [t for t in asyncio.all_tasks() if t.get_name() == "look for pages"], 10, "the polling task ends"
+            lambda: not [t for t in asyncio.all_tasks() if t.get_name() == "update the web UI"], 10, "the polling task ends"
         )

@@ -13,12 +13,13 @@ from operator import itemgetter
 from typing import TypeVar
 
 from agent.coordination.coordinator import Snapshot
+from agent.coordination.heartbeat import Heartbeat, decode_heartbeat
 from agent.coordination.intents import decode_intent
-from agent.coordination.values import ConsentValue, MemberValue, VipValue, VoteValue, decode, decode_lease
+from agent.coordination.values import ConsentValue, VoteValue, decode, decode_lease
 from agent.decision.lease import LeaseRecord, ObservedLease, Receipt, group_prefix, lease_key, observe
 from agent.decision.operator.order import OpenOrder, Order
 from agent.decision.transaction import Entry
-from agent.decision.view import BootstrapConfirmation, Intent, LeaseView, MemberView, ReceiptView, VipView, VoteView
+from agent.decision.view import BootstrapConfirmation, Intent, LeaseView, MemberView, ReceiptView, VoteView
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 T = TypeVar("T")
@@ -52,24 +53,24 @@ class SeenHeartbeat:
     reappearances: tuple[tuple[str, Instant], ...] = ()
     """The last few times that an incarnation reappeared after a different one, each with that incarnation."""
 
-    def is_newer_than(self, value: MemberValue) -> bool:
+    def is_newer_than(self, value: Heartbeat) -> bool:
         """Return whether `value` repeats an earlier heartbeat, because it was delayed or the store was restored."""
-        return any(incarnation == value.incarnation and value.beat <= beat for incarnation, beat in self.beats)
+        return any(incarnation == value.member.incarnation and value.beat <= beat for incarnation, beat in self.beats)
 
-    def advanced_by(self, index: int, value: MemberValue, seen_at: Instant) -> SeenHeartbeat:
+    def advanced_by(self, index: int, value: Heartbeat, seen_at: Instant) -> SeenHeartbeat:
         """Return this node's tracking data for a member's heartbeats, updated with the newer heartbeat `value`.
 
         The heartbeat may come from an agent run (incarnation) that seemed to have ended. That happens if a delayed heartbeat from an
         earlier, unknown run arrived in between.
         """
-        others = [pair for pair in self.beats if pair[0] != value.incarnation]
-        beats = (*others[1 - MAX_INCARNATIONS :], (value.incarnation, value.beat))
-        if value.incarnation == self.beats[-1][0]:
+        others = [pair for pair in self.beats if pair[0] != value.member.incarnation]
+        beats = (*others[1 - MAX_INCARNATIONS :], (value.member.incarnation, value.beat))
+        if value.member.incarnation == self.beats[-1][0]:
             return replace(self, index=index, seen_at=seen_at, beats=beats)
         reappearances = (
             self.reappearances
             if len(others) == len(self.beats)
-            else (*self.reappearances, (value.incarnation, seen_at))[-MAX_INCARNATIONS:]
+            else (*self.reappearances, (value.member.incarnation, seen_at))[-MAX_INCARNATIONS:]
         )
         return SeenHeartbeat(index, seen_at, beats, value.host, self.host, reappearances)
 
@@ -210,12 +211,12 @@ def _parse_members(
             members[name] = diff.last.members[name]
             heartbeats[name] = last_seen
             continue
-        value = decode(MemberValue, entry.value)
+        value = decode_heartbeat(name, entry.value)
         if value is None:
             continue
         if last_seen is None:
             seen_at = received_at.after(-LONG_AGO_S) if previous_times.last_read_at is None else received_at
-            heartbeats[name] = SeenHeartbeat(entry.index, seen_at, ((value.incarnation, value.beat),), value.host)
+            heartbeats[name] = SeenHeartbeat(entry.index, seen_at, ((value.member.incarnation, value.beat),), value.host)
         elif last_seen.is_newer_than(value):
             heartbeats[name] = replace(last_seen, index=entry.index)
             if diff.last is not None and name in diff.last.members:
@@ -223,114 +224,14 @@ def _parse_members(
                 continue
         else:
             heartbeats[name] = last_seen.advanced_by(entry.index, value, received_at)
-        members[name] = member_view(name, value, heartbeats[name])
+        members[name] = _member_view(value.member, heartbeats[name])
     return members, heartbeats
 
 
-def member_view(name: str, value: MemberValue, heartbeat: SeenHeartbeat) -> MemberView:
-    """Return the view of a node from its heartbeat and the time at which that was seen."""
-    duplicate_name_warning = heartbeat.duplicate_name_warning(heartbeat.seen_at)
-    return MemberView(
-        name=name,
-        heartbeat_at=heartbeat.seen_at,
-        problem=duplicate_name_warning or value.problem,
-        vips=tuple(VipView(route.name, route.present, route.rival, sentence=route.sentence) for route in value.routes),
-        has_duplicate_name=bool(duplicate_name_warning),
-        incarnation=value.incarnation,
-        state=value.state,
-        position=value.position,
-        history=value.history,
-        stopped_for_epoch=value.stopped_for_epoch,
-        upstream=value.upstream,
-        receiving=value.receiving,
-        system_identifier=value.system_identifier,
-        paused_epoch=value.paused_epoch,
-        endpoints=value.signposts,
-        version=value.version,
-        sightings=value.witnessed,
-        shared_settings=value.shared,
-        promised_epoch=value.promised_epoch,
-        leader_wrote_to=value.leader_wrote_to,
-        highest_epoch=value.highest_epoch,
-        highest_sequence=value.highest_sequence,
-        warning=value.caution,
-        write_refusal=value.refuses_writes,
-        unknown_replicas=value.strangers,
-        replication_name=value.streams_as,
-        is_reloaded=value.is_reloaded,
-        is_append_only=value.is_append_only,
-        is_delayed=value.replays_late,
-        pending_restore=value.pending_restore,
-        archive_gap=value.archive_gap,
-        last_error=value.last_error,
-        refusal_cause=value.refusal_cause,
-        replay_lag_bytes=value.replay_lag_bytes,
-        inventory=value.inventory,
-        logical_slots=value.logical_slots,
-        is_shutting_down=value.is_shutting_down,
-        max_lag_bytes=value.max_lag_bytes,
-        epoch_state=value.recollection,
-        consent=value.consent,
-        diverged=value.diverged,
-        last_write_wall_s=value.last_write_wall_s,
-        storage=value.storage,
-        rebuild=value.rebuild,
-        outdated_data=value.outdated_data,
-        is_position_uncertain=value.is_position_uncertain,
-    )
-
-
-def heartbeat_value(member: MemberView, beat: int, armed_fences: tuple[str, ...], host: str) -> MemberValue:
-    """Convert this node's view of itself to the heartbeat that it publishes. This is the inverse of `member_view`."""
-    routes = tuple(VipValue(route.name, route.present, route.conflicting_mac, route.sentence) for route in member.vips)
-    return MemberValue(
-        beat=beat,
-        standing=armed_fences,
-        routes=routes,
-        host=host,
-        incarnation=member.incarnation,
-        state=member.state,
-        position=member.position,
-        history=member.history,
-        stopped_for_epoch=member.stopped_for_epoch,
-        upstream=member.upstream,
-        receiving=member.receiving,
-        system_identifier=member.system_identifier,
-        problem=member.problem,
-        paused_epoch=member.paused_epoch,
-        signposts=member.endpoints,
-        witnessed=member.sightings,
-        shared=member.shared_settings,
-        promised_epoch=member.promised_epoch,
-        leader_wrote_to=member.leader_wrote_to,
-        highest_epoch=member.highest_epoch,
-        highest_sequence=member.highest_sequence,
-        caution=member.warning,
-        refuses_writes=member.write_refusal,
-        strangers=member.unknown_replicas,
-        streams_as=member.replication_name,
-        is_reloaded=member.is_reloaded,
-        is_append_only=member.is_append_only,
-        replays_late=member.is_delayed,
-        pending_restore=member.pending_restore,
-        archive_gap=member.archive_gap,
-        last_error=member.last_error,
-        refusal_cause=member.refusal_cause,
-        replay_lag_bytes=member.replay_lag_bytes,
-        inventory=member.inventory,
-        logical_slots=member.logical_slots,
-        is_shutting_down=member.is_shutting_down,
-        max_lag_bytes=member.max_lag_bytes,
-        recollection=member.epoch_state,
-        consent=member.consent,
-        diverged=member.diverged,
-        last_write_wall_s=member.last_write_wall_s,
-        storage=member.storage,
-        rebuild=member.rebuild,
-        outdated_data=member.outdated_data,
-        is_position_uncertain=member.is_position_uncertain,
-        version=member.version,
-    )
+def _member_view(member: MemberView, seen: SeenHeartbeat) -> MemberView:
+    """Return a node's view of itself, with what this node has observed about its heartbeats."""
+    warning = seen.duplicate_name_warning(seen.seen_at)
+    return replace(member, heartbeat_at=seen.seen_at, problem=warning or member.problem, has_duplicate_name=bool(warning))
 
 
 def _vote_view(voter: str, index: int, value: VoteValue) -> VoteView:

@@ -1,4 +1,4 @@
-"""The values that nodes store next to a group's lease (heartbeats, votes, bootstrap confirmations), and their encoding.
+"""The values that nodes store next to a group's lease (votes and bootstrap confirmations), and their encoding.
 
 An unreadable value is treated as absent, and never causes an action.
 """
@@ -6,88 +6,18 @@ An unreadable value is treated as absent, and never causes an action.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import ClassVar, TypeVar, cast
 
-from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
-from agent.decision.operator.order import Divergence, NodeEpochState
-from agent.decision.transaction import Operation, Verb
-from agent.decision.view import Branch, EndpointView, Inventory, LogicalSlots, PrimarySighting, RebuildProgress, ServiceState, Storage
+from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record
+from agent.decision.view import Branch
 from agent.toolkit.codec import CodecError, dumps, loads
 
 DECODE_CACHE_SIZE = 128
 """The number of decoded values that are cached. All are frozen, so they can be shared."""
 
 T = TypeVar("T")
-
-
-@dataclass(frozen=True, slots=True)
-class VipValue:
-    """The state of one VIP or route on the reporting node: whether it is assigned there, and any conflicting host."""
-
-    name: str
-    present: bool | None
-    rival: str = ""
-    sentence: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class MemberValue:
-    """A node's heartbeat, which describes its own service. `beat` increases with every write. `MemberView` documents the fields.
-
-    A default must never change, because a heartbeat omits the fields that have their default value.
-    """
-
-    may_grow: ClassVar[bool] = True
-    beat: int
-    incarnation: str
-    state: ServiceState
-    position: Position | None = None
-    history: tuple[Branch, ...] = ()
-    stopped_for_epoch: int | None = None
-    upstream: str | None = None
-    receiving: bool = False
-    system_identifier: str | None = None
-    problem: str = ""
-    paused_epoch: int | None = None
-    standing: tuple[str, ...] = ()
-    """The fences that are armed on that node."""
-    routes: tuple[VipValue, ...] = ()
-    signposts: tuple[EndpointView, ...] = ()
-    version: str = ""
-    witnessed: tuple[PrimarySighting, ...] = ()
-    shared: tuple[str, ...] = ()
-    promised_epoch: int | None = None
-    leader_wrote_to: Position | None = None
-    highest_epoch: int = 0
-    highest_sequence: int = 0
-    caution: str = ""
-    refuses_writes: str = ""
-    strangers: tuple[str, ...] = ()
-    streams_as: str = ""
-    is_reloaded: bool = False
-    is_append_only: bool = False
-    replays_late: bool = False
-    pending_restore: str = ""
-    archive_gap: str = ""
-    host: str = ""
-    """The agent's host, for display. A copied file or a cloned host can give two agents the same name."""
-    last_error: str = ""
-    refusal_cause: str = ""
-    replay_lag_bytes: int | None = None
-    inventory: Inventory | None = None
-    logical_slots: LogicalSlots | None = None
-    is_shutting_down: bool = False
-    max_lag_bytes: int | None = None
-    recollection: NodeEpochState | None = None
-    consent: str = ""
-    diverged: Divergence | None = None
-    last_write_wall_s: float | None = None
-    storage: Storage | None = None
-    rebuild: RebuildProgress | None = None
-    outdated_data: str = ""
-    is_position_uncertain: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,12 +41,6 @@ class ConsentValue:
     history: tuple[Branch, ...] = ()
     replication_id: str = ""
     took_writes: bool = False
-
-
-def heartbeat_operation(group: str, node: str, value: MemberValue) -> Operation:
-    """Build the operation that publishes a node's heartbeat. Fields with their default value are omitted."""
-    changed = {field.name: item for field in fields(value) if (item := getattr(value, field.name)) != field.default}
-    return Operation(Verb.SET, member_key(group, node), value=encode(changed))
 
 
 def encode(value: object) -> bytes:

@@ -16,7 +16,7 @@ from functools import partial
 import structlog
 
 from agent.coordination.coordinator import Coordinator, Snapshot
-from agent.coordination.values import heartbeat_operation
+from agent.coordination.heartbeat import heartbeat_operation
 from agent.decision import shutdown
 from agent.decision.command import AssignVips, CommandResult, FenceService, ProbeVips, RejoinService, RemoveVips, RenewLease, StartService
 from agent.decision.decide import Decision
@@ -631,7 +631,7 @@ class GroupLoop:
         self._refresh_fences()
         runtime_state = self._runtime_state
         runtime_state.beat += 1
-        write = heartbeat_operation(runtime_state.group.name, runtime_state.node, runtime_state.build_heartbeat(self._clock.now()))
+        write = heartbeat_operation(runtime_state.group.name, runtime_state.build_heartbeat(self._clock.now()))
         await self._coordinator.transact((write,), 2 * runtime_state.group.renew_s)
 
     # ------------------------------------------------------------------ fences

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 
 from agent import __version__
 from agent.coordination.coordinator import Snapshot
+from agent.coordination.heartbeat import Heartbeat
 from agent.coordination.orders import close_operation
-from agent.coordination.reading import EMPTY_READING, GroupReading, ObservedTimes, heartbeat_value, read_group
-from agent.coordination.values import MemberValue
+from agent.coordination.reading import EMPTY_READING, GroupReading, ObservedTimes, read_group
 from agent.decision import failsafe
 from agent.decision.command import Command, IntentOutcome, RunHooks
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
@@ -457,11 +457,9 @@ class GroupRuntimeState:
 
     # ------------------------------------------------------------------ outputs
 
-    def build_heartbeat(self, now: Instant) -> MemberValue:
+    def build_heartbeat(self, now: Instant) -> Heartbeat:
         """Return the heartbeat that this node would publish now."""
-        return heartbeat_value(
-            self._own_member_view(now), self.beat, tuple(sorted(layer.value for layer in self.fences.available)), self.host
-        )
+        return Heartbeat(self.beat, self._own_member_view(now), tuple(sorted(layer.value for layer in self.fences.available)), self.host)
 
     def _own_member_view(self, now: Instant) -> MemberView:
         """Return this node's view of itself, as the other nodes will see it."""

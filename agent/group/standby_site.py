@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable
 
 from agent.coordination.coordinator import Committed
-from agent.coordination.values import heartbeat_operation
+from agent.coordination.heartbeat import heartbeat_operation
 from agent.decision import sites
 from agent.decision.lease import group_prefix
 from agent.group.context import ExecutorContext
@@ -66,7 +66,7 @@ async def publish_loop(context: ExecutorContext, is_due: asyncio.Event) -> None:
         runtime_state.beat += 1
         sent_at = context.clock.now()
         renew_s = runtime_state.group.renew_s
-        write = heartbeat_operation(runtime_state.group.name, runtime_state.node, runtime_state.build_heartbeat(sent_at))
+        write = heartbeat_operation(runtime_state.group.name, runtime_state.build_heartbeat(sent_at))
         try:
             result = await coordinator.transact((write,), 2 * renew_s)
         except CoordinationError:  # `read_loop` reports the outage

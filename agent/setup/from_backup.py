@@ -23,7 +23,7 @@ from actions.postgres.restore_target import Target
 from actions.postgres.stage import Stage, Supervision, staged_bytes
 from actions.postgres.stage_repair import missing_roles, set_logins
 from agent.configuration.model import Configuration
-from agent.coordination.values import MemberValue, decode
+from agent.coordination.heartbeat import decode_heartbeat
 from agent.decision.lease import lease_key, member_key
 from agent.decision.transaction import Entry
 from agent.engines.postgres.backups import COPY_SETTINGS, claim_of, group_logins, stanza_of
@@ -137,10 +137,10 @@ def _reason_data_exists(entries: Mapping[str, Entry], group: str, members: Colle
     """
     for name in members:
         entry = entries.get(member_key(group, name))
-        heartbeat = None if entry is None else decode(MemberValue, entry.value)
-        if heartbeat is None or heartbeat.recollection is None:
+        heartbeat = None if entry is None else decode_heartbeat(name, entry.value)
+        if heartbeat is None or heartbeat.member.epoch_state is None:
             raise CoordinationError(f"the agent on {name} has not reported yet whether it has data")
-        if not heartbeat.recollection.is_empty:
+        if not heartbeat.member.epoch_state.is_empty:
             return f"{name} has data, according to the last report of its agent"
     return ""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.coordination.values import MemberValue, decode
+from agent.coordination.heartbeat import decode_heartbeat
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseRecord
@@ -60,10 +60,11 @@ class Writes:
             (invariants.losses.given_up if database.host is invariants.wrongly_assumed_down else self.acknowledged).update(writes)
 
     def on_heartbeat(self, host: Host, value: bytes) -> None:
-        heartbeat = decode(MemberValue, value)
+        heartbeat = decode_heartbeat(host.name, value)
+        member = None if heartbeat is None else heartbeat.member
         now_s = self._world.now_s
         first_s, last_s = self._reporting_s.pop(host.name, (now_s, now_s))
-        if heartbeat is not None and heartbeat.state is ServiceState.STANDBY and not heartbeat.problem and heartbeat.diverged is None:
+        if member is not None and member.state is ServiceState.STANDBY and not member.problem and member.diverged is None:
             self._reporting_s[host.name] = (first_s if self._is_recent(last_s, now_s) else now_s, now_s)
 
     def _is_recent(self, heartbeat_s: float, now_s: float) -> bool:

@@ -23,7 +23,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.coordination.values import MemberValue, decode, decode_lease
+from agent.coordination.heartbeat import Heartbeat, decode_heartbeat
+from agent.coordination.values import decode_lease
 from agent.decision.lease import LeaseRecord
 from agent.toolkit.processes import cpu_time_s, stat_fields
 from tests.bench import release
@@ -76,7 +77,7 @@ class Totals:
     cpu_s: Mapping[int, float]
     traffic_bytes: int
     raft_index: int
-    heartbeats: Mapping[str, MemberValue]
+    heartbeats: Mapping[str, Heartbeat]
     leases: Mapping[str, LeaseRecord]
 
 
@@ -88,7 +89,11 @@ def read_totals(consul: ConsulServer, pids: Sequence[int] = ()) -> Totals:
         {pid: cpu_time_s(stat_fields(pid)) for pid in pids},
         loopback_bytes(),
         int(json.loads(consul.request("/v1/agent/self", timeout_s=WAIT_LIMIT_S))["Stats"]["raft"]["last_log_index"]),
-        {key: member for key, value in values.items() if "/members/" in key and (member := decode(MemberValue, value))},
+        {
+            key: member
+            for key, value in values.items()
+            if "/members/" in key and (member := decode_heartbeat(key.rpartition("/")[2], value))
+        },
         {key: lease for key, value in values.items() if key.endswith("/lease") and (lease := decode_lease(value))},
     )
 

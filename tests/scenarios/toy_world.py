@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
-from agent.coordination.values import encode
+from agent.coordination.heartbeat import encode_heartbeat
 from agent.decision import lease
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import HeldLease, LeaseState, Position
@@ -177,7 +177,7 @@ class World:
         assert state is not None
         self.observe(node)
         state.beat += 1
-        value = encode(state.build_heartbeat(self.instant(node)))
+        value = encode_heartbeat(state.build_heartbeat(self.instant(node)))
         self.request(node, (Operation(Verb.SET, lease.member_key(GROUP, node.name), value=value),), lambda _: None)
         self.agent_after(node, self.group.renew_s, lambda: self.send_heartbeat(node))
 
@@ -233,7 +233,7 @@ class World:
         now = self.instant(node)
         assert state is not None
         if self.observe(node):
-            value = encode(state.build_heartbeat(now))
+            value = encode_heartbeat(state.build_heartbeat(now))
             self.request(node, (Operation(Verb.SET, lease.member_key(GROUP, node.name), value=value),), lambda _: None)
         decision = decide(node.memory, state.view(now), now)
         node.memory = decision.memory

@@ -49,7 +49,7 @@ def heartbeat_of_previous_run_counts() -> Patch:
     return patch_member(
         SeenHeartbeat,
         "is_newer_than",
-        lambda history, value: history.beats[-1][0] == value.incarnation and value.beat <= history.beats[-1][1],
+        lambda history, value: history.beats[-1][0] == value.member.incarnation and value.beat <= history.beats[-1][1],
     )
 
 

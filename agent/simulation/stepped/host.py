@@ -19,14 +19,14 @@ from functools import lru_cache
 from typing import NamedTuple, cast
 
 from agent.coordination.coordinator import Snapshot
-from agent.coordination.values import MemberValue, encode
+from agent.coordination.heartbeat import Heartbeat, encode_heartbeat
 from agent.decision.failsafe import PromiseRequest
 from agent.decision.group import GroupSpec
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord, LeaseState, Position, decode_record, lease_key, member_key
 from agent.decision.memory import Memory
 from agent.decision.transaction import Entry
-from agent.decision.view import Branch, Observation, ServiceState
+from agent.decision.view import Branch, MemberView, Observation, ServiceState
 from agent.engines.rules import decide
 from agent.group.context import ExecutorContext
 from agent.group.disk.persistent_state import PersistentGroupState
@@ -135,13 +135,13 @@ class HostSettings(NamedTuple):
 def _heartbeat(voter: str, record: LeaseRecord, beat: int) -> bytes:
     state = ServiceState.PRIMARY if voter == record.holder and record.state is LeaseState.HELD else ServiceState.STANDBY
     timeline = max([1, *(promotion.timeline for promotion in record.promotions if not promotion.is_reserved)])
-    heartbeat = MemberValue(
-        *(beat, "", state, Position(timeline, LSN)),
+    member = MemberView(
+        *(voter, Instant(0, 0), "", state, Position(timeline, LSN)),
         stopped_for_epoch=record.epoch,
         system_identifier=SYSTEM_IDENTIFIER,
-        shared=(record.shared,),
+        shared_settings=(record.shared,),
     )
-    return encode(heartbeat)
+    return encode_heartbeat(Heartbeat(beat, member))
 
 
 def copy_runtime_state(runtime_state: GroupRuntimeState) -> GroupRuntimeState:

@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
+from agent.coordination.heartbeat import decode_heartbeat
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.coordination.values import MemberValue, decode
 from agent.decision.operator.order import ASSUME_DOWN_AFTER_S
 from agent.demo.cluster import MEMBERS
 from agent.jobs.record import Job, Placement, Step
@@ -253,8 +253,8 @@ def open_job(main: BackedUpGroup) -> Any:
 
 
 def reports_no_data(heartbeat: bytes) -> bool:
-    value = decode(MemberValue, heartbeat)
-    return value is not None and value.recollection is not None and value.recollection.is_empty
+    value = decode_heartbeat("", heartbeat)
+    return value is not None and value.member.epoch_state is not None and value.member.epoch_state.is_empty
 
 
 def stored_values(main: BackedUpGroup, key: str) -> list[bytes]:

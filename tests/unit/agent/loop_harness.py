@@ -7,13 +7,13 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 from agent.coordination.coordinator import Committed
-from agent.coordination.values import MemberValue, decode
+from agent.coordination.heartbeat import decode_heartbeat
 from agent.decision.command import CommandResult
 from agent.decision.decide import Decision
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord, encode_record, lease_key, member_key
 from agent.decision.transaction import Operation, Verb
-from agent.decision.view import View
+from agent.decision.view import MemberView, View
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async
@@ -59,9 +59,9 @@ class LoopHarness:
         assert isinstance(outcome, Committed)
         return outcome.index
 
-    async def heartbeat(self) -> MemberValue | None:
+    async def heartbeat(self) -> MemberView | None:
         value = await self.node.stored(member_key(SPEC.name, NODE))
-        return None if value is None else decode(MemberValue, value)
+        return None if value is None else decode_heartbeat("pg1", value).member
 
 
 @asynccontextmanager

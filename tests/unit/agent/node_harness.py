@@ -16,13 +16,14 @@ from typing import cast
 
 from actions.base import Guard
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
+from agent.coordination.heartbeat import Heartbeat, encode_heartbeat
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.command import RejoinMode
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion, Terms, group_prefix
 from agent.decision.transaction import Transaction
-from agent.decision.view import ServiceState, ServiceView
+from agent.decision.view import MemberView, ServiceState, ServiceView
 from agent.group.context import ExecutorContext
 from agent.group.crash_points import CrashPoint
 from agent.group.disk.journal import Journal
@@ -415,3 +416,8 @@ async def _node_harness(directory: Path, spec: GroupSpec, clock: ShiftedClock, *
         await coordinator.close()
         await journal.close()
         state_dir.close()
+
+
+def stored_heartbeat(beat: int, incarnation: str, state: ServiceState = ServiceState.STANDBY, host: str = "", **fields) -> bytes:
+    """Return another node's heartbeat as it is in the coordinator."""
+    return encode_heartbeat(Heartbeat(beat, MemberView("", Instant(0, 0), incarnation, state, **fields), host=host))

@@ -6,7 +6,7 @@ from itertools import count
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.intents import StoredIntent
 from agent.coordination.reading import GroupReading, ObservedTimes, read_group
-from agent.coordination.values import ConsentValue, MemberValue, VoteValue, encode
+from agent.coordination.values import ConsentValue, VoteValue, encode
 from agent.decision.command import IntentOutcome
 from agent.decision.lease import (
     Position,
@@ -21,13 +21,13 @@ from agent.decision.lease import (
     vote_key,
 )
 from agent.decision.transaction import Entry
-from agent.decision.view import BootstrapConfirmation, Branch, IntentKind, PrimarySighting, ReceiptView, ServiceState
+from agent.decision.view import BootstrapConfirmation, Branch, IntentKind, MemberView, ReceiptView, ServiceState
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from tests.unit.agent.node_harness import SPEC, first_record
+from tests.unit.agent.node_harness import SPEC, first_record, stored_heartbeat
 
 GROUP = SPEC.name
 NOW = Instant(5000 * 10**9, 4000 * 10**9)
-MEMBER = MemberValue(1, "life-2", ServiceState.STANDBY, Position(1, 7), upstream="pg1", receiving=True, problem="p", paused_epoch=2)
+MEMBER = {"position": Position(1, 7), "upstream": "pg1", "receiving": True, "problem": "p", "paused_epoch": 2}
 INTENT = StoredIntent(IntentKind.SWITCHOVER, "pg2", 1, "ann", "a test", 0.0)
 
 
@@ -40,7 +40,7 @@ def lease(sequence: int = 1, index: int = 9) -> dict[str, Entry]:
 
 
 def heartbeat(number: int, index: int) -> dict[str, Entry]:
-    return {member_key(GROUP, "pg2"): Entry(encode(replace(MEMBER, beat=number)), index)}
+    return {member_key(GROUP, "pg2"): Entry(stored_heartbeat(number, "life-2", **MEMBER), index)}
 
 
 # ---------------------------------------------------------------------------------------------------- the lease
@@ -80,13 +80,6 @@ def test_receipts_are_read_with_their_index() -> None:
     receipt = Receipt(6, "boot-1", ("n39",))
     reading, _ = read({receipt_key(GROUP, "pg2"): Entry(encode(receipt), 12), receipt_key(GROUP, "pg3"): Entry(b"?", 13)}, ObservedTimes())
     assert reading.receipts == {"pg2": ReceiptView(12, receipt)}
-
-
-def test_sightings_shared_settings_and_promised_epoch_are_read_from_a_heartbeat() -> None:
-    published = replace(MEMBER, witnessed=(PrimarySighting("pg1", 6, 0.4),), shared=("new", "old"), promised_epoch=6)
-    reading, _ = read({member_key(GROUP, "pg2"): Entry(encode(published), 8)}, ObservedTimes())
-    member = reading.members["pg2"]
-    assert (member.sightings, member.shared_settings, member.promised_epoch) == ((PrimarySighting("pg1", 6, 0.4),), ("new", "old"), 6)
 
 
 def test_unchanged_lease_keeps_the_time_it_was_first_observed() -> None:
@@ -156,7 +149,7 @@ def test_late_heartbeat_from_a_previous_agent_run_does_not_hide_the_current_run(
     """A new reader does not know the previous incarnation, so it mistakes a late heartbeat from it for a restart."""
 
     def heartbeat_from(incarnation: str, number: int, index: int) -> dict[str, Entry]:
-        return {member_key(GROUP, "pg2"): Entry(encode(replace(MEMBER, incarnation=incarnation, beat=number)), index)}
+        return {member_key(GROUP, "pg2"): Entry(stored_heartbeat(number, incarnation, **MEMBER), index)}
 
     _, times = read(heartbeat_from("now", 3, 3), ObservedTimes())
     _, times = read(heartbeat_from("before", 90, 4), times, NOW.after(1))
@@ -170,8 +163,8 @@ def test_two_agents_with_the_same_node_name_are_reported_with_their_hosts() -> N
     """A late heartbeat from before a restart does not cause the warning, and the warning clears after one of the agents stops."""
 
     def heartbeat_from(incarnation: str, number: int) -> dict[str, Entry]:
-        value = replace(MEMBER, incarnation=incarnation, beat=number, host=f"{incarnation} (192.0.2.{len(incarnation)})")
-        return {member_key(GROUP, "pg2"): Entry(encode(value), next(indexes))}
+        value = stored_heartbeat(number, incarnation, **MEMBER, host=f"{incarnation} (192.0.2.{len(incarnation)})")
+        return {member_key(GROUP, "pg2"): Entry(value, next(indexes))}
 
     def problem_after(*heartbeats: tuple[str, int]) -> str:
         nonlocal times, now
@@ -183,13 +176,13 @@ def test_two_agents_with_the_same_node_name_are_reported_with_their_hosts() -> N
     indexes = count(3)
     times = ObservedTimes()
     now = NOW
-    assert problem_after(("db7", 90), ("db2", 1), ("db7", 91), ("db2", 2), ("db2", 3)) == MEMBER.problem
+    assert problem_after(("db7", 90), ("db2", 1), ("db7", 91), ("db2", 2), ("db2", 3)) == MEMBER["problem"]
     warning = "two agents use this node name, on db2 (192.0.2.3) and db7 (192.0.2.3). "
     warning += "Stop the wrong one, or give it its own node in the configuration"
-    assert problem_after(("db7", 92), ("db2", 4)) == MEMBER.problem
+    assert problem_after(("db7", 92), ("db2", 4)) == MEMBER["problem"]
     assert problem_after(("db7", 93)) == problem_after(("db2", 5)) == warning
     assert times.heartbeats["pg2"].duplicate_name_warning(now) == warning
-    assert problem_after(*(("db2", number) for number in range(6, 140))) == MEMBER.problem
+    assert problem_after(*(("db2", number) for number in range(6, 140))) == MEMBER["problem"]
 
 
 def test_heartbeat_time_is_when_it_was_last_seen_to_change() -> None:
@@ -200,13 +193,8 @@ def test_heartbeat_time_is_when_it_was_last_seen_to_change() -> None:
 
 
 def test_member_view_has_the_published_fields() -> None:
-    published = replace(MEMBER, history=(Branch(1, 3),), stopped_for_epoch=4, system_identifier="7")
-    reading, _ = read({member_key(GROUP, "pg2"): Entry(encode(published), 3), member_key(GROUP, "pg3"): Entry(b"junk", 3)}, ObservedTimes())
-    assert list(reading.members) == ["pg2"]
-    member = reading.members["pg2"]
-    for name in ("incarnation", "state", "position", "upstream", "receiving", "problem", "paused_epoch", "history", "stopped_for_epoch"):
-        assert getattr(member, name) == getattr(published, name), name
-    assert (member.name, member.system_identifier) == ("pg2", "7")
+    reading, _ = read({**heartbeat(1, 3), member_key(GROUP, "pg3"): Entry(b"junk", 3)}, ObservedTimes(last_read_at=NOW))
+    assert reading.members == {"pg2": MemberView("pg2", NOW, "life-2", ServiceState.STANDBY, **MEMBER)}
 
 
 # ---------------------------------------------------------------------------------------------------- votes, confirmations, intents

@@ -2,28 +2,11 @@ from __future__ import annotations
 
 import pytest
 
-from agent.coordination.values import ConsentValue, MemberValue, VoteValue, decode, encode
+from agent.coordination.values import ConsentValue, VoteValue, decode, encode
 from agent.decision.lease import Position
-from agent.decision.view import Branch, ServiceState
+from agent.decision.view import Branch
 
-MEMBER = MemberValue(
-    beat=7,
-    incarnation="life-1",
-    state=ServiceState.STANDBY,
-    position=Position(2, 0x3000148),
-    history=(Branch(1, 0x3000000),),
-    stopped_for_epoch=3,
-    upstream="pg2",
-    receiving=True,
-    system_identifier="7400000000000000000",
-    problem="nothing",
-    paused_epoch=3,
-    standing=("seal",),
-    version="0.1.0",
-)
 VALUES = (
-    MEMBER,
-    MemberValue(1, "x", ServiceState.UNKNOWN),
     VoteValue(3, down=True, evidence="it is down"),
     ConsentValue("life-1", None, None),
     ConsentValue("life-1", Position(1, 5), "7", (Branch(1, 2),)),
@@ -59,11 +42,11 @@ def test_unknown_fields_from_a_newer_agent_are_ignored() -> None:
 
 
 def test_value_of_another_type_decodes_to_none() -> None:
-    assert decode(MemberValue, encode(VALUES[2])) is None
+    assert decode(ConsentValue, encode(VALUES[0])) is None
 
 
 def test_decoded_values_are_cached() -> None:
     """All keys of a group are read again whenever one of them changes."""
-    stored = encode(MEMBER)
-    assert decode(MemberValue, stored) is decode(MemberValue, bytes(bytearray(stored)))
+    stored = encode(VALUES[1])
+    assert decode(ConsentValue, stored) is decode(ConsentValue, bytes(bytearray(stored)))
     assert decode(VoteValue, stored) is None, "the cache must distinguish the requested type"

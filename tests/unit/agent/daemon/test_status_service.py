@@ -13,14 +13,14 @@ from agent.configuration.loader import parse
 from agent.coordination.history import HistoryEntry, HistoryReason, append
 from agent.coordination.intents import StoredIntent
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.coordination.values import MemberValue, decode, encode
+from agent.coordination.values import decode
 from agent.daemon.group_operations import GroupOperations
 from agent.daemon.status_service import COORDINATOR_TIMEOUT_S, StatusService
 from agent.decision.event_kind import EventKind
 from agent.decision.lease import intent_key, member_key
 from agent.decision.rules import TABLE
 from agent.decision.transaction import Operation, Verb
-from agent.decision.view import IntentKind, ServiceState
+from agent.decision.view import IntentKind
 from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.monitoring.gates import GateKeeper
@@ -38,7 +38,7 @@ from tests.unit.agent.engines.sentinel.test_loop import R1_ADDRESS, SentinelHarn
 from tests.unit.agent.loop_harness import LoopHarness, loop_harness
 from tests.unit.agent.monitoring.test_gates import CONFIG_TEXT as GATED
 from tests.unit.agent.monitoring.test_scheduler import run_now
-from tests.unit.agent.node_harness import NODE, SPEC, WRITER, first_record
+from tests.unit.agent.node_harness import NODE, SPEC, WRITER, first_record, stored_heartbeat
 
 
 class StatusHarness:
@@ -97,7 +97,7 @@ async def test_status_reflects_the_latest_lease_read_without_waiting_for_a_decis
 
 async def test_member_without_a_new_heartbeat_since_the_agent_started_has_no_age(status_harness: StatusHarness) -> None:
     async def write_heartbeat(number: int) -> None:
-        value = encode(MemberValue(number, "life-1", ServiceState.STANDBY))
+        value = stored_heartbeat(number, "life-1")
         await status_harness.group.node.coordinator.real.transact((Operation(Verb.SET, member_key(SPEC.name, "pg2"), value=value),), 5.0)
 
     def age_s() -> float | None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from actions.base import ActionAbandoned, ActionError
-from agent.coordination.values import MemberValue, decode, encode
 from agent.decision.command import CastVote, Command, CommandResult, FollowLeader, RejoinMode, RejoinService, SetSyncNames, StartService
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.view import ServiceState, ServiceView
@@ -31,9 +30,7 @@ class Member:
         self.now = Instant(10**11, 10**11)
 
     def published(self) -> str:
-        value = decode(MemberValue, encode(self.runtime_state.build_heartbeat(self.now)))
-        assert value is not None
-        return value.last_error
+        return self.runtime_state.build_heartbeat(self.now).member.last_error
 
     def poll(self, service: ServiceView, after_s: float = 0.5) -> str:
         self.now = self.now.after(after_s)

@@ -6,7 +6,7 @@ import pytest
 
 from actions.base import ActionError
 from agent.coordination.coordinator import Snapshot
-from agent.coordination.values import MemberValue, encode
+from agent.coordination.values import encode
 from agent.decision.command import FenceService, StartService
 from agent.decision.failsafe import Promise, PromiseRequest
 from agent.decision.group import FenceLayer, Sites
@@ -29,7 +29,7 @@ from agent.decision.view import Branch, FenceView, InFlight, Observation, Replic
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.site_reading import SiteReading
 from agent.toolkit.instant import Instant
-from tests.unit.agent.node_harness import SPEC, first_record
+from tests.unit.agent.node_harness import SPEC, first_record, stored_heartbeat
 
 NOW = Instant(100 * 10**9, 90 * 10**9)
 KEY = lease_key(SPEC.name)
@@ -40,8 +40,8 @@ def state_with(**changes: object) -> GroupRuntimeState:
     return replace(default, **changes)  # type: ignore[arg-type]
 
 
-def snapshot(index: int, record: LeaseRecord | None = None, **members: MemberValue) -> Snapshot:
-    entries = {member_key(SPEC.name, name): Entry(encode(value), 1) for name, value in members.items()}
+def snapshot(index: int, record: LeaseRecord | None = None, **members: bytes) -> Snapshot:
+    entries = {member_key(SPEC.name, name): Entry(value, 1) for name, value in members.items()}
     if record is not None:
         entries[KEY] = Entry(encode_record(record), index, "s1")
     return Snapshot(index, entries)
@@ -135,13 +135,13 @@ def test_high_water_marks_are_ordered_by_epoch_and_then_sequence() -> None:
 def test_member_behind_nat_is_not_an_unknown_replica() -> None:
     """The primary sees an unknown address, and the member itself reports that it streams from this primary."""
     runtime_state = state_with(service=ServiceView(ServiceState.PRIMARY, unknown_replicas=("172.18.0.1:6379",)))
-    assert runtime_state.build_heartbeat(NOW).strangers == ("172.18.0.1:6379",)
-    streaming = MemberValue(1, "life-2", ServiceState.STANDBY, upstream="pg1", receiving=True)
+    assert runtime_state.build_heartbeat(NOW).member.unknown_replicas == ("172.18.0.1:6379",)
+    streaming = stored_heartbeat(1, "life-2", ServiceState.STANDBY, upstream="pg1", receiving=True)
     apply(runtime_state, snapshot(7))
     apply(runtime_state, snapshot(8, pg2=streaming))
-    assert runtime_state.build_heartbeat(NOW).strangers == ()
+    assert runtime_state.build_heartbeat(NOW).member.unknown_replicas == ()
     runtime_state.service = replace(runtime_state.service, unknown_replicas=("172.18.0.1:6379", "192.0.2.9"))
-    assert runtime_state.build_heartbeat(NOW).strangers == ("172.18.0.1:6379", "192.0.2.9")
+    assert runtime_state.build_heartbeat(NOW).member.unknown_replicas == ("172.18.0.1:6379", "192.0.2.9")
 
 
 # ---------------------------------------------------------------------------------------------------- the held lease
@@ -289,9 +289,9 @@ def test_stateless_service_running_before_the_bootstrap_is_an_unmanaged_primary(
 def test_member_reports_missing_fences_as_a_problem() -> None:
     fenced = replace(SPEC, required_fences=frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}))
     runtime_state = state_with(group=fenced)
-    assert runtime_state.build_heartbeat(NOW).problem == "required fencing is unavailable (watchdog)"
+    assert runtime_state.build_heartbeat(NOW).member.problem == "required fencing is unavailable (watchdog)"
     runtime_state.fences = FenceView(frozenset({FenceLayer.WATCHDOG}))
-    assert runtime_state.build_heartbeat(NOW).problem == ""
+    assert runtime_state.build_heartbeat(NOW).member.problem == ""
 
 
 def test_standbys_last_sign_of_life_is_tracked_across_polls() -> None:
@@ -326,17 +326,17 @@ def test_heartbeat_lists_the_primaries_that_were_seen_to_accept_writes() -> None
     record = first_record(holder="pg2", epoch=7, debts=(Debt(6, "pg3", 5.6), Debt(5, "pg1", 5.6)))
     apply(runtime_state, snapshot(3, record))
     assert runtime_state.awaited_former_leaders() == ("pg3",)
-    assert runtime_state.build_heartbeat(NOW).witnessed == ()
+    assert runtime_state.build_heartbeat(NOW).member.sightings == ()
     runtime_state.observation = Observation("pg2", 7, writable=True, probed_at=NOW, since=NOW, sentence="")
     runtime_state.note_former_leader_probe("pg3", writable=True, sentence="", probed_at=NOW)
     runtime_state.apply_service_poll(ServiceView(ServiceState.PRIMARY), NOW)
     later = NOW.after(0.2)
-    sightings = runtime_state.build_heartbeat(later).witnessed
+    sightings = runtime_state.build_heartbeat(later).member.sightings
     assert [(w.node, w.epoch) for w in sightings] == [("pg2", 7), ("pg3", 6), ("pg1", 5)], (
         "this node's service is listed if it has no lease"
     )
     assert all(w.age_s == pytest.approx(0.2) for w in sightings)
-    assert runtime_state.build_heartbeat(NOW.after(0.4)).witnessed == (), "three renew periods ago"
+    assert runtime_state.build_heartbeat(NOW.after(0.4)).member.sightings == (), "three renew periods ago"
     runtime_state.note_former_leader_probe("pg3", writable=None, sentence="", probed_at=later)
     assert ("pg3", 6) not in runtime_state.primaries_seen(later)
     apply(runtime_state, snapshot(4, replace(record, debts=(), sequence=2)))
@@ -346,17 +346,19 @@ def test_heartbeat_lists_the_primaries_that_were_seen_to_accept_writes() -> None
 
 def test_heartbeat_lists_the_current_and_previous_shared_settings() -> None:
     runtime_state = state_with()
-    assert runtime_state.build_heartbeat(NOW).shared == (SPEC.shared_settings,)
+    assert runtime_state.build_heartbeat(NOW).member.shared_settings == (SPEC.shared_settings,)
     first_edit = replace(SPEC, witnesses=("edge1", "edge2"))
     runtime_state.set_group(replace(SPEC, patience_s=99.0))
-    assert runtime_state.build_heartbeat(NOW).shared == (SPEC.shared_settings,), "not a setting that members must agree on"
+    assert runtime_state.build_heartbeat(NOW).member.shared_settings == (SPEC.shared_settings,), "not a setting that members must agree on"
     runtime_state.set_group(first_edit)
-    assert runtime_state.build_heartbeat(NOW).shared == (first_edit.shared_settings, SPEC.shared_settings)
+    assert runtime_state.build_heartbeat(NOW).member.shared_settings == (first_edit.shared_settings, SPEC.shared_settings)
     second_edit = replace(SPEC, witnesses=("edge1",))
     runtime_state.set_group(second_edit)
-    assert runtime_state.build_heartbeat(NOW).shared == (second_edit.shared_settings, first_edit.shared_settings, SPEC.shared_settings), (
-        "the leader may not have the first edit yet"
-    )
+    assert runtime_state.build_heartbeat(NOW).member.shared_settings == (
+        second_edit.shared_settings,
+        first_edit.shared_settings,
+        SPEC.shared_settings,
+    ), "the leader may not have the first edit yet"
 
 
 def test_heartbeat_has_the_position_from_a_failsafe_request_until_the_next_renewal() -> None:
@@ -364,38 +366,39 @@ def test_heartbeat_has_the_position_from_a_failsafe_request_until_the_next_renew
     request = PromiseRequest(SPEC.name, 1, "round", "pg2", 2.5, Position(1, 9000))
     apply(runtime_state, snapshot(3, first_record(holder="pg2", sequence=1)))
     runtime_state.note_failsafe_request(request, NOW.after(1))
-    assert runtime_state.build_heartbeat(NOW.after(1)).leader_wrote_to == Position(1, 9000)
+    assert runtime_state.build_heartbeat(NOW.after(1)).member.leader_wrote_to == Position(1, 9000)
     runtime_state.note_failsafe_request(replace(request, wrote_to=None), NOW.after(2))
     runtime_state.note_failsafe_request(replace(request, epoch=0, wrote_to=Position(1, 10)), NOW.after(2))
-    assert runtime_state.build_heartbeat(NOW.after(60)).leader_wrote_to == Position(1, 9000)
+    assert runtime_state.build_heartbeat(NOW.after(60)).member.leader_wrote_to == Position(1, 9000)
     apply(runtime_state, snapshot(4, first_record(holder="pg2", sequence=2)), now=NOW.after(61))
-    assert runtime_state.build_heartbeat(NOW.after(61)).leader_wrote_to is None
+    assert runtime_state.build_heartbeat(NOW.after(61)).member.leader_wrote_to is None
 
 
 def test_heartbeat_has_the_epoch_of_an_active_promise() -> None:
     runtime_state = state_with(promise=Promise(1, "pg2", 2.5, NOW))
     apply(runtime_state, snapshot(3, first_record(holder="pg2")))
-    assert runtime_state.build_heartbeat(NOW.after(1)).promised_epoch == 1
-    assert runtime_state.build_heartbeat(NOW.after(9)).promised_epoch is None
+    assert runtime_state.build_heartbeat(NOW.after(1)).member.promised_epoch == 1
+    assert runtime_state.build_heartbeat(NOW.after(9)).member.promised_epoch is None
     runtime_state.promise = Promise(None, "", 2.5, NOW)
-    assert runtime_state.build_heartbeat(NOW.after(1)).promised_epoch == 1, "a promise that is assumed after state loss"
+    assert runtime_state.build_heartbeat(NOW.after(1)).member.promised_epoch == 1, "a promise that is assumed after state loss"
 
 
 def test_heartbeat_has_the_nodes_service_state_pause_and_fences() -> None:
     runtime_state = state_with(beat=4, fences=FenceView(frozenset({FenceLayer.WATCHDOG, FenceLayer.SEAL})))
     runtime_state.apply_service_poll(replace(STANDBY, receiving=True), NOW)
     apply(runtime_state, snapshot(3, first_record(epoch=6, paused=True)))
-    value = runtime_state.build_heartbeat(NOW)
-    assert (value.beat, value.incarnation, value.state, value.position) == (4, "life-1", ServiceState.STANDBY, Position(1, 100))
+    heartbeat = runtime_state.build_heartbeat(NOW)
+    value = heartbeat.member
+    assert (heartbeat.beat, value.incarnation, value.state, value.position) == (4, "life-1", ServiceState.STANDBY, Position(1, 100))
     assert (value.upstream, value.receiving, value.paused_epoch) == ("pg2", True, 6)
-    assert value.standing == ("seal", "watchdog")
+    assert heartbeat.armed_fences == ("seal", "watchdog")
     apply(runtime_state, snapshot(4, first_record(epoch=6)))
-    assert runtime_state.build_heartbeat(NOW).paused_epoch is None
+    assert runtime_state.build_heartbeat(NOW).member.paused_epoch is None
 
 
 def test_view_is_immutable_and_shows_this_nodes_current_state() -> None:
     runtime_state = state_with()
-    old = MemberValue(1, "life-0", ServiceState.PRIMARY)
+    old = stored_heartbeat(1, "life-0", ServiceState.PRIMARY)
     apply(runtime_state, snapshot(3, pg1=old, pg2=old))
     runtime_state.apply_service_poll(STANDBY, NOW)
     runtime_state.in_flight[1] = InFlight(StartService(1), NOW)

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from agent.coordination.coordinator import Committed
-from agent.coordination.values import ConsentValue, MemberValue, VoteValue, encode
+from agent.coordination.values import ConsentValue, VoteValue, encode
 from agent.decision import lease
 from agent.decision.command import BootstrapGroup, RenewLease, TakeLease, VacateLease
 from agent.decision.high_water_mark import HighWaterMark
@@ -26,12 +26,11 @@ from agent.decision.lease import (
     with_attempt,
 )
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
-from agent.decision.view import ServiceState
 from agent.group.commands import lease as lease_writer
 from agent.group.disk.state_directory import TakeoverIntent
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.files import StorageError
-from tests.unit.agent.node_harness import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record, node_harness
+from tests.unit.agent.node_harness import NODE, SPEC, TIMEOUT_S, NodeHarness, first_record, node_harness, stored_heartbeat
 
 KEY = lease_key(SPEC.name)
 
@@ -447,14 +446,13 @@ async def test_watchdog_is_not_armed_if_it_is_not_required() -> None:
 
 async def test_pause_disarms_the_watchdog_only_when_every_live_voter_has_seen_it(harness: NodeHarness) -> None:
     await bootstrap(harness)
-    unaware = MemberValue(1, "life-2", ServiceState.STANDBY)
     await harness.read()
-    await put(harness, member_key(SPEC.name, "pg2"), encode(unaware))
+    await put(harness, member_key(SPEC.name, "pg2"), stored_heartbeat(1, "life-2"))
     await lease_writer.renew_lease(harness.context, renewal(harness, paused=True))
     await harness.read()
     await lease_writer.arm_fences(harness.context)
     assert "suspend pg-main 1" not in harness.watchdog.calls
-    await put(harness, member_key(SPEC.name, "pg2"), encode(replace(unaware, beat=2, paused_epoch=1)))
+    await put(harness, member_key(SPEC.name, "pg2"), stored_heartbeat(2, "life-2", paused_epoch=1))
     await harness.read()
     assert lease_writer.can_disarm(harness.context)
     await lease_writer.arm_fences(harness.context)

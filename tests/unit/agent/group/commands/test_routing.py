@@ -160,7 +160,7 @@ async def test_loop_points_and_publishes_the_endpoints_and_releases_them_after_a
 
         async def is_published() -> bool:
             heartbeat = await group.heartbeat()
-            return heartbeat is not None and heartbeat.signposts == (EndpointView("dns db", 1, here=True),)
+            return heartbeat is not None and heartbeat.endpoints == (EndpointView("dns db", 1, here=True),)
 
         await eventually_async(is_published, what="the heartbeat lists the endpoint")
         group.node.service.view = replace(group.node.service.view, state=ServiceState.DOWN)

@@ -1,0 +1,72 @@
+"""The stored form of a heartbeat, which agents of different versions exchange."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import MISSING, fields
+
+import pytest
+
+from agent.coordination.heartbeat import Heartbeat, decode_heartbeat, encode_heartbeat
+from agent.decision.lease import Position
+from agent.decision.operator.order import Divergence, NodeEpochState
+from agent.decision.view import (
+    Branch,
+    EndpointView,
+    Inventory,
+    LogicalSlots,
+    MemberView,
+    PrimarySighting,
+    RebuildProgress,
+    ServiceState,
+    Storage,
+    VipView,
+)
+from agent.toolkit.instant import Instant
+
+MEMBER = MemberView(
+    *("pg1", Instant(0, 0), "life-1", ServiceState.STANDBY, Position(2, 7), (Branch(1, 3),), 0, "pg2", True, "74", "problem"),
+    *("outdated", 3, (VipView("vip", present=False, conflicting_mac="mac", sentence="failed"),)),
+    *((EndpointView("dns", 4),), (PrimarySighting("pg3", 5, 0.5),)),
+    *(("settings",), 6, Position(2, 8), 7, 8, "warning", "refusal", ("replica",), "stream", True, True, True, True, "restore", "gap"),
+    *(False, "error", "cause", 0, Inventory(("slot",)), LogicalSlots(("slot",)), True, 9, NodeEpochState(1, 2, ("pg1",)), "order"),
+    *(Divergence("diverged"), 1.5, Storage(10, 11), RebuildProgress("copy"), "0.3.0"),
+)
+STORED = b"""
+{"beat":1,"incarnation":"life-1","state":"standby","position":{"timeline":2,"lsn":7},"history":[{"timeline":1,"switch_lsn":3}],
+"stopped_for_epoch":0,"upstream":"pg2","receiving":true,"system_identifier":"74","problem":"problem","paused_epoch":3,
+"standing":["seal"],"routes":[{"name":"vip","present":false,"rival":"mac","sentence":"failed"}],"signposts":[{"name":"dns","epoch":4,
+"here":null,"circuit":"closed","sentence":""}],"version":"0.3.0","witnessed":[{"node":"pg3","epoch":5,"age_s":0.5}],
+"shared":["settings"],"promised_epoch":6,"leader_wrote_to":{"timeline":2,"lsn":8},"highest_epoch":7,"highest_sequence":8,
+"caution":"warning","refuses_writes":"refusal","strangers":["replica"],"streams_as":"stream","is_reloaded":true,"is_append_only":true,
+"replays_late":true,"pending_restore":"restore","archive_gap":"gap","host":"db1","last_error":"error","refusal_cause":"cause",
+"replay_lag_bytes":0,"inventory":{"logical_slots":["slot"],"physical_slots":[],"access_rules":[],"pending_restart":[],
+"settings_digest":"","settings":null,"redis":null,"switchover_warning":"","lowered_settings":[],"has_old_binary":false,
+"settings_warning":"","has_fallen_back":false},"logical_slots":{"failover":["slot"],"awaited":[],"is_managed":false},
+"is_shutting_down":true,"max_lag_bytes":9,"recollection":{"epoch":1,"timeline":2,"nodes":["pg1"],"wrote_to":null,"was_primary":false,
+"leads":false,"went_back":false,"is_empty":false},"consent":"order","diverged":{"sentence":"diverged","fork":null,"extra_bytes":null,
+"may_rewind":true},"last_write_wall_s":1.5,"storage":{"data_bytes":10,"free_bytes":11,"reserve_bytes":0},"rebuild":{"phase":"copy",
+"done_bytes":0,"total_bytes":0},"outdated_data":"outdated","is_position_uncertain":true}
+"""
+
+
+def test_every_field_is_stored_under_its_released_key() -> None:
+    heartbeat = Heartbeat(1, MEMBER, ("seal",), "db1")
+    assert [field.name for field in fields(MemberView) if getattr(MEMBER, field.name) == field.default] == ["has_duplicate_name"]
+    assert json.loads(encode_heartbeat(heartbeat)) == json.loads(STORED)
+    assert decode_heartbeat("pg1", STORED) == heartbeat
+
+
+def test_omitted_fields_have_the_defaults_of_every_release() -> None:
+    """A heartbeat omits them, so an agent with other defaults would misread it."""
+    assert not any(field.default for field in fields(MemberView) if field.default is not MISSING)
+    heartbeat = Heartbeat(0, MemberView("pg1", Instant(0, 0), "", ServiceState.STANDBY))
+    assert encode_heartbeat(heartbeat) == b'{"beat":0,"incarnation":"","state":"standby"}'
+    assert decode_heartbeat("pg1", b'{"beat":0,"incarnation":"","state":"standby","name":"pg2","newer":1}') == heartbeat
+
+
+@pytest.mark.parametrize(
+    "stored", [b"", b"null", b"[]", b'{"beat":1}', b'{"incarnation":"","state":"standby"}', STORED.replace(b'"warning"', b"1")]
+)
+def test_invalid_heartbeat_counts_as_absent(stored: bytes) -> None:
+    assert decode_heartbeat("pg1", stored) is None

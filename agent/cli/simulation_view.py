@@ -15,14 +15,16 @@ from agent.cli.options import Output, console, echo, echo_json, echo_stderr
 from agent.simulation import run, trace
 from agent.simulation.engines import EngineName
 from agent.simulation.mutants import runner
+from agent.simulation.phases import RunResult
 from agent.simulation.plan import Plan
 from agent.simulation.report import Bucket, FailedRun, MutantResult, RecoveryTimes, RunTotals
+from agent.simulation.scheduler import TraceLine
 from agent.simulation.search import SearchResult, search, shrink_plan, shrink_seed
 from agent.simulation.shrink import ShrinkResult
 from agent.simulation.stepped import interleavings
 from agent.simulation.stepped.interleavings import ExplorationResult
 from agent.simulation.trace import Tone
-from agent.simulation.world import RunResult, TraceLine, World
+from agent.simulation.world import World
 from agent.toolkit import codec
 from agent.toolkit.codec import Json
 from agent.toolkit.errors import UsageError

@@ -10,20 +10,18 @@ It reproduces the behaviour of the real Consul that can endanger a lease:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TypeVar, cast
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.decision.transaction import Transaction
+from agent.simulation.agent_process import AgentProcess
+from agent.simulation.machine import Machine
+from agent.simulation.network import Network
 from agent.simulation.store import Store, StoreBackup
 from agent.toolkit.errors import CoordinationError
-
-if TYPE_CHECKING:
-    from agent.simulation.agent_process import AgentProcess
-    from agent.simulation.host import Host
-    from agent.simulation.world import World
 
 SESSION_TTL_S = 10.0
 SESSION_RENEW_S = SESSION_TTL_S / 3
@@ -40,7 +38,7 @@ T = TypeVar("T")
 class Request:
     """A request in flight. The leader calls `execute`, and `respond` receives the result or an error message."""
 
-    host: Host
+    host: Machine
     execute: Callable[[], object]
     respond: Callable[[object], None]
     is_write: bool
@@ -84,7 +82,7 @@ class Waiter:
     """A blocking read at the leader. A duplicated message creates two distinct waiters."""
 
     index: int
-    host: Host
+    host: Machine
     server: str
     respond: Callable[[object], None]
     is_done: bool = False
@@ -97,10 +95,13 @@ class ErrorResponse(str):
 
 
 class Consul:
-    """The Consul cluster. `servers` are the hosts that run a server."""
+    """The Consul cluster. `servers` are the hosts that run a server, and `backups` is what `restore` chooses from."""
 
-    def __init__(self, world: World, servers: tuple[str, ...]) -> None:
-        self._world = world
+    def __init__(self, network: Network, hosts: Mapping[str, Machine], servers: tuple[str, ...], backups: list[StoreBackup]) -> None:
+        self._scheduler = network.scheduler
+        self._network = network
+        self._hosts = hosts
+        self._backups = backups
         self.store = Store()
         self.identity = f"first on {servers[0]}"
         self.servers = servers
@@ -123,12 +124,12 @@ class Consul:
     # ------------------------------------------------------------------ leader election
 
     def is_alive(self, server: str) -> bool:
-        host = self._world.hosts[server]
+        host = self._hosts[server]
         return host.is_up and not host.is_frozen and server not in self.stopped_servers
 
     def _count_reachable_servers(self, server: str) -> int:
         """Return the number of servers that this server can reach, including itself."""
-        network = self._world.network
+        network = self._network
         return sum(
             other == server or (self.is_alive(other) and network.can_send(server, other) and network.can_send(other, server))
             for other in self.servers
@@ -149,7 +150,7 @@ class Consul:
             self._waiters.clear()
         if self.leader is None and not self._is_electing:
             self._is_electing = True
-            self._world.after(self._world.rng.uniform(*ELECTION_S), self._elect)
+            self._scheduler.after(self._scheduler.rng.uniform(*ELECTION_S), self._elect)
 
     def _elect(self) -> None:
         self._is_electing = False
@@ -157,58 +158,64 @@ class Consul:
         if not eligible:
             if any(self.is_alive(server) for server in self.servers):
                 self._is_electing = True
-                self._world.after(0.5, self._elect)
+                self._scheduler.after(0.5, self._elect)
             return
-        self.leader = self._world.rng.choice(eligible)
-        self._world.log_event(self.leader, "consul.leader", "leads Consul")
+        self.leader = self._scheduler.rng.choice(eligible)
+        self._scheduler.log_event(self.leader, "consul.leader", "leads Consul")
         for session in list(self._sessions):
             self._sessions[session] = self._draw_session_expiry()
             self._schedule_expiry(session)
         unreplicated = self._unreplicated
         self._unreplicated = []
         for request in unreplicated:
-            if self._world.rng.random() < 0.4:  # the write had been replicated to one of the servers that elected this leader
+            if self._scheduler.rng.random() < 0.4:  # the write had been replicated to one of the servers that elected this leader
                 self.execute(request)
         queued = self._queued
         self._queued = []
         for request in queued:
-            self._world.after(self._world.rng.uniform(0.01, 0.4), partial(self._receive_again, request))
+            self._scheduler.after(self._scheduler.rng.uniform(0.01, 0.4), partial(self._receive_again, request))
 
     def _receive_again(self, request: Request) -> None:
         self._receive_at_server(self._server_of(request.host), request)
 
     # ------------------------------------------------------------------ requests
 
-    def _server_of(self, host: Host) -> str | None:
+    def _server_of(self, host: Machine) -> str | None:
         """Return the server that a host's agent uses: the local one, or else the first live one, preferably in the same site."""
         if host.name in self.servers and self.is_alive(host.name):
             return host.name
-        return min(filter(self.is_alive, self.servers), key=lambda server: self._world.hosts[server].site != host.site, default=None)
+        return min(filter(self.is_alive, self.servers), key=lambda server: self._hosts[server].site != host.site, default=None)
 
     def send(
-        self, host: Host, execute: Callable[[], object], respond: Callable[[object], None], *, is_write: bool, transaction: Transaction = ()
+        self,
+        host: Machine,
+        execute: Callable[[], object],
+        respond: Callable[[object], None],
+        *,
+        is_write: bool,
+        transaction: Transaction = (),
     ) -> None:
         """Send a request. `respond` is called later, or never if a message is lost."""
-        request = Request(host, execute, respond, is_write, self._world.now_s, transaction)
+        request = Request(host, execute, respond, is_write, self._scheduler.now_s, transaction)
         server = self._server_of(host)
         if server is None:
-            self._world.after(0.001, lambda: respond(ErrorResponse("no server answers")))
+            self._scheduler.after(0.001, lambda: respond(ErrorResponse("no server answers")))
             return
-        self._world.network.send(host.name, server, lambda: self._receive_at_server(server, request))
+        self._network.send(host.name, server, lambda: self._receive_at_server(server, request))
 
     def _receive_at_server(self, server: str | None, request: Request) -> None:
         if server is None or not self.is_alive(server):
             return
         leader = self.leader
         if leader is None:
-            if self._world.now_s < request.expires_s and len(self._queued) < 200:
+            if self._scheduler.now_s < request.expires_s and len(self._queued) < 200:
                 self._queued.append(request)
-                self._world.after(
-                    request.expires_s - self._world.now_s + 0.001,
+                self._scheduler.after(
+                    request.expires_s - self._scheduler.now_s + 0.001,
                     lambda: self._reply(request.host, server, request.respond, ErrorResponse("no cluster leader")),
                 )
             return
-        self._world.network.send(server, leader, lambda: self._receive_at_leader(leader, server, request))
+        self._network.send(server, leader, lambda: self._receive_at_leader(leader, server, request))
 
     def _receive_at_leader(self, leader: str, server: str, request: Request) -> None:
         if leader != self.leader:
@@ -228,16 +235,16 @@ class Consul:
 
         No other interceptor sees the request.
         """
-        self._world.log_event(request.host.name, "GATE", f"{interception}")
+        self._scheduler.log_event(request.host.name, "GATE", f"{interception}")
         if interception.drops_response:
             request.respond = lambda _: None
         if not interception.is_dropped:
-            self._world.after(interception.delay_s, lambda: self._replicate(leader, server, request))
+            self._scheduler.after(interception.delay_s, lambda: self._replicate(leader, server, request))
 
     def _replicate(self, leader: str, server: str, request: Request) -> None:
         low, high = COMMIT_S
-        delay_s = self._world.rng.uniform(0.2, 1.2) if self.is_slow else self._world.rng.uniform(low, high)
-        self._world.after(delay_s, lambda: self._finish_replication(leader, server, request))
+        delay_s = self._scheduler.rng.uniform(0.2, 1.2) if self.is_slow else self._scheduler.rng.uniform(low, high)
+        self._scheduler.after(delay_s, lambda: self._finish_replication(leader, server, request))
 
     def _finish_replication(self, leader: str, server: str, request: Request) -> None:
         if leader != self.leader:
@@ -246,8 +253,8 @@ class Consul:
             return
         self._reply(request.host, server, request.respond, self.execute(request))
 
-    def _reply(self, host: Host, server: str, respond: Callable[[object], None], result: object) -> None:
-        self._world.network.send(server, host.name, lambda: respond(result))
+    def _reply(self, host: Machine, server: str, respond: Callable[[object], None], result: object) -> None:
+        self._network.send(server, host.name, lambda: respond(result))
 
     # ------------------------------------------------------------------ commits
 
@@ -256,12 +263,12 @@ class Consul:
         result = execute()
         after = self.store.snapshot()
         if after.index != before.index:
-            self._notify_commit(Commit(before, after, self._world.now_s if sent_s is None else sent_s, source))
+            self._notify_commit(Commit(before, after, self._scheduler.now_s if sent_s is None else sent_s, source))
         return result
 
     def _notify_commit(self, commit: Commit) -> None:
         if self.is_stale:
-            self.stale_snapshots.append((self._world.now_s, commit.before))
+            self.stale_snapshots.append((self._scheduler.now_s, commit.before))
             del self.stale_snapshots[:-50]
         self.on_commit(commit)
         waiters = self._waiters
@@ -281,13 +288,13 @@ class Consul:
 
     def read(self) -> Snapshot:
         """Return the current state. While the stale-read fault is active, sometimes return a recent earlier state instead."""
-        if self.is_stale and self.stale_snapshots and self._world.rng.random() < 0.3:
-            at_s, snapshot = self._world.rng.choice(self.stale_snapshots)
-            if self._world.now_s - at_s < MAX_STALENESS_S:
+        if self.is_stale and self.stale_snapshots and self._scheduler.rng.random() < 0.3:
+            at_s, snapshot = self._scheduler.rng.choice(self.stale_snapshots)
+            if self._scheduler.now_s - at_s < MAX_STALENESS_S:
                 return snapshot
         return self.store.snapshot()
 
-    def wait(self, host: Host, index: int, timeout_s: float, respond: Callable[[object], None]) -> None:
+    def wait(self, host: Machine, index: int, timeout_s: float, respond: Callable[[object], None]) -> None:
         """Start a blocking read, which responds at the next change after `index`, or after `timeout_s`."""
         server = self._server_of(host)
 
@@ -296,7 +303,7 @@ class Consul:
                 return self.read()
             waiter = Waiter(index, host, server, respond)
             self._waiters.append(waiter)
-            self._world.after(timeout_s, lambda: self._time_out(waiter))
+            self._scheduler.after(timeout_s, lambda: self._time_out(waiter))
             return None
 
         def forward_result(result: object) -> None:
@@ -314,7 +321,7 @@ class Consul:
     # ------------------------------------------------------------------ sessions
 
     def _draw_session_expiry(self) -> float:
-        return self._world.now_s + SESSION_TTL_S * self._world.rng.uniform(1.0, 2.0)
+        return self._scheduler.now_s + SESSION_TTL_S * self._scheduler.rng.uniform(1.0, 2.0)
 
     def open_session(self, name: str) -> str:
         self.store.index += 1
@@ -336,13 +343,13 @@ class Consul:
 
     def _schedule_expiry(self, session: str) -> None:
         end_s = self._sessions[session]
-        self._world.after(end_s - self._world.now_s + 0.001, lambda: self._expire(session))
+        self._scheduler.after(end_s - self._scheduler.now_s + 0.001, lambda: self._expire(session))
 
     def _expire(self, session: str) -> None:
         end_s = self._sessions.get(session)
         if end_s is None:
             return
-        if end_s > self._world.now_s:
+        if end_s > self._scheduler.now_s:
             self._schedule_expiry(session)
         elif self.leader is not None:
             self._commit(lambda: self.close_session(session))
@@ -351,23 +358,23 @@ class Consul:
         """Replace the cluster with a new, empty one."""
         before = self.store.snapshot()
         self.store.restore(StoreBackup(1, {}, frozenset()))
-        self.identity = f"store {self._world.next_number()}"
+        self.identity = f"store {self._scheduler.next_number()}"
         self.stale_snapshots.clear()
-        self._world.consul_backups.clear()
+        self._backups.clear()
         self._sessions.clear()
-        self._notify_commit(Commit(before, self.store.snapshot(), self._world.now_s, "restore"))
+        self._notify_commit(Commit(before, self.store.snapshot(), self._scheduler.now_s, "restore"))
 
     def restore(self) -> bool:
         """Restore a random earlier backup, which discards all later changes. Return False if there is no backup."""
-        if not self._world.consul_backups:
+        if not self._backups:
             return False
-        backup = self._world.rng.choice(self._world.consul_backups)
+        backup = self._scheduler.rng.choice(self._backups)
         before = self.store.snapshot()
         self.store.restore(backup)
         for session in sorted(backup.sessions):
             self._sessions[session] = self._draw_session_expiry()
             self._schedule_expiry(session)
-        self._notify_commit(Commit(before, self.store.snapshot(), self._world.now_s, "restore"))
+        self._notify_commit(Commit(before, self.store.snapshot(), self._scheduler.now_s, "restore"))
         return True
 
 
@@ -378,8 +385,7 @@ def _ignore_commit(commit: Commit) -> None:
 class SimulatedCoordinator:
     """The `agent.coordination.Coordinator` of one agent process."""
 
-    def __init__(self, world: World, agent: AgentProcess, consul: Consul) -> None:
-        self._world = world
+    def __init__(self, agent: AgentProcess, consul: Consul) -> None:
         self._agent = agent
         self._consul = consul
         self._sessions: set[str] = set()

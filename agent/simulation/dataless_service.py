@@ -15,7 +15,9 @@ from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.service.rules import FIXED_POSITION
-from agent.simulation.postgres import Database, Replication
+from agent.simulation.host import Host
+from agent.simulation.postgres import Database
+from agent.simulation.replication import Replication
 from agent.simulation.service import POLL_S, PROMOTE_TIMEOUT_S, SimulatedService
 from agent.toolkit.instant import has_passed
 from agent.watchdog.deadline import TargetKind
@@ -76,6 +78,7 @@ class EverywhereService(DatalessService):
 
     is_killed_by_fence: ClassVar[bool] = False
 
+    host: Host
     promoted_in_boot: int | None = None
 
     @property
@@ -243,7 +246,7 @@ class EverywhereAdapter(LeaderOnlyAdapter):
 
     async def _activate(self) -> None:
         if self._service.is_running:
-            self._world.log_event(self._host.name, "service.promoted", self._service.end_promotion(0, is_requester_running=True))
-            self._world.invariants.on_promotion(self._host, self._agent)
+            self._cluster.log_event(self._host.name, "service.promoted", self._service.end_promotion(0, is_requester_running=True))
+            self._invariants.on_promotion(self._host, self._agent)
         else:
             self._service.promoted_in_boot = self._host.boot_number

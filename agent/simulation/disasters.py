@@ -7,18 +7,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING
 
 from agent.decision.lease import lease_key
 from agent.decision.operator.order import ASSUME_DOWN_AFTER_S
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind
 from agent.simulation import faults
+from agent.simulation.host import Host
 from agent.simulation.plan import GROUP, WARM_UP_S, FaultEvent, Plan
-
-if TYPE_CHECKING:
-    from agent.simulation.host import Host
-    from agent.simulation.world import World
+from agent.simulation.world import World
 
 DISASTER_SHARE = 0.25
 CANCEL_SHARE = 0.25

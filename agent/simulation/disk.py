@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 from agent.decision.high_water_mark import HighWaterMark
 from agent.group.disk.journal import JournalOutcome
 from agent.group.disk.state_directory import HIGH_WATER_TIMEOUT_S, SAVE_TIMEOUT_S, GroupState, Writer
+from agent.simulation.scheduler import Scheduler
 from agent.toolkit.files import StorageError, WriteOutcomeUnknown
-
-if TYPE_CHECKING:
-    from agent.simulation.agent_process import AgentProcess
 
 SAVE_S = (0.0005, 0.004)
 SLOW_SAVE_S = (0.05, 1.0)
@@ -40,9 +37,9 @@ class StateDisk:
         self.high_water = HighWaterMark()
 
 
-async def _is_stalled_for(agent: AgentProcess, timeout_s: float) -> bool:
+async def _is_stalled_for(scheduler: Scheduler, disk: StateDisk, timeout_s: float) -> bool:
     """Wait up to `timeout_s` for a stall of the state disk to end, and return whether it is still stalled."""
-    stall_s = agent.host.disk.stalled_until_s - agent.world.now_s
+    stall_s = disk.stalled_until_s - scheduler.now_s
     if stall_s > 0:
         await asyncio.sleep(min(stall_s, timeout_s))
     return stall_s > timeout_s
@@ -51,9 +48,9 @@ async def _is_stalled_for(agent: AgentProcess, timeout_s: float) -> bool:
 class SimulatedStateStorage:
     """The `agent.group.disk.persistent_state.StateStorage` of one agent process."""
 
-    def __init__(self, agent: AgentProcess, writer: Writer) -> None:
-        self._agent = agent
-        self._disk = agent.host.disk
+    def __init__(self, scheduler: Scheduler, disk: StateDisk, writer: Writer) -> None:
+        self._scheduler = scheduler
+        self._disk = disk
         self.writer = writer
 
     def load(self, group: str) -> GroupState:  # noqa: ARG002
@@ -62,15 +59,15 @@ class SimulatedStateStorage:
         return replace(self._disk.state, highest=max(self._disk.state.highest, self._disk.high_water))
 
     async def save(self, group: str, state: GroupState, durable: bool) -> bool:  # noqa: ARG002
-        if await _is_stalled_for(self._agent, SAVE_TIMEOUT_S if durable else HIGH_WATER_TIMEOUT_S):
+        if await _is_stalled_for(self._scheduler, self._disk, SAVE_TIMEOUT_S if durable else HIGH_WATER_TIMEOUT_S):
             if not durable:
                 return False
-            if self._agent.world.rng.random() < 0.5 and not self._disk.is_full:
+            if self._scheduler.rng.random() < 0.5 and not self._disk.is_full:
                 self._disk.state = replace(state, writer=self.writer)
             raise WriteOutcomeUnknown("the state directory's disk hangs")
         low, high = SLOW_SAVE_S if self._disk.is_slow else SAVE_S
         if durable:
-            await asyncio.sleep(self._agent.world.rng.uniform(low, high))
+            await asyncio.sleep(self._scheduler.rng.uniform(low, high))
         if self._disk.is_full:
             if durable:
                 raise StorageError("the state directory's disk is full")
@@ -91,16 +88,17 @@ class SimulatedStateStorage:
 class SimulatedJournal:
     """A simulated `agent.group.context.CommandJournal`. It stores nothing, but takes time and fails on a full disk."""
 
-    def __init__(self, agent: AgentProcess) -> None:
-        self._agent = agent
+    def __init__(self, scheduler: Scheduler, disk: StateDisk) -> None:
+        self._scheduler = scheduler
+        self._disk = disk
         self._count = 0
 
     async def _write(self) -> None:
-        if await _is_stalled_for(self._agent, SAVE_TIMEOUT_S):
+        if await _is_stalled_for(self._scheduler, self._disk, SAVE_TIMEOUT_S):
             raise StorageError("the journal's disk hangs")
-        low, high = SLOW_SAVE_S if self._agent.host.disk.is_slow else SAVE_S
-        await asyncio.sleep(self._agent.world.rng.uniform(low, high))
-        if self._agent.host.disk.is_full:
+        low, high = SLOW_SAVE_S if self._disk.is_slow else SAVE_S
+        await asyncio.sleep(self._scheduler.rng.uniform(low, high))
+        if self._disk.is_full:
             raise StorageError("the journal's disk is full")
 
     async def begin(self, command: str, epoch: int, group: str) -> str:  # noqa: ARG002

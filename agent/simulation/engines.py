@@ -9,18 +9,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from random import Random
-from typing import TYPE_CHECKING
 
 from agent.decision.group import Durability
 from agent.simulation import dataless_service, redis
+from agent.simulation.host import Host
 from agent.simulation.plan import Plan
-from agent.simulation.postgres import Database, Replication
+from agent.simulation.postgres import Database
+from agent.simulation.replication import Replication
 from agent.simulation.service import SimulatedService
-
-if TYPE_CHECKING:
-    from agent.simulation.agent_process import AgentProcess
-    from agent.simulation.host import Host
-    from agent.simulation.world import World
 
 
 class EngineName(StrEnum):
@@ -36,8 +32,8 @@ class EngineParts:
     """The simulated components of an engine. With `has_data`, a promotion starts a new timeline."""
 
     database: Callable[[Host], Database]
-    service: Callable[[AgentProcess], SimulatedService]
-    replication: Callable[[World], Replication]
+    service: type[SimulatedService]
+    replication: type[Replication]
     has_data: bool = True
 
 

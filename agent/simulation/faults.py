@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.coordination.intents import StoredIntent
 from agent.coordination.values import encode
@@ -16,13 +15,10 @@ from agent.decision.lease import Terms, UnreadableRecord, decode_record, intent_
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind, ServiceState
 from agent.simulation.consul import Interception
-from agent.simulation.network import NetworkConditions
-from agent.simulation.plan import GROUP, FaultEvent
+from agent.simulation.host import Host
+from agent.simulation.plan import GROUP, FaultEvent, NetworkConditions
 from agent.simulation.redis import RedisServer
-
-if TYPE_CHECKING:
-    from agent.simulation.host import Host
-    from agent.simulation.world import World
+from agent.simulation.world import World
 
 Injector = Callable[["World", "Host", FaultEvent], None]
 

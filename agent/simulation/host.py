@@ -1,21 +1,18 @@
-"""A simulated host: its clocks, server, watchdog, kernel fences, disk and current agent process."""
+"""A simulated host: its server, watchdog, kernel fences, disk and current agent process."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
-from agent.decision.group import GroupSpec
 from agent.simulation.agent_process import AgentProcess
 from agent.simulation.clocks import HostClocks
 from agent.simulation.disk import StateDisk
 from agent.simulation.kernel import HostVip, SimulatedPort
+from agent.simulation.machine import Machine
 from agent.simulation.plan import HOST_NAMES
-from agent.simulation.postgres import DiskSnapshot
+from agent.simulation.postgres import Database, DiskSnapshot
+from agent.simulation.scheduler import Scheduler
 from agent.simulation.watchdog import HostWatchdog
-from agent.toolkit.instant import Instant
-
-if TYPE_CHECKING:
-    from agent.simulation.world import World
 
 RESTART_S = 0.1
 EXIT_NOTICE_DELAY_S = 0.001
@@ -23,30 +20,38 @@ SHUTDOWN_POLL_S = 0.05
 MAX_SNAPSHOTS = 6
 
 
-class Host:
-    """One host. `spec` is the group as this host's configuration defines it."""
+class Surroundings(Protocol):
+    """What a host needs from the world that contains it."""
 
-    def __init__(self, world: World, name: str, clocks: HostClocks, spec: GroupSpec) -> None:
-        self.world = world
-        self.name = name
-        self.clocks = clocks
-        self.spec = spec
-        self.site = world.plan.site_of.get(name, "")
-        self.is_up = True
-        self.is_lost = False
-        """Whether the host is unable to power on."""
-        self.is_frozen = False
-        """Whether the whole host is frozen. Nothing runs, not even its kernel's timers, but its clocks advance."""
-        self.boot_number = 0
+    def new_database(self, host: Host) -> Database: ...
+
+    def new_agent(self, host: Host) -> AgentProcess: ...
+
+    def on_promotion(self, host: Host, requester: AgentProcess) -> None: ...
+
+    def on_fence(self, host: Host, cause: str) -> None: ...
+
+    def on_topology_change(self) -> None: ...
+
+
+class Host(Machine):
+    """A machine with everything that runs on it."""
+
+    def __init__(self, scheduler: Scheduler, surroundings: Surroundings, name: str, clocks: HostClocks) -> None:
+        super().__init__(scheduler, name, clocks, scheduler.plan.spec)
+        self._surroundings = surroundings
         self.agent_starts = 0
         self.disk = StateDisk()
         self.port = SimulatedPort(self)
         self.vip = HostVip(self)
-        self.watchdog = HostWatchdog(self)
-        self.database = world.parts.database(self)
+        self.database = surroundings.new_database(self)
+        self.watchdog = HostWatchdog(self, self.database, self._fence_by_watchdog, lambda: self.agent)
         self.snapshots: list[DiskSnapshot] = []
         self.agent: AgentProcess | None = None
-        self.agent_stays_dead = name not in (*HOST_NAMES, *world.plan.spec.nodes)
+        self._exited_agents: list[AgentProcess] = []
+        """These are kept, because discarding their tasks would run the tasks' cleanup code."""
+        self.agent_stays_dead = name not in (*HOST_NAMES, *scheduler.plan.spec.nodes)
+        self.was_restored = False
         self.refuses_to_stop = False
         """Whether the service ignores its agent's requests to stop."""
         self.is_promotion_stuck = False
@@ -56,16 +61,6 @@ class Host:
         self.vip_overdue_since_s: float | None = None
         """Since when the VIP has been assigned here without a lease."""
 
-    @property
-    def is_member(self) -> bool:
-        return self.name in self.world.plan.spec.members
-
-    def now(self) -> Instant:
-        return self.clocks.instant(self.world.now_s)
-
-    def monotonic_s(self) -> float:
-        return self.clocks.monotonic_s(self.world.now_s)
-
     # ------------------------------------------------------------------ the service
 
     @property
@@ -74,49 +69,50 @@ class Host:
         return self.database.is_serving and self.is_running and self.is_port_open
 
     @property
-    def is_running(self) -> bool:
-        return self.is_up and not self.is_frozen
-
-    @property
     def is_port_open(self) -> bool:
-        return not self.world.plan.has_kernel_layer or self.port.admits_clients
+        return not self.scheduler.plan.has_kernel_layer or self.port.admits_clients
 
     def kill_service(self, cause: str) -> None:
         """Kill all processes of the service. The agent notices immediately."""
         if self.database.is_running:
-            self.world.log_event(self.name, "service.down", cause)
+            self.scheduler.log_event(self.name, "service.down", cause)
             self.database.kill()
             self._notify_agent_of_exit()
 
     def fence_service(self, actor: str) -> None:
         """Kill the service on behalf of the agent or the watchdog."""
-        self.world.invariants.on_fence(self, f"fenced by {actor}")
+        self._surroundings.on_fence(self, f"fenced by {actor}")
         self.kill_service(f"fenced by {actor}")
+
+    def _fence_by_watchdog(self, cause: str) -> None:
+        if self.database.is_killed_by_fence:
+            self.fence_service(f"the watchdog: {cause}")
+        self.remove_vip("the watchdog")
 
     def _notify_agent_of_exit(self) -> None:
         agent = self.agent
         if agent is not None:
-            self.world.after(EXIT_NOTICE_DELAY_S, lambda: agent.deliver(agent.on_service_exit))
+            self.scheduler.after(EXIT_NOTICE_DELAY_S, lambda: agent.deliver(agent.on_service_exit))
 
     def begin_promotion(self, timeline: int, requester: AgentProcess) -> None:
         """Start a promotion, which finishes by itself even if the agent that requested it dies."""
-        world = self.world
+        scheduler = self.scheduler
         database = self.database
-        world.sequence += 1
-        promotion_id = database.promoting = world.sequence
-        low, high = (0.5, 4.0) if world.plan.slow_promotions else (0.05, 0.2)
+        scheduler.sequence += 1
+        promotion_id = database.promoting = scheduler.sequence
+        low, high = (0.5, 4.0) if scheduler.plan.slow_promotions else (0.05, 0.2)
 
         def finish() -> None:
             if not self.is_up or database.promoting != promotion_id:
                 return
             if self.is_frozen or database.is_frozen or self.is_promotion_stuck or database.stalled_since_s is not None:
-                world.after(0.2, finish)
+                scheduler.after(0.2, finish)
                 return
-            world.log_event(self.name, "service.promoted", database.end_promotion(timeline, is_requester_running=requester.is_running))
-            world.invariants.on_promotion(self, requester)
+            scheduler.log_event(self.name, "service.promoted", database.end_promotion(timeline, is_requester_running=requester.is_running))
+            self._surroundings.on_promotion(self, requester)
             self.watchdog.on_service_writable()
 
-        world.after(world.rng.uniform(low, high), finish)
+        scheduler.after(scheduler.rng.uniform(low, high), finish)
 
     def start_service(self) -> None:
         """Start the service from outside the agent."""
@@ -126,7 +122,7 @@ class Host:
 
     def remove_vip(self, actor: str) -> None:
         if self.vip.is_assigned:
-            self.world.log_event(self.name, "vip.off", actor)
+            self.scheduler.log_event(self.name, "vip.off", actor)
         self.vip.remove()
 
     # ------------------------------------------------------------------ the agent
@@ -134,8 +130,8 @@ class Host:
     def start_agent(self) -> None:
         if self.agent is None and self.is_up and not self.agent_stays_dead:
             self.agent_starts += 1
-            self.agent = AgentProcess(self, self.agent_starts)
-            self.world.log_event(self.name, "agent.started", f"start {self.agent_starts}")
+            self.agent = self._surroundings.new_agent(self)
+            self.scheduler.log_event(self.name, "agent.started", f"start {self.agent_starts}")
             self.agent.start()
 
     def kill_agent(self, restart_s: float | None = RESTART_S) -> None:
@@ -143,10 +139,11 @@ class Host:
         agent = self.agent
         self.agent = None
         if agent is not None:
-            agent.terminate()
-            self.world.log_event(self.name, "agent.killed", "")
+            agent.has_exited = True
+            self._exited_agents.append(agent)
+            self.scheduler.log_event(self.name, "agent.killed", "")
         if restart_s is not None:
-            self.world.after(restart_s, self.start_agent)
+            self.scheduler.after(restart_s, self.start_agent)
 
     # ------------------------------------------------------------------ the machine
 
@@ -160,31 +157,31 @@ class Host:
         agent = self.agent
         boot = self.boot_number
         if agent is not None and agent.runtime_state.shutdown_since is None:
-            self.world.log_event(self.name, "host.shutdown", "")
+            self.scheduler.log_event(self.name, "host.shutdown", "")
             agent.deliver(agent.group.begin_shutdown)
 
         def power_off_when_ready() -> None:
             if self.boot_number != boot:
                 return
             if agent is not None and agent is self.agent and not agent.group.has_shut_down:
-                self.world.after(SHUTDOWN_POLL_S, power_off_when_ready)
+                self.scheduler.after(SHUTDOWN_POLL_S, power_off_when_ready)
                 return
             self.power_off()
             if reboot_after_s is not None:
-                self.world.after(reboot_after_s, self.power_on)
+                self.scheduler.after(reboot_after_s, self.power_on)
 
         power_off_when_ready()
 
     def power_off(self) -> None:
         if not self.is_up:
             return
-        self.world.log_event(self.name, "host.down", "")
+        self.scheduler.log_event(self.name, "host.down", "")
         self.database.lose_power()
         self.kill_agent(restart_s=None)
         self.is_up = False
         self.is_frozen = False
         self.disk.power_cut()
-        self.world.on_topology_change()
+        self._surroundings.on_topology_change()
 
     def take_snapshot(self) -> None:
         database = self.database
@@ -195,8 +192,8 @@ class Host:
     def restore(self, snapshot: DiskSnapshot, *, with_state: bool) -> None:
         """Power off and put the data directory back as it was, with or without the state directory."""
         self.power_off()
-        self.world.log_event(self.name, "disk.restored", f"to {len(snapshot.log)} writes{', with its state directory' * with_state}")
-        self.world.has_restored_disk = True
+        self.scheduler.log_event(self.name, "disk.restored", f"to {len(snapshot.log)} writes{', with its state directory' * with_state}")
+        self.was_restored = True
         database = self.database
         database.log = list(snapshot.log)
         database.timeline = snapshot.timeline
@@ -213,17 +210,17 @@ class Host:
             return
         self.boot_number += 1
         self.is_up = True
-        self.clocks.restart(self.world.now_s)
+        self.clocks.restart(self.scheduler.now_s)
         self.port.reboot()
         self.vip.remove()
         self.watchdog.reboot()
-        self.world.log_event(self.name, "host.up", f"boot {self.boot_number}")
-        self.world.after(self.world.rng.uniform(0.2, 1.0), self.start_agent)
-        self.world.on_topology_change()
+        self.scheduler.log_event(self.name, "host.up", f"boot {self.boot_number}")
+        self.scheduler.after(self.scheduler.rng.uniform(0.2, 1.0), self.start_agent)
+        self._surroundings.on_topology_change()
 
     def freeze(self) -> None:
         self.is_frozen = True
-        self.world.on_topology_change()
+        self._surroundings.on_topology_change()
 
     def thaw(self) -> None:
         """Resume a frozen host. The order in which its overdue work completes is random, which is what makes a freeze dangerous."""
@@ -231,4 +228,4 @@ class Host:
         self.watchdog.enforce()
         if self.agent is not None:
             self.agent.catch_up()
-        self.world.on_topology_change()
+        self._surroundings.on_topology_change()

@@ -5,24 +5,22 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
-from agent.coordination.coordinator import Snapshot
 from agent.coordination.intents import StoredIntent
-from agent.coordination.values import VoteValue, decode, decode_lease
+from agent.coordination.values import VoteValue, decode
 from agent.decision.command import IntentOutcome
 from agent.decision.lease import LeaseRecord, LeaseState, lease_key, member_key, order_key
+from agent.decision.operator.order import Order, OrderKind
 from agent.decision.view import IntentKind
+from agent.simulation.agent_process import AgentProcess
+from agent.simulation.cluster import Cluster, lease_in
+from agent.simulation.consul import Commit
+from agent.simulation.host import Host
 from agent.simulation.losses import Losses
 from agent.simulation.plan import GROUP
+from agent.simulation.postgres import Database
 from agent.simulation.writes import Writes
 from agent.toolkit.instant import has_passed
-
-if TYPE_CHECKING:
-    from agent.simulation.agent_process import AgentProcess
-    from agent.simulation.consul import Commit
-    from agent.simulation.host import Host
-    from agent.simulation.world import World
 
 DESCRIPTIONS: Mapping[str, str] = {
     "single-writer": "two hosts never accept client writes at the same time",
@@ -50,21 +48,12 @@ MAX_HEARTBEAT_AGE_S = 25.0
 """A voter whose heartbeat is older must not count towards a quorum. It allows for three renewal periods and the slowest takeover."""
 
 
-class InvariantViolation(AssertionError):
-    """An invariant was violated."""
-
-    def __init__(self, name: str, sentence: str, at_s: float) -> None:
-        super().__init__(f"{name}: {sentence}")
-        self.name = name
-        self.sentence = sentence
-        self.at_s = at_s
-
-
 class Invariants:
-    """The invariant checker of one world."""
+    """The invariant checker of one run."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, cluster: Cluster, *, has_data: bool) -> None:
+        self._cluster = cluster
+        self._has_data = has_data
         self._highest_written: tuple[int, float] = (0, 0)
         self._timelines: dict[int, tuple[str, int]] = {}
         """The host and the epoch that created each timeline."""
@@ -77,33 +66,14 @@ class Invariants:
         """The key of the newest pause request, unless a resume was requested after it."""
         self._pause_in_force: tuple[Host, int] | None = None
         """The leader and its boot number, while a pause is in force."""
-        self.first_violation: InvariantViolation | None = None
-        """The first violation of the run."""
-        self.losses = Losses(world)
-        self.writes = Writes(world)
+        self.writes = Writes(cluster)
+        self.losses = Losses(cluster, self.writes)
         self.last_record: LeaseRecord | None = None
         """The last lease that was written, even if Consul has lost it since."""
         self.has_overrides = False
         self.tolerates_split_brain = False
-        self.tolerates_any_loss = False
-        """Whether any loss is accepted, because two sites were recovered at once and either history may win."""
-        self.wrongly_assumed_down: Host | None = None
-        """A primary that an operator wrongly assumed down. The writes that it acknowledges may be lost."""
         self.promotions = 0
         self.takeovers = 0
-
-    def fail(self, name: str, sentence: str) -> None:
-        """Record a violation and raise it.
-
-        It is recorded because, inside an agent's command, the executor would treat the exception as a failure of that command.
-        """
-        self.first_violation = self.first_violation or InvariantViolation(name, sentence, self._world.now_s)
-        raise self.first_violation
-
-    def raise_if_violated(self) -> None:
-        """Raise the recorded violation, if any. It takes precedence over any other exception from the same event."""
-        if self.first_violation is not None:
-            raise self.first_violation
 
     # ------------------------------------------------------------------ writers
 
@@ -112,22 +82,22 @@ class Invariants:
 
         Call this whenever a host may have begun to serve clients.
         """
-        serving = [host.name for host in self._world.members if host.serves_clients]
+        serving = [host.name for host in self._cluster.members if host.serves_clients]
         if len(serving) > 1 and not self.tolerates_split_brain:
-            self.fail("single-writer", f"{' and '.join(serving)} accept writes at the same time")
+            self._cluster.fail("single-writer", f"{' and '.join(serving)} accept writes at the same time")
         paused_leader = self._paused_leader()
         if paused_leader is not None and paused_leader.database.is_serving and not paused_leader.is_port_open:
-            self.fail("pause-disarms", f"the port of {paused_leader.name} was closed during a pause")
+            self._cluster.fail("pause-disarms", f"the port of {paused_leader.name} was closed during a pause")
 
     def on_promotion(self, host: Host, requester: AgentProcess) -> None:
         """Check the invariants for a server that has just become writable."""
         self.promotions += 1
         self.check_writers()
-        if self._world.parts.has_data and not self.tolerates_any_loss:
+        if self._has_data and not self.writes.tolerates_any_loss:
             self._check_new_timeline(host, _epoch_of(requester))
         if not self.tolerates_split_brain:
             self._check_no_other_leader(host)
-        self.losses.given_up.difference_update(host.database.log)
+        self.writes.given_up.difference_update(host.database.log)
         self.writes.check_new_primary(host)
         self._check_holds_epoch(host, requester)
 
@@ -139,13 +109,13 @@ class Invariants:
         database = host.database
         previous_owner = self._timelines.get(database.timeline)
         if previous_owner is not None and not (database.may_lose_data_on_restart and previous_owner == (host.name, epoch)):
-            self.fail("epoch-monotonic", f"{host.name} took timeline {database.timeline}, which was taken before")
+            self._cluster.fail("epoch-monotonic", f"{host.name} took timeline {database.timeline}, which was taken before")
         self._timelines[database.timeline] = (host.name, epoch)
 
     def _check_no_other_leader(self, host: Host) -> None:
         if not host.is_port_open:
             return  # the promotion finished while the agent and the watchdog were frozen, and the kernel fence has closed the port
-        for other in self._world.members:
+        for other in self._cluster.members:
             agent = other.agent
             if other is host or agent is None or not other.is_running or agent.is_frozen:
                 continue
@@ -156,31 +126,32 @@ class Invariants:
                 continue  # this new leader knows that `host` may still accept writes after the forced takeover, and is waiting
             deadline = agent.tools.effective_deadline
             if deadline is not None and not has_passed(deadline, other.now()):
-                self.fail(
+                self._cluster.fail(
                     "fence-before-promote", f"{host.name} was promoted while {other.name} holds epoch {held_lease.epoch} by its own clocks"
                 )
 
     def _check_holds_epoch(self, host: Host, requester: AgentProcess) -> None:
-        record = self.lease_in(self._world.consul.store.snapshot())
+        record = self._cluster.lease()
         epoch = _epoch_of(requester)
         if record is not None and record.epoch == epoch and record.holder != host.name:
-            self.fail("quorate-action", f"{host.name} was promoted in epoch {epoch}, which is {record.holder}'s")
+            self._cluster.fail("quorate-action", f"{host.name} was promoted in epoch {epoch}, which is {record.holder}'s")
 
-    def on_full_resync(self, host: Host, source: Host, *, source_restarted_empty: bool) -> None:
-        """Check the invariants when `host` discards its data for a full copy from `source`.
+    def on_full_resync(self, database: Database, source: Database, *, source_restarted_empty: bool) -> None:
+        """Check the invariants when `database` discards its data for a full copy from `source`.
 
-        `source_restarted_empty` means that `source` began again from an empty data set, later than the data on `host` began.
+        `source_restarted_empty` means that `source` began again from an empty data set, later than the data of `database` began.
         """
-        self.losses.on_overwrite(host, source.database)
-        if source_restarted_empty and host.name not in self.losses.may_discard:
-            self.fail("no-acknowledged-loss", f"{host.name} replaced its data with that of {source.name}, which came back empty")
+        self.losses.on_overwrite(database, source)
+        name = database.host.name
+        if source_restarted_empty and name not in self.losses.may_discard:
+            self._cluster.fail("no-acknowledged-loss", f"{name} replaced its data with that of {source.host.name}, which came back empty")
 
     def has_complete_candidate(self) -> bool:
         """Return whether any member that the lease record makes eligible still has the data that it requires."""
-        record = self.lease_in(self._world.consul.store.snapshot())
+        record = self._cluster.lease()
         if record is None or record.acknowledged is None:
             return True
-        return any(self.writes.can_be_elected(host.database, record) for host in self._world.members if host.name in record.voters)
+        return any(self.writes.can_be_elected(host.database, record) for host in self._cluster.members if host.name in record.voters)
 
     def final_check(self, host: Host) -> None:
         """Check that the final primary lacks no acknowledged write."""
@@ -195,6 +166,13 @@ class Invariants:
         elif kind is IntentKind.RESUME:
             self.end_pause_guarantee()
 
+    def on_order_confirmed(self, order: Order) -> None:
+        """Record that an operator has confirmed a plan."""
+        if order.request.kind is OrderKind.REINIT:
+            self.losses.may_discard.add(order.request.node)
+        elif order.request.kind is OrderKind.RECOVER:
+            self.end_pause_guarantee()
+
     def end_pause_guarantee(self) -> None:
         self._pending_pause = ""
         self._pause_in_force = None
@@ -202,7 +180,7 @@ class Invariants:
     def on_fence(self, host: Host, cause: str) -> None:
         """Check that the agent or the watchdog, which is about to kill the service, does not do so during a pause."""
         if host is self._paused_leader() and host.database.is_running:
-            self.fail("pause-disarms", f"{host.name} was {cause} during a pause")
+            self._cluster.fail("pause-disarms", f"{host.name} was {cause} during a pause")
 
     def _paused_leader(self) -> Host | None:
         """Return the leader of a pause that is in force. A reboot ends the guarantee: the watchdog remembers a pause for one boot only."""
@@ -216,7 +194,7 @@ class Invariants:
 
         It begins when the request is reported as done. Restoring Consul or deleting the lease manually ends it.
         """
-        record = self.lease_in(commit.after)
+        record = lease_in(commit.after)
         entry = commit.after.entries.get(self._pending_pause)
         if record is None or commit.source == "restore":
             self._pending_pause = ""
@@ -224,18 +202,12 @@ class Invariants:
             return
         request = None if entry is None else decode(StoredIntent, entry.value)
         if request is not None and request.outcome is IntentOutcome.DONE:
-            leader = self._world.hosts[record.holder]
+            leader = self._cluster.hosts[record.holder]
             is_same_boot = record.incarnation.startswith(f"{leader.name}.{leader.boot_number}-")
             self._pending_pause = ""
             self._pause_in_force = (leader, leader.boot_number) if is_same_boot else None
 
     # ------------------------------------------------------------------ the lease
-
-    @staticmethod
-    def lease_in(snapshot: Snapshot) -> LeaseRecord | None:
-        """Return the lease in the snapshot, or None if it is missing or unreadable."""
-        entry = snapshot.entries.get(lease_key(GROUP))
-        return None if entry is None else decode_lease(entry.value)
 
     def on_commit(self, commit: Commit) -> None:
         """Check the invariants after a commit in the coordinator."""
@@ -243,11 +215,11 @@ class Invariants:
         after = commit.after
         source = commit.source
         self._track_pause(commit)
-        for voter in self._world.voters:
+        for voter in self._cluster.voters:
             heartbeat_key = member_key(GROUP, voter.name)
             heartbeat = after.entries.get(heartbeat_key)
             if heartbeat is not before.entries.get(heartbeat_key):
-                self._last_heartbeat_s[voter.name] = self._world.now_s
+                self._last_heartbeat_s[voter.name] = self._cluster.now_s
                 self.writes.on_heartbeat(voter, b"" if heartbeat is None else heartbeat.value)
         key = lease_key(GROUP)
         old = before.entries.get(key)
@@ -256,8 +228,8 @@ class Invariants:
             if source == "restore":
                 self._highest_written = (0, 0)
             return
-        record = self.lease_in(after)
-        previous = self.lease_in(before)
+        record = lease_in(after)
+        previous = lease_in(before)
         if record is None:
             return
         self.last_record = record
@@ -269,7 +241,7 @@ class Invariants:
         is_recreated = previous is None and written == self._highest_written  # the key was deleted and recreated, with a different nonce
         if written <= self._highest_written and not is_recreated:
             description = f"epoch {record.epoch}, sequence {record.sequence}"
-            self.fail("epoch-monotonic", f"{record.holder} wrote {description} after {self._highest_written}")
+            self._cluster.fail("epoch-monotonic", f"{record.holder} wrote {description} after {self._highest_written}")
         self._highest_written = written
         self._check_epoch_change(commit, previous, record)
 
@@ -287,7 +259,7 @@ class Invariants:
         )
         if previous is not None and record.epoch > previous.epoch and not is_rewritten_for_order:
             self.takeovers += 1
-            self._world.log_event(record.holder, "lease.taken", f"epoch {record.epoch}: {record.cause}")
+            self._cluster.log_event(record.holder, "lease.taken", f"epoch {record.epoch}: {record.cause}")
             if previous.holder != record.holder and previous.state is LeaseState.HELD and not (override and override.is_recovery):
                 self._check_quorum(commit, previous, record)
 
@@ -296,14 +268,14 @@ class Invariants:
 
         Once the lease key is gone, the group can be expected to continue only above this epoch, not above one that no node has saved.
         """
-        disks = [host.disk for host in self._world.voters]
+        disks = [host.disk for host in self._cluster.voters]
         return max(max(disk.high_water.epoch, 0 if disk.state is None else disk.state.highest.epoch) for disk in disks)
 
     def _forget_erased_timelines(self, new_record: LeaseRecord) -> None:
         """Allow the reuse of timelines that no node's data or state directory shows, because nothing else does once the key is gone."""
-        states = [host.disk.state for host in self._world.voters if host.disk.state is not None]
+        states = [host.disk.state for host in self._cluster.voters if host.disk.state is not None]
         earlier = (replace(s, kept_records=tuple(r for r in s.kept_records if r.epoch != new_record.epoch)) for s in states)
-        highest = max([*(state.last_timeline for state in earlier), *(host.database.timeline for host in self._world.members)])
+        highest = max([*(state.last_timeline for state in earlier), *(host.database.timeline for host in self._cluster.members)])
         self._timelines = {timeline: owner for timeline, owner in self._timelines.items() if timeline <= highest}
 
     def _check_quorum(self, commit: Commit, previous: LeaseRecord, record: LeaseRecord) -> None:
@@ -320,7 +292,7 @@ class Invariants:
             is_alive = has_recent_heartbeat or voter == record.holder  # the new leader is alive, because it has just sent this transaction
             down_votes += is_alive and vote is not None and vote.down and vote.epoch == previous.epoch
         if down_votes < previous.votes_needed:
-            self.fail(
+            self._cluster.fail(
                 "quorate-action",
                 (
                     f"{record.holder} took epoch {record.epoch} over with {down_votes} votes of running nodes; "
@@ -331,16 +303,16 @@ class Invariants:
     # ------------------------------------------------------------------ the VIP
 
     def on_vip_assigned(self, host: Host) -> None:
-        for other in self._world.hosts.values():
-            if other is not host and other.vip.is_assigned and self._world.network.are_linked(host.name, other.name) and other.is_running:
-                self.fail("single-vip", f"{host.name} assigned the VIP while {other.name}, which it reaches, answers for it")
+        for other in self._cluster.hosts.values():
+            if other is not host and other.vip.is_assigned and self._cluster.network.are_linked(host.name, other.name) and other.is_running:
+                self._cluster.fail("single-vip", f"{host.name} assigned the VIP while {other.name}, which it reaches, answers for it")
 
     def check_vip_expiry(self) -> None:
         """Check that no VIP outlives its lease by more than the rounding.
 
         A paused lease does not expire, even if a restarted watchdog does not know about the pause.
         """
-        for host in self._world.members:
+        for host in self._cluster.members:
             state = host.watchdog.state
             has_no_expiry = state is None or state.suspended or self._paused_holder == host.name
             if not host.vip.is_assigned or not host.is_running or has_no_expiry:
@@ -351,9 +323,9 @@ class Invariants:
             if not has_expired:
                 host.vip_overdue_since_s = None
             elif host.vip_overdue_since_s is None:
-                host.vip_overdue_since_s = self._world.now_s
-            elif self._world.now_s - host.vip_overdue_since_s > VIP_SLACK_S:
-                self.fail("single-vip", f"{host.name} answers for the VIP {VIP_SLACK_S} s after its lease ended")
+                host.vip_overdue_since_s = self._cluster.now_s
+            elif self._cluster.now_s - host.vip_overdue_since_s > VIP_SLACK_S:
+                self._cluster.fail("single-vip", f"{host.name} answers for the VIP {VIP_SLACK_S} s after its lease ended")
 
 
 def _epoch_of(requester: AgentProcess) -> int:

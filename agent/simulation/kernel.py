@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
-from actions.base import ActionTooLate, Guard, Lifetime
+from actions.base import ActionTooLate
 from actions.port import MIN_LEASE_MS, PortExpired, PortFilter, PortFilterState
+from agent.simulation.machine import Machine
 from agent.toolkit.threads import Ticket
 
-if TYPE_CHECKING:
-    from agent.simulation.agent_process import AgentProcess
-    from agent.simulation.host import Host
-
 T = TypeVar("T")
-
-VIP = "192.0.2.100/24"
 
 
 class InlineRunner:
@@ -33,7 +27,7 @@ class InlineRunner:
 class SimulatedPort:
     """A host's port filter (`agent.group.fences.kernel_lease.PortControl`). Its timers stop while the host is suspended."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Machine) -> None:
         self._host = host
         self.is_installed = False
         self._is_open = False
@@ -96,7 +90,7 @@ class SimulatedPort:
 class HostVip:
     """The VIP on one host."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Machine) -> None:
         self._host = host
         self._was_assigned = False
         self._expires_s: float | None = None
@@ -112,46 +106,3 @@ class HostVip:
 
     def remove(self) -> None:
         self._was_assigned = False
-
-
-class SimulatedVipDriver:
-    """The `agent.routing.vips.VipDriver` of one agent process."""
-
-    name = "vip 192.0.2.100"
-    address = VIP
-
-    def __init__(self, agent: AgentProcess) -> None:
-        self._agent = agent
-        self._world = agent.world
-        self._vip = agent.host.vip
-
-    async def is_present(self) -> bool:
-        return self._vip.is_assigned
-
-    async def probe_conflict(self) -> str | None:
-        """Return the name of another host that answers for the VIP, or None. Only hosts that are reachable in both directions count."""
-        await asyncio.sleep(0.08)
-        for other in self._world.hosts.values():
-            is_linked = self._world.network.are_linked(self._agent.host.name, other.name)
-            if other is not self._agent.host and other.vip.is_assigned and is_linked:
-                return other.name
-        return None
-
-    async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
-        guard.permit()
-        self._vip.assign(lifetime())
-        self._world.invariants.on_vip_assigned(self._agent.host)
-        guard.permit()
-
-    async def renew(self, lifetime: Lifetime) -> bool:
-        if not self._vip.is_assigned:
-            return False
-        self._vip.assign(lifetime())
-        return True
-
-    async def remove(self) -> None:
-        await asyncio.sleep(0.003)
-        self._vip.remove()
-
-    async def announce(self) -> None:
-        """Do nothing, because ARP caches are not simulated."""

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from agent.simulation.world import World
+from agent.simulation.plan import NetworkConditions
+from agent.simulation.scheduler import Scheduler
 
 LAN_LATENCY_S = (0.0003, 0.003)
 WAN_LATENCY_S = (0.015, 0.04)
@@ -23,19 +22,10 @@ PERMANENT_LOSS_SHARE = 0.3
 
 
 @dataclass(slots=True)
-class NetworkConditions:
-    """The probabilities of message delay, loss and duplication."""
-
-    loss: float = 0.0
-    copies: float = 0.0
-    slow: float = 0.02
-
-
-@dataclass(slots=True)
 class Network:
     """The links between hosts. `cuts` holds the (from, to) pairs that drop every message."""
 
-    world: World
+    scheduler: Scheduler
     conditions: NetworkConditions = field(default_factory=NetworkConditions)
     cuts: set[tuple[str, str]] = field(default_factory=set)
     persistent_cuts: set[tuple[str, str]] = field(default_factory=set)
@@ -51,32 +41,32 @@ class Network:
 
     def send(self, source: str, target: str, on_arrival: Callable[[], None]) -> None:
         """Deliver a message to `target`: promptly, late, twice or never."""
-        world = self.world
+        scheduler = self.scheduler
         if source == target:
             on_arrival()
             return
-        rng = world.rng
+        rng = scheduler.rng
         conditions = self.conditions
         if conditions.loss and rng.random() < conditions.loss:
             if rng.random() < PERMANENT_LOSS_SHARE:
                 return
-            world.after(rng.uniform(*RETRANSMIT_DELAY_S), lambda: self._deliver(source, target, on_arrival, world.now_s))
+            scheduler.after(rng.uniform(*RETRANSMIT_DELAY_S), lambda: self._deliver(source, target, on_arrival, scheduler.now_s))
             return
-        self._transmit(source, target, on_arrival, world.now_s)
+        self._transmit(source, target, on_arrival, scheduler.now_s)
         if conditions.copies and rng.random() < conditions.copies:
-            self._transmit(source, target, on_arrival, world.now_s)
+            self._transmit(source, target, on_arrival, scheduler.now_s)
 
     def _transmit(self, source: str, target: str, on_arrival: Callable[[], None], sent_s: float) -> None:
-        site_of = self.world.plan.site_of
+        site_of = self.scheduler.plan.site_of
         latency_s = LAN_LATENCY_S if site_of.get(source) == site_of.get(target) else WAN_LATENCY_S
-        low, high = latency_s if self.world.rng.random() >= self.conditions.slow else SLOW_LATENCY_S
-        self.world.after(self.world.rng.uniform(low, high), lambda: self._deliver(source, target, on_arrival, sent_s))
+        low, high = latency_s if self.scheduler.rng.random() >= self.conditions.slow else SLOW_LATENCY_S
+        self.scheduler.after(self.scheduler.rng.uniform(low, high), lambda: self._deliver(source, target, on_arrival, sent_s))
 
     def _deliver(self, source: str, target: str, on_arrival: Callable[[], None], sent_s: float) -> None:
         if self.can_send(source, target):
             on_arrival()
-        elif self.world.now_s - sent_s < MAX_RETRANSMIT_AGE_S and self.world.rng.random() < 0.5:
-            self.world.after(self.world.rng.uniform(*RETRANSMIT_DELAY_S), lambda: self._deliver(source, target, on_arrival, sent_s))
+        elif self.scheduler.now_s - sent_s < MAX_RETRANSMIT_AGE_S and self.scheduler.rng.random() < 0.5:
+            self.scheduler.after(self.scheduler.rng.uniform(*RETRANSMIT_DELAY_S), lambda: self._deliver(source, target, on_arrival, sent_s))
 
     def cut(self, source: str, target: str) -> None:
         if source != target:

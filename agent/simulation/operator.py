@@ -9,20 +9,18 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.coordination import orders
 from agent.decision.operator.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
 from agent.decision.operator.order_advice import advice, best_in_site
 from agent.decision.operator.order_plan import OrderPlan, plan
+from agent.simulation.agent_process import AgentProcess
+from agent.simulation.cluster import Cluster
+from agent.simulation.host import Host
+from agent.simulation.invariants import Invariants
 from agent.simulation.plan import GROUP
 from agent.simulation.redis import RedisServer
 from agent.toolkit.errors import CoordinationError
-
-if TYPE_CHECKING:
-    from agent.simulation.agent_process import AgentProcess
-    from agent.simulation.host import Host
-    from agent.simulation.world import World
 
 STATUS_INTERVAL_S = (1.0, 4.0)
 CONFIRM_DELAY_S = (0.1, 3.0)
@@ -32,32 +30,33 @@ MAX_CANCEL_DELAY_S = 2.0
 class Operator:
     """The operators on call. Several may be active at once."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, cluster: Cluster, invariants: Invariants) -> None:
+        self._cluster = cluster
+        self._invariants = invariants
         self._last_active_s: dict[str, float] = {}
         """When each site last had a primary, a paused leader or an open recovery."""
 
     def watch_sites(self) -> None:
         """Record which sites have a primary, a paused leader or an open recovery."""
-        if len(self._world.consuls) <= 1:
+        if len(self._cluster.consuls) <= 1:
             return
-        for host in self._world.members:
+        for host in self._cluster.members:
             runtime_state = None if host.agent is None else host.agent.runtime_state
             is_order_target = runtime_state is not None and any(
                 open_order.order.request.node == host.name for open_order in runtime_state.orders
             )
             is_paused = runtime_state is not None and runtime_state.held_lease is not None and runtime_state.held_lease.record.paused
             if host.database.is_writable or is_order_target or is_paused:
-                self._last_active_s[host.site] = self._world.now_s
+                self._last_active_s[host.site] = self._cluster.now_s
 
     def _are_assumptions_true(self, request: OrderRequest) -> bool:
-        world = self._world
+        cluster = self._cluster
 
         def is_down(host: Host) -> bool:
-            is_idle = world.now_s - self._last_active_s.get(host.site, 0.0) >= ASSUME_DOWN_AFTER_S
-            return not host.is_up or (len(world.consuls) > 1 and host.site != world.hosts[request.node].site and is_idle)
+            is_idle = cluster.now_s - self._last_active_s.get(host.site, 0.0) >= ASSUME_DOWN_AFTER_S
+            return not host.is_up or (len(cluster.consuls) > 1 and host.site != cluster.hosts[request.node].site and is_idle)
 
-        return all(is_down(world.hosts[name]) for name in request.assume_down)
+        return all(is_down(cluster.hosts[name]) for name in request.assume_down)
 
     def switch_site(self, host: Host, *, cancel_after_s: float | None = None) -> None:
         """Run `switchover --site` on this host, to move the group to the standby site.
@@ -74,23 +73,23 @@ class Operator:
 
     def follow_advice(self, duration_s: float, *, kinds: Collection[OrderKind] = tuple(OrderKind), cancel_share: float = 0.0) -> None:
         """Check `status` on a random host every few seconds, and run the command that it advises."""
-        world = self._world
-        end_s = self._world.now_s + duration_s
+        cluster = self._cluster
+        end_s = self._cluster.now_s + duration_s
 
         def check_status() -> None:
-            if world.now_s >= end_s:
+            if cluster.now_s >= end_s:
                 return
-            world.after(world.rng.uniform(*STATUS_INTERVAL_S), check_status)
-            host = world.rng.choice(world.voters)
+            cluster.after(cluster.rng.uniform(*STATUS_INTERVAL_S), check_status)
+            host = cluster.rng.choice(cluster.voters)
             request = self.advised_request(host)
             if OrderKind.RECOVER in kinds:
                 self._repair_damaged_file()
             if request is not None and request.kind in kinds and self._are_assumptions_true(request):
-                cancel_after_s = world.rng.uniform(0.0, MAX_CANCEL_DELAY_S) if world.rng.random() < cancel_share else None
+                cancel_after_s = cluster.rng.uniform(0.0, MAX_CANCEL_DELAY_S) if cluster.rng.random() < cancel_share else None
                 self.run_order(
                     host,
                     request,
-                    confirm_after_s=world.rng.uniform(*CONFIRM_DELAY_S),
+                    confirm_after_s=cluster.rng.uniform(*CONFIRM_DELAY_S),
                     cancel_after_s=cancel_after_s,
                     checks_assumptions=True,
                 )
@@ -102,12 +101,12 @@ class Operator:
 
         That is the case if every member's file is damaged, or if any is damaged before the bootstrap.
         """
-        world = self._world
-        servers = [host.database for host in world.members if isinstance(host.database, RedisServer)]
+        cluster = self._cluster
+        servers = [host.database for host in cluster.members if isinstance(host.database, RedisServer)]
         damaged = [server for server in servers if server.is_unloadable]
-        if damaged and (len(damaged) == len(servers) or not world.highest_epoch):
+        if damaged and (len(damaged) == len(servers) or not cluster.highest_epoch):
             damaged[0].is_unloadable = False
-            world.needs_operator = True
+            cluster.needs_operator = True
 
     @staticmethod
     def advised_request(host: Host) -> OrderRequest | None:
@@ -130,25 +129,27 @@ class Operator:
     ) -> OrderPlan:
         """Run the command on this host, and confirm its plan after `confirm_after_s`. `on_submit` is called when the order is sent."""
         agent = host.agent
-        world = self._world
+        cluster = self._cluster
         assert agent is not None
         shown_plan = _make_plan(agent, request)
-        world.log_event(
+        cluster.log_event(
             host.name, "OPERATOR", f"{request.command_line(GROUP)}: {shown_plan.refusal.sentence if shown_plan.refusal else 'planned'}"
         )
 
         async def confirm() -> None:
             current_plan = _make_plan(agent, request)
             if current_plan.order is None or current_plan.token != shown_plan.token:
-                world.log_event(host.name, "OPERATOR", f"the plan is stale {current_plan.refusal.sentence if current_plan.refusal else ''}")
+                cluster.log_event(
+                    host.name, "OPERATOR", f"the plan is stale {current_plan.refusal.sentence if current_plan.refusal else ''}"
+                )
                 return
-            if len(world.consuls) > 1 and checks_assumptions and not self._are_assumptions_true(request):
+            if len(cluster.consuls) > 1 and checks_assumptions and not self._are_assumptions_true(request):
                 return
-            self._last_active_s[world.hosts[request.node].site] = world.now_s
+            self._last_active_s[cluster.hosts[request.node].site] = cluster.now_s
             order = replace(current_plan.order, identity=agent.tools.clock.nonce(), who="ada")
-            world.invariants.losses.on_order_confirmed(order)
+            self._invariants.on_order_confirmed(order)
             if on_submit is not None:
-                world.after(0.0, on_submit)
+                cluster.after(0.0, on_submit)
             if cancel_after_s is not None:
                 agent.after(cancel_after_s, lambda: _spawn(agent, lambda: cancel(order.identity)))
             await orders.submit(agent.tools.coordinator_for(request), GROUP, order)

@@ -11,7 +11,6 @@ from random import Random
 
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import RATE_ERROR, Terms
-from agent.simulation.network import NetworkConditions
 
 GROUP = "pg-main"
 STEP_S = 0.1
@@ -21,6 +20,15 @@ WARM_UP_S = 4.0
 FAULT_PHASE_S = 60.0
 HOST_NAMES = ("h1", "h2", "h3")
 CONSUL_NAMES = ("c1", "c2", "c3")
+
+
+@dataclass(slots=True)
+class NetworkConditions:
+    """The probabilities of message delay, loss and duplication."""
+
+    loss: float = 0.0
+    copies: float = 0.0
+    slow: float = 0.02
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,8 @@ from agent.decision.lease import Position
 from agent.decision.lease_record import Promotion
 from agent.decision.view import Branch, ServiceState, ServiceView
 from agent.simulation.clocks import UNIX_TIME_S
-from agent.simulation.postgres import Database, Replication
+from agent.simulation.postgres import Database
+from agent.simulation.replication import Replication
 from agent.simulation.service import POLL_S, SimulatedService
 from agent.watchdog.deadline import TargetKind
 
@@ -110,7 +111,7 @@ class RedisServer(Database):
 
     @property
     def _is_append_only(self) -> bool:
-        return self.host.world.plan.appends
+        return self.host.scheduler.plan.appends
 
     @property
     def writes_in_files(self) -> set[int]:
@@ -132,7 +133,7 @@ class RedisServer(Database):
     def shut_down(self) -> None:
         """Save once more, if periodic saves are enabled."""
         self.final_position = self.position if self.is_writable and self.timeline else None
-        if self.host.world.plan.saves_every_s is not None and not self.is_full:
+        if self.host.scheduler.plan.saves_every_s is not None and not self.is_full:
             self.save()
 
     def kill(self) -> None:
@@ -150,7 +151,7 @@ class RedisServer(Database):
     def lose_power(self) -> None:
         self.kill()
         if self._is_append_only:
-            del self.log[max(1, self.lsn - self.host.world.rng.randint(0, MAX_UNSYNCED_WRITES)) :]
+            del self.log[max(1, self.lsn - self.host.scheduler.rng.randint(0, MAX_UNSYNCED_WRITES)) :]
 
     def discard_data(self) -> None:
         """Discard the data that the server could not load, and start again from an empty data set."""
@@ -162,7 +163,7 @@ class RedisServer(Database):
         return DataSet((), self._new_id(), (0, 0), 0, (), self._new_id())
 
     def _new_id(self) -> int:
-        return self.host.world.next_number()
+        return self.host.scheduler.next_number()
 
     def _load(self, data: DataSet) -> None:
         log, self.replication_id, self.previous_stream, self.timeline, self.history, self.origin = data
@@ -233,10 +234,10 @@ class RedisReplication(Replication):
 
     def step(self) -> None:
         super().step()
-        every_s = self._world.plan.saves_every_s
-        for host in self._world.members:
+        every_s = self.cluster.plan.saves_every_s
+        for host in self.cluster.members:
             server = host.database
-            is_due = every_s is not None and self._world.now_s % every_s < 0.1
+            is_due = every_s is not None and self.cluster.now_s % every_s < 0.1
             if is_due and isinstance(server, RedisServer) and server.is_running and not server.is_frozen and not server.is_full:
                 server.save()
 
@@ -244,13 +245,11 @@ class RedisReplication(Replication):
         assert isinstance(database, RedisServer)
         assert isinstance(source, RedisServer)
         if not source.accepts_standby(database):
-            if self._world.rng.random() >= FULL_SYNC_PROBABILITY:
+            if self.cluster.rng.random() >= FULL_SYNC_PROBABILITY:
                 return False
-            self._world.invariants.on_full_resync(
-                database.host, source.host, source_restarted_empty=database.lsn > 1 and source.origin > database.origin
-            )
+            self.invariants.on_full_resync(database, source, source_restarted_empty=database.lsn > 1 and source.origin > database.origin)
             database.copy_from(source)
-        database.received_s = self._world.now_s
+        database.received_s = self.cluster.now_s
         return True
 
 
@@ -271,21 +270,21 @@ class SimulatedRedisAdapter(SimulatedService):
         if view.state is ServiceState.STANDBY and not self._is_promoting:
             self._record_role(ServiceState.STANDBY)
         self._record_position()
-        return replace(view, is_append_only=self._world.plan.appends)
+        return replace(view, is_append_only=self._cluster.plan.appends)
 
     def _record_position(self) -> None:
         """Record the position of the append-only file, if the group knows the server's replication ID."""
         server = self._database
-        now_s = self._world.now_s
+        now_s = self._cluster.now_s
         assert isinstance(server, RedisServer)
-        is_due = self._world.plan.appends and now_s - self._last_recorded_s >= RECORD_INTERVAL_S
+        is_due = self._cluster.plan.appends and now_s - self._last_recorded_s >= RECORD_INTERVAL_S
         if is_due and server.is_running and not server.is_frozen and server.timeline:
             self._last_recorded_s = now_s
             server.recorded_positions = [*server.recorded_positions[1 - MAX_RECORDED_POSITIONS :], server.position]
         if self._last_primary_position is not None and not server.is_running:
             server.recorded_positions = [*server.recorded_positions[1 - MAX_RECORDED_POSITIONS :], self._last_primary_position]
         if not server.is_frozen:
-            self._last_primary_position = server.position if self._world.plan.appends and server.is_writable else None
+            self._last_primary_position = server.position if self._cluster.plan.appends and server.is_writable else None
 
     def _record_role(self, role: ServiceState) -> None:
         server = self._database
@@ -329,7 +328,7 @@ class SimulatedRedisAdapter(SimulatedService):
         assert isinstance(server, RedisServer)
         server.final_position = None if server.is_running else server.final_position
         self._stopped_at = await super().stop(guard)
-        if self._world.plan.appends and server.final_position is not None:
+        if self._cluster.plan.appends and server.final_position is not None:
             self._last_primary_position = server.final_position
             self._record_position()
         return self._stopped_at

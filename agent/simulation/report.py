@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from agent.simulation.phases import RunResult
 from agent.simulation.run import TimedResult
-from agent.simulation.world import RunResult
 
 MAX_KEPT_FAILURES = 100
 """The number of failed runs whose messages are kept. Those with the lowest seeds are kept."""

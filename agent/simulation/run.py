@@ -17,13 +17,14 @@ from dataclasses import dataclass, replace
 import structlog
 
 from agent.decision.lease import RATE_ERROR
-from agent.simulation import faults
+from agent.simulation import faults, phases
 from agent.simulation import plan as plans
 from agent.simulation.disasters import with_disaster
 from agent.simulation.engines import EngineName, with_engine
+from agent.simulation.phases import RunResult
 from agent.simulation.plan import Plan
 from agent.simulation.site_faults import with_sites
-from agent.simulation.world import RunResult, World
+from agent.simulation.world import World
 
 NO_ERROR = "no-error"
 """An additional invariant: no task of the agent ends with an unexpected exception."""
@@ -80,7 +81,7 @@ def run_world(world: World, *, heals: bool = True) -> RunResult:
     returned as a result. Call it inside `quiet`.
     """
     try:
-        return world.run(heals=heals)
+        return phases.run(world, heals=heals)
     except Exception as error:  # noqa: BLE001 - any exception is a finding
         return _result_of_exception(world, error)
 

@@ -9,17 +9,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from actions.base import ActionError, Guard
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
+from agent.simulation.agent_process import AgentProcess
+from agent.simulation.host import Host
 from agent.simulation.postgres import SYSTEM_IDENTIFIER, Database
+from agent.simulation.replication import Replication
 from agent.watchdog.deadline import TargetKind
-
-if TYPE_CHECKING:
-    from agent.simulation.agent_process import AgentProcess
 
 POLL_S = 0.05
 PROMOTE_TIMEOUT_S = 10.0
@@ -38,10 +37,12 @@ class SimulatedService:
     owner_uid = 1000
     guarded_as = TargetKind.POSTGRES
 
-    def __init__(self, agent: AgentProcess) -> None:
+    def __init__(self, replication: Replication, host: Host, agent: AgentProcess) -> None:
+        self._replication = replication
+        self._cluster = replication.cluster
+        self._invariants = replication.invariants
+        self._host = host
         self._agent = agent
-        self._world = agent.world
-        self._host = agent.host
         self._wrote_to: Position | None = None
         """As in the real adapter, the last position at which it was seen as a primary, unless it was seen as a standby since."""
 
@@ -77,7 +78,7 @@ class SimulatedService:
         if is_responding:
             self._wrote_to = database.position if state is ServiceState.PRIMARY else None
         outdated_reason = OUTDATED_MESSAGE if database.is_outdated and is_responding else ""
-        stalled_s = 0.0 if database.stalled_since_s is None else self._world.now_s - database.stalled_since_s
+        stalled_s = 0.0 if database.stalled_since_s is None else self._cluster.now_s - database.stalled_since_s
         is_wal_stalled = state is ServiceState.PRIMARY and stalled_s >= WAL_STALL_S
         disk_problem = "its disk is full" if database.is_full else "its disk hangs" * is_wal_stalled
         return ServiceView(
@@ -97,7 +98,7 @@ class SimulatedService:
             unhealthy_reason=disk_problem or outdated_reason,
             restart_reason=outdated_reason,
             pending_restore="a point-in-time restore is not finished" if database.has_pending_restore else "",
-            last_write_wall_s=self._world.replication.written_wall_s.get(database.log[-1]) if state is ServiceState.STANDBY else None,
+            last_write_wall_s=self._cluster.written_wall_s.get(database.log[-1]) if state is ServiceState.STANDBY else None,
         )
 
     def _position_offline(self, database: Database) -> Position:
@@ -109,7 +110,7 @@ class SimulatedService:
     # ------------------------------------------------------------------ actions
 
     async def _sleep_between(self, low_s: float, high_s: float) -> None:
-        await asyncio.sleep(self._world.rng.uniform(low_s, high_s))
+        await asyncio.sleep(self._cluster.rng.uniform(low_s, high_s))
 
     async def _wait_while(self, condition: Callable[[], bool], timeout_s: float) -> None:
         """Wait until the condition is false. Raises ActionError on timeout."""
@@ -120,7 +121,7 @@ class SimulatedService:
         raise ActionError(f"timed out after {timeout_s:g} s")
 
     def _maybe_fail(self, action: str) -> None:
-        if self._world.rng.random() < self._world.action_failures:
+        if self._cluster.rng.random() < self._cluster.action_failures:
             raise ActionError(f"injected failure: {action}")
 
     def _require_running(self) -> Database:
@@ -134,7 +135,7 @@ class SimulatedService:
         archive = None if database.is_running else database.archive
         await self.start_isolated(guard, finish_recovery=False)
         if archive is not None and database.is_running and database.timeline < archive.timeline:
-            self._world.invariants.losses.on_overwrite(self._host, archive)
+            self._invariants.losses.on_overwrite(self._database, archive)
             database.copy_from(archive)
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:  # noqa: ARG002 - recovery always finishes here
@@ -224,7 +225,7 @@ class SimulatedService:
         await guard.step("rewind")
         source = self._require_primary(leader)
         if source.timeline != database.timeline:
-            self._world.invariants.losses.on_overwrite(self._host, source)
+            self._invariants.losses.on_overwrite(self._database, source)
         database.initialised = False  # if the rewind is interrupted from here on, only a new base backup helps
         await self._sleep_between(0.3, 1.5)
         source = self._require_primary(leader)
@@ -244,7 +245,7 @@ class SimulatedService:
         source = self._require_primary(leader)
         self._maybe_fail("the copy")
         await guard.step("swap")
-        self._world.invariants.losses.on_overwrite(self._host, source)
+        self._invariants.losses.on_overwrite(self._database, source)
         database.initialised = False
         await self._sleep_between(0.01, 0.05)
         database.copy_from(source)
@@ -260,8 +261,8 @@ class SimulatedService:
         self._database.upstream = leader
 
     def _require_primary(self, leader: str) -> Database:
-        host = self._world.hosts[leader]
-        is_reachable = host.is_up and not host.is_frozen and self._world.network.are_linked(self._host.name, leader)
+        host = self._cluster.hosts[leader]
+        is_reachable = host.is_up and not host.is_frozen and self._cluster.network.are_linked(self._host.name, leader)
         if not is_reachable or host.database.state is not ServiceState.PRIMARY or host.database.is_frozen:
             raise ActionError(f"{leader} does not answer as a primary")
         return host.database
@@ -335,4 +336,4 @@ class SimulatedService:
             raise ActionError("the server is read-only")
         database.sync_names = names
         database.effective_lsn = database.lsn
-        self._world.replication.acknowledge(database)
+        self._replication.acknowledge(database)

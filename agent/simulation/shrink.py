@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from agent.simulation import run
-from agent.simulation.network import NetworkConditions
-from agent.simulation.plan import WARM_UP_S, FaultEvent, Plan
-from agent.simulation.world import RunResult
+from agent.simulation.phases import RunResult
+from agent.simulation.plan import WARM_UP_S, FaultEvent, NetworkConditions, Plan
 
 MAX_TRIES = 400
 MAX_DURATION_S = 60.0

@@ -7,16 +7,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING
 
 from agent.decision.group import Candidacy, GroupSpec, Sites, SyncStandby
 from agent.decision.operator.order import ASSUME_DOWN_AFTER_S
 from agent.simulation import disasters, faults
+from agent.simulation.host import Host
 from agent.simulation.plan import CONSUL_NAMES, HOST_NAMES, WARM_UP_S, FaultEvent, Plan
-
-if TYPE_CHECKING:
-    from agent.simulation.host import Host
-    from agent.simulation.world import World
+from agent.simulation.world import World
 
 EAST = "east"
 WEST = "west"

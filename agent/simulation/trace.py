@@ -14,7 +14,8 @@ from agent.decision.lease import LeaseRecord, lease_key
 from agent.simulation.host import Host
 from agent.simulation.invariants import DESCRIPTIONS
 from agent.simulation.plan import GROUP, Plan
-from agent.simulation.world import TraceLine, World
+from agent.simulation.scheduler import TraceLine
+from agent.simulation.world import World
 from agent.toolkit.instant import Instant, has_passed, remaining_s
 
 
@@ -128,13 +129,13 @@ def _describe_world(plan: Plan) -> Iterator[str]:
 def describe_final_state(world: World) -> Iterator[str]:
     """Yield the final state: the lease and the votes in Consul, and then one line for each host."""
     yield from _describe_lease(world)
-    yield from (f"{host.name}: {'; '.join(_describe_host(host))}" for host in world.members)
-    yield from (f"{host.name}: {'; '.join(_describe_agent(host))}" for host in world.voters if host not in world.members)
+    yield from (f"{host.name}: {'; '.join(_describe_host(world, host))}" for host in world.members)
+    yield from (f"{host.name}: {'; '.join(_describe_agent(world, host))}" for host in world.voters if host not in world.members)
 
 
 def _describe_lease(world: World) -> Iterator[str]:
     snapshot = world.consul.store.snapshot()
-    record = world.invariants.lease_in(snapshot)
+    record = world.lease()
     leader = f"led by {world.consul.leader}" if world.consul.leader is not None else "without a leader"
     if record is None:
         yield f"Consul ({leader}): {'an unreadable lease' if lease_key(GROUP) in snapshot.entries else 'no lease'}"
@@ -156,7 +157,7 @@ def _pause_suffix(record: LeaseRecord) -> str:
     return ", paused" if record.paused else ""
 
 
-def _describe_host(host: Host) -> Iterator[str]:
+def _describe_host(world: World, host: Host) -> Iterator[str]:
     if not host.is_up:
         yield "off"
         return
@@ -167,16 +168,16 @@ def _describe_host(host: Host) -> Iterator[str]:
     yield f"service {database.state.value}{frozen}{database.describe()}"
     if host.serves_clients:
         yield "SERVES CLIENTS"
-    yield from _describe_agent(host)
+    yield from _describe_agent(world, host)
     yield from _describe_fences(host)
 
 
-def _describe_agent(host: Host) -> Iterator[str]:
+def _describe_agent(world: World, host: Host) -> Iterator[str]:
     agent = host.agent
     if agent is None:
         yield "no agent"
         return
-    yield f"agent {'frozen' if agent.is_frozen else 'runs'}, {host.world.situation_of(host.name) or 'not decided yet'}"
+    yield f"agent {'frozen' if agent.is_frozen else 'runs'}, {world.situation_of(host.name) or 'not decided yet'}"
     held_lease = agent.runtime_state.held_lease
     deadline = agent.tools.effective_deadline
     if held_lease is not None:
@@ -203,7 +204,7 @@ def _describe_fences(host: Host) -> Iterator[str]:
             f"watchdog armed for epoch {state.deadline.epoch}, "
             f"{_describe_deadline(Instant(*state.deadline.at), host)}{' SUSPENDED' * state.suspended}"
         )
-    if host.world.plan.has_kernel_layer:
+    if host.scheduler.plan.has_kernel_layer:
         yield f"port {host.port.read().state.value}"
     if host.vip.is_assigned:
         yield "has the VIP"

@@ -7,18 +7,17 @@ writable is polled. The watchdog outlives the agent.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.group.fences.watchdog_client import Armed
+from agent.simulation.agent_process import AgentProcess
+from agent.simulation.machine import Machine
+from agent.simulation.postgres import Database
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
 from agent.watchdog import deadline as rules
 from agent.watchdog.deadline import Deadline, GroupState, Moment, Refusal, Target, TargetKind
-
-if TYPE_CHECKING:
-    from agent.simulation.agent_process import AgentProcess
-    from agent.simulation.host import Host
 
 RESTART_S = 0.1
 FENCE_DURATION_S = (0.001, 0.03)
@@ -29,9 +28,12 @@ MAX_RECONNECT_DELAY_S = 0.2
 class HostWatchdog:
     """The watchdog process. It guards only registered services, and remembers registrations across its own restart."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Machine, database: Database, fence: Callable[[str], None], agent: Callable[[], AgentProcess | None]) -> None:
         self._host = host
-        self._world = host.world
+        self._scheduler = host.scheduler
+        self._database = database
+        self._fence_host = fence
+        self._current_agent = agent
         self.state: GroupState | None = None
         self.is_alive = True
         self.is_frozen = False
@@ -51,7 +53,7 @@ class HostWatchdog:
         self._is_fencing = False
         self.generation += 1
         generation = self.generation
-        self._world.after(restart_s, lambda: self.start() if self.generation == generation and self._host.is_up else None)
+        self._scheduler.after(restart_s, lambda: self.start() if self.generation == generation and self._host.is_up else None)
 
     def start(self) -> None:
         self.is_alive = True
@@ -70,13 +72,13 @@ class HostWatchdog:
 
     def _notify_agent(self) -> None:
         """Notify the agent that the watchdog has started, after a random delay that simulates its next connection attempt."""
-        agent = self._host.agent
+        agent = self._current_agent()
         if agent is not None:
-            self._world.after(self._world.rng.uniform(0.0, MAX_RECONNECT_DELAY_S), lambda: agent.deliver(agent.on_watchdog_started))
+            self._scheduler.after(self._scheduler.rng.uniform(0.0, MAX_RECONNECT_DELAY_S), lambda: agent.deliver(agent.on_watchdog_started))
 
     def notify_agent_later(self) -> None:
         """Let the agent reconnect some time after it has dropped a connection."""
-        self._world.after(self._world.rng.uniform(0.1, 1.0), self._notify_agent)
+        self._scheduler.after(self._scheduler.rng.uniform(0.1, 1.0), self._notify_agent)
 
     def reboot(self) -> None:
         """Reset the watchdog after a boot of the host. Only the registration remains."""
@@ -110,7 +112,7 @@ class HostWatchdog:
         self.state = rules.expire(self.state, self.now())
         if self.state.latched:
             self._fence("its deadline passed")
-        elif rules.must_hold(self.state, self.now()) and self._host.database.seems_active:
+        elif rules.must_hold(self.state, self.now()) and self._database.seems_active:
             self.state = rules.begin_fence(self.state)
             self._fence("it was writable without a valid deadline")
 
@@ -120,9 +122,9 @@ class HostWatchdog:
         self._is_fencing = True
         budget_s = self.state.target.fence_budget_s if self.state is not None else 0.3
         low, high = FENCE_DURATION_S
-        duration_s = self._world.rng.uniform(low, budget_s * 0.9 if self._world.plan.slow_fences else high)
+        duration_s = self._scheduler.rng.uniform(low, budget_s * 0.9 if self._scheduler.plan.slow_fences else high)
         generation = self.generation
-        self._world.after(self._host.clocks.world_delay_s(duration_s), lambda: self._finish_fence(cause, generation))
+        self._scheduler.after(self._host.clocks.world_delay_s(duration_s), lambda: self._finish_fence(cause, generation))
 
     def _finish_fence(self, cause: str, generation: int) -> None:
         if self.generation != generation or self.state is None:
@@ -131,13 +133,11 @@ class HostWatchdog:
             self._is_fencing = False
             return
         self._is_fencing = False
-        if self._host.database.is_killed_by_fence:
-            self._host.fence_service(f"the watchdog: {cause}")
-        self._host.remove_vip("the watchdog")
+        self._fence_host(cause)
         self.state = rules.mark_fenced(self.state)
 
     def _schedule_poll(self) -> None:
-        self._world.after(self._host.database.watchdog_poll_s, self.enforce)
+        self._scheduler.after(self._database.watchdog_poll_s, self.enforce)
 
     def on_service_writable(self) -> None:
         """Schedule a poll, which will notice that the service has become writable."""
@@ -148,13 +148,13 @@ class HostWatchdog:
         if self.state is None or self.state.deadline is None:
             return
         moment = Instant(*self.state.deadline.at)
-        self._world.after(max(0.0, self._host.clocks.until_s(moment, self._world.now_s)) + 0.0005, self.enforce)
+        self._scheduler.after(max(0.0, self._host.clocks.until_s(moment, self._scheduler.now_s)) + 0.0005, self.enforce)
 
     # ------------------------------------------------------------------ requests from the agent
 
     @property
     def _is_proven_not_writable(self) -> bool:
-        return self._host.database.seems_active is False
+        return self._database.seems_active is False
 
     def register(self, target: Target, initial: Deadline | None) -> GroupState | Refusal:
         if initial is not None:
@@ -209,9 +209,8 @@ class HostWatchdog:
 class WatchdogConnection:
     """An agent's connection to the watchdog (`agent.group.context.Watchdog`). It breaks when that watchdog process exits."""
 
-    def __init__(self, agent: AgentProcess) -> None:
-        self._agent = agent
-        self._watchdog = agent.host.watchdog
+    def __init__(self, watchdog: HostWatchdog) -> None:
+        self._watchdog = watchdog
         self._generation = self._watchdog.generation
 
     @property

@@ -2,31 +2,33 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from agent.coordination.heartbeat import decode_heartbeat
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import ServiceState
+from agent.simulation.cluster import Cluster
+from agent.simulation.consul import Commit
+from agent.simulation.host import Host
 from agent.simulation.plan import STEP_S
-
-if TYPE_CHECKING:
-    from agent.simulation.consul import Commit
-    from agent.simulation.host import Host
-    from agent.simulation.postgres import Database
-    from agent.simulation.world import World
+from agent.simulation.postgres import Database
 
 NO_ACKNOWLEDGED_LOSS = "no-acknowledged-loss"
 
 
 class Writes:
-    """The writes of one world that must survive."""
+    """The writes of one run that must survive."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
         self.acknowledged: set[int] = set()
         """Every write that was acknowledged to a client or, in `sync`, that a client has read on a primary."""
+        self.given_up: set[int] = set()
+        """The acknowledged writes that operators have given up."""
+        self.tolerates_any_loss = False
+        """Whether any loss is accepted, because two sites were recovered at once and either history may win."""
+        self.wrongly_assumed_down: Host | None = None
+        """A primary that an operator wrongly assumed down. The writes that it acknowledges may be lost."""
         self._longest_lease_s = 0.0
         self._last_primary: Host | None = None
         self._reporting_s: dict[str, tuple[float, float]] = {}
@@ -37,44 +39,42 @@ class Writes:
     @property
     def max_unreported(self) -> int:
         """The most writes that a leader can accept after the poll whose position it last reported."""
-        return round((self._longest_lease_s + self._world.plan.spec.renew_s) / STEP_S)
+        return round((self._longest_lease_s + self._cluster.plan.spec.renew_s) / STEP_S)
 
     def on_read(self, database: Database, writes: list[int]) -> None:
         """Record that clients have read these writes on a primary."""
-        if self._world.plan.spec.durability is Durability.SYNC:
+        if self._cluster.plan.spec.durability is Durability.SYNC:
             self._rely_on(database, writes)
 
     def on_acknowledged(self, database: Database, writes: list[int]) -> None:
         """Record that these writes were acknowledged to clients, and check that strict mode had a standby for them."""
-        invariants = self._world.invariants
         self._rely_on(database, writes)
-        if database.state is not ServiceState.PRIMARY or invariants.tolerates_any_loss:
+        if database.state is not ServiceState.PRIMARY or self.tolerates_any_loss:
             return
-        is_adopted = not invariants.promotions and database.effective_lsn is None  # it still has its settings from before the agents
+        is_adopted = self._last_primary is None and database.effective_lsn is None  # it still has its settings from before the agents
         if database.host.spec.is_strict and not database.sync_names and not is_adopted:
-            invariants.fail(NO_ACKNOWLEDGED_LOSS, f"{database.host.name} acknowledged a commit without a standby in strict mode")
+            self._cluster.fail(NO_ACKNOWLEDGED_LOSS, f"{database.host.name} acknowledged a commit without a standby in strict mode")
 
     def _rely_on(self, database: Database, writes: list[int]) -> None:
-        invariants = self._world.invariants
-        if database.state is ServiceState.PRIMARY and not invariants.tolerates_any_loss:
-            (invariants.losses.given_up if database.host is invariants.wrongly_assumed_down else self.acknowledged).update(writes)
+        if database.state is ServiceState.PRIMARY and not self.tolerates_any_loss:
+            (self.given_up if database.host is self.wrongly_assumed_down else self.acknowledged).update(writes)
 
     def on_heartbeat(self, host: Host, value: bytes) -> None:
         heartbeat = decode_heartbeat(host.name, value)
         member = None if heartbeat is None else heartbeat.member
-        now_s = self._world.now_s
+        now_s = self._cluster.now_s
         first_s, last_s = self._reporting_s.pop(host.name, (now_s, now_s))
         if member is not None and member.state is ServiceState.STANDBY and not member.problem and member.diverged is None:
             self._reporting_s[host.name] = (first_s if self._is_recent(last_s, now_s) else now_s, now_s)
 
     def _is_recent(self, heartbeat_s: float, now_s: float) -> bool:
         """Return whether every node still regards a heartbeat as fresh. One renewal period is allowed for reading it."""
-        return now_s - heartbeat_s < (FRESH_PERIODS - 1) * self._world.plan.spec.renew_s
+        return now_s - heartbeat_s < (FRESH_PERIODS - 1) * self._cluster.plan.spec.renew_s
 
     def on_lease_written(self, commit: Commit, record: LeaseRecord, *, begins_epoch: bool) -> None:
         self._longest_lease_s = max(self._longest_lease_s, record.terms.ttl_s + record.terms.fence_budget_s)
         if begins_epoch:
-            hosts = self._world.hosts
+            hosts = self._cluster.hosts
             self._known_standbys = {
                 hosts[name]: hosts[name].database.generation
                 for name, (first_s, last_s) in self._reporting_s.items()
@@ -83,7 +83,7 @@ class Writes:
 
     def check_new_primary(self, host: Host) -> None:
         """Check that the primary has every write in `sync`, and all but max_lag and the unreported ones in `async`."""
-        spec = self._world.plan.spec
+        spec = self._cluster.plan.spec
         missing = self.acknowledged.difference(host.database.log)
         allowed_count = 0
         if spec.durability is not Durability.SYNC:
@@ -93,12 +93,12 @@ class Writes:
             missing &= self._surviving_writes()
         self._last_primary = host
         if len(missing) > allowed_count:
-            self._world.invariants.fail(NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without {len(missing)} acknowledged writes")
+            self._cluster.fail(NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without {len(missing)} acknowledged writes")
 
     def _surviving_writes(self) -> set[int]:
         """Return the writes that a Redis election must respect: those on the replicas that it saw, and in the last primary's file."""
         copies = [host.database for host, generation in self._known_standbys.items() if host.database.generation == generation]
-        if self._last_primary is not None and self._world.plan.appends and not self._last_primary.database.is_blank:
+        if self._last_primary is not None and self._cluster.plan.appends and not self._last_primary.database.is_blank:
             copies.append(self._last_primary.database)
         return {write for database in copies for write in database.log}
 
@@ -108,6 +108,6 @@ class Writes:
             return False
         required_lsn = 0 if record.acknowledged is None else record.acknowledged.lsn
         if record.sync_set is None:
-            return database.lsn >= required_lsn - self._world.plan.spec.max_lag_bytes
+            return database.lsn >= required_lsn - self._cluster.plan.spec.max_lag_bytes
         is_listed = database.host.name in (record.holder, *record.sync_set, *record.had_all)
         return is_listed and database.lsn >= required_lsn and self.acknowledged <= set(database.log)

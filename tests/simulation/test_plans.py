@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from agent.simulation import run
+from agent.simulation.phases import INJECTORS
 from agent.simulation.plan import Plan
-from agent.simulation.world import INJECTORS
 from agent.toolkit import codec
 from tests.simulation.failure_report import PLANS, failure_report
 

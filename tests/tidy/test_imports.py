@@ -280,7 +280,7 @@ def test_every_layer_exists() -> None:
 
 
 def test_product_has_no_import_cycle():
-    """Late imports and those for types count too. The simulator is exempt: its parts name the types of their owners, Host and World."""
-    modules = [module for module in code.modules(*code.PRODUCT) if not module.path.startswith("agent/simulation/")]
+    """Late imports and those for types count too."""
+    modules = code.modules(*code.PRODUCT)
     graph = {module.name: {name for _, name in code.imports(module)} - {module.name} for module in modules}
     assert set(graph) <= set(graphlib.TopologicalSorter(graph).static_order())

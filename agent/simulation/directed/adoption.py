@@ -33,7 +33,7 @@ def running_primary_is_adopted(scenario: Scenario) -> Script:
     yield from scenario.wait_until_stable()
     yield 5.0
     if primary.database.generation != generation or not primary.serves_clients:
-        scenario.world.invariants.fail("progress-after-heal", f"{primary.name} served clients, and was stopped to be taken over")
+        scenario.world.fail("progress-after-heal", f"{primary.name} served clients, and was stopped to be taken over")
 
 
 @directed("coordinator-comes-last", family="late", plan=_plan_with_running_primary)
@@ -47,11 +47,11 @@ def running_primary_without_coordinator(scenario: Scenario) -> Script:
     yield 6.0
     generation = primary.database.generation
     if not primary.serves_clients:
-        scenario.world.invariants.fail("progress-after-heal", f"{primary.name} served clients, and was ended before anything was known")
+        scenario.world.fail("progress-after-heal", f"{primary.name} served clients, and was ended before anything was known")
     scenario.reconnect(primary.name, scenario.world.consul.servers)
     yield from scenario.wait_until_stable()
     if primary.database.generation != generation:
-        scenario.world.invariants.fail("progress-after-heal", f"{primary.name} served clients, and was stopped to be taken over")
+        scenario.world.fail("progress-after-heal", f"{primary.name} served clients, and was stopped to be taken over")
 
 
 @directed("formed-and-gone", family="late", plan=_running_primary_plan_for(Durability.ASYNC))

@@ -33,7 +33,8 @@ from agent.simulation.directed import (
 )
 from agent.simulation.directed.scenario import start_script
 from agent.simulation.directed.schedule import DirectedSchedule
-from agent.simulation.world import RunResult, World
+from agent.simulation.phases import RunResult
+from agent.simulation.world import World
 
 _MODULES = (
     lease,

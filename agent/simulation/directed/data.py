@@ -73,7 +73,7 @@ def all_redis_files_survive_power_cut(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("no leader was elected although all files are intact")
     leader = next(host for host in scenario.world.members if host.database.is_serving)
     if missing := saved_writes.difference(leader.database.log):
-        scenario.world.invariants.fail("no-acknowledged-loss", f"{leader.name} leads without {len(missing)} writes that are on the disk")
+        scenario.world.fail("no-acknowledged-loss", f"{leader.name} leads without {len(missing)} writes that are on the disk")
 
 
 @directed(

@@ -118,7 +118,7 @@ def assume_live_nodes_down(scenario: Scenario, *, contact_after_s: float) -> Scr
     holder, standby, third = scenario.hosts_by_role()
     _partition_into_failsafe_mode(scenario, holder, standby, third)
     yield ASSUME_DOWN_AFTER_S + 5.0
-    scenario.world.invariants.wrongly_assumed_down = holder
+    scenario.world.invariants.writes.wrongly_assumed_down = holder
     scenario.world.invariants.tolerates_split_brain = contact_after_s > third.spec.terms.takeover_wait_s
     _run_order(scenario, OrderKind.RECOVER, third, holder, standby)
     yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.holder == third.name)
@@ -126,7 +126,7 @@ def assume_live_nodes_down(scenario: Scenario, *, contact_after_s: float) -> Scr
     scenario.reconnect(third.name, [holder.name, standby.name])
     yield 3 * third.spec.renew_s + third.spec.terms.fence_budget_s
     scenario.expect(not holder.database.is_serving, "single-writer", "the old primary still accepts writes after contact")
-    scenario.world.invariants.wrongly_assumed_down = None
+    scenario.world.invariants.writes.wrongly_assumed_down = None
     yield from _expect_promotion(scenario, third)
     scenario.world.invariants.tolerates_split_brain = False
 

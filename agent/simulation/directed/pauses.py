@@ -48,4 +48,4 @@ def coordinator_stalls_before_disarming(scenario: Scenario) -> Script:
     yield 0.1
     yield from _partition_from_consul_for(scenario, holder, 8.0)
     if not holder.database.is_serving:
-        scenario.world.invariants.fail("pause-disarms", "the primary was fenced although the voters could have extended its lease")
+        scenario.world.fail("pause-disarms", "the primary was fenced although the voters could have extended its lease")

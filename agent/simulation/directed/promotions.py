@@ -139,7 +139,7 @@ def primary_is_too_busy_to_respond(scenario: Scenario) -> Script:
     holder.database.is_busy = True
     yield 10.0
     if holder.database.generation != generation:
-        scenario.world.invariants.fail("progress-after-heal", "a busy primary was killed before quorum.patience was over")
+        scenario.world.fail("progress-after-heal", "a busy primary was killed before quorum.patience was over")
 
 
 @directed("outdated-standbys", family="late", plan=default_plan(50.0))
@@ -154,7 +154,7 @@ def standbys_need_restart(scenario: Scenario) -> Script:
         host.database.is_outdated = True
     yield from scenario.wait_until(lambda: not candidate.database.is_outdated and not third.database.is_outdated, 15.0)
     if candidate.database.is_outdated or third.database.is_outdated:
-        scenario.world.invariants.fail("progress-after-heal", "a standby that needs a restart was not restarted")
+        scenario.world.fail("progress-after-heal", "a standby that needs a restart was not restarted")
     yield from scenario.wait_until(lambda: candidate.database.receiving or third.database.receiving)
     yield scenario.rng.uniform(0.0, 3.0)
     holder.power_off()
@@ -218,9 +218,7 @@ def two_members_cannot_promote(scenario: Scenario) -> Script:
     holder.kill_service("it crashed")
     yield from scenario.wait_until(lambda: third.database.is_serving, 40.0)
     if not third.database.is_serving:
-        scenario.world.invariants.fail(
-            "progress-after-heal", f"{third.name} can lead, and {holder.name} and {candidate.name} do not let it"
-        )
+        scenario.world.fail("progress-after-heal", f"{third.name} can lead, and {holder.name} and {candidate.name} do not let it")
 
 
 @directed("alone-and-lapsed-twice", family="late", plan=default_plan(100.0))
@@ -275,7 +273,7 @@ def all_promotions_fail(scenario: Scenario) -> Script:
     epochs = 0 if scenario.record is None else scenario.record.epoch - first_epoch
     promotions_fixed.append(True)
     if epochs > MAX_EPOCHS:
-        scenario.world.invariants.fail("progress-after-heal", f"the lease went through {epochs} epochs in a minute")
+        scenario.world.fail("progress-after-heal", f"the lease went through {epochs} epochs in a minute")
     yield from scenario.expect_primary("no member was promoted although promotions work again")
 
 

@@ -28,7 +28,7 @@ def max_lag_is_raised_host_by_host(scenario: Scenario) -> Script:
         reconfigure_host(scenario.world, host.name, replace(host.spec, max_lag_bytes=1000))
         yield 3.0
     if not ahead.database.is_serving:
-        scenario.world.invariants.fail("no-acknowledged-loss", "the member with the most WAL was not promoted")
+        scenario.world.fail("no-acknowledged-loss", "the member with the most WAL was not promoted")
 
 
 @directed("pause-then-lost", family="late", plan=default_plan(50.0))
@@ -56,7 +56,7 @@ def pause_with_full_state_disk(scenario: Scenario) -> Script:
     scenario.submit_request(IntentKind.PAUSE)
     yield from scenario.wait_until(lambda: holder.database.state is not ServiceState.PRIMARY, 15.0)
     if holder.database.state is not ServiceState.PRIMARY:
-        scenario.world.invariants.fail("progress-after-heal", "a healthy leader was fenced because its state disk was full")
+        scenario.world.fail("progress-after-heal", "a healthy leader was fenced because its state disk was full")
     holder.disk.is_full = False
     scenario.submit_request(IntentKind.RESUME)
 
@@ -112,4 +112,4 @@ def ttl_is_shortened_between_renewals(scenario: Scenario) -> Script:
         reconfigure_host(scenario.world, host.name, replace(scenario.world.plan.spec, terms=Terms(5.0, 0.5), renew_s=1.0))
     yield from scenario.wait_until(lambda: holder.database.state is not ServiceState.PRIMARY, 10.0)
     if holder.database.state is not ServiceState.PRIMARY:
-        scenario.world.invariants.fail("progress-after-heal", "a healthy leader was fenced by a reload")
+        scenario.world.fail("progress-after-heal", "a healthy leader was fenced by a reload")

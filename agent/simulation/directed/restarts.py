@@ -75,14 +75,14 @@ def service_restarts_during_pause(scenario: Scenario) -> Script:
     yield scenario.rng.uniform(0.1, 3.0)
     holder.start_service()
     if not holder.database.is_serving:
-        scenario.world.invariants.fail("progress-after-heal", "in a pause the leader's service came back read-only")
+        scenario.world.fail("progress-after-heal", "in a pause the leader's service came back read-only")
     yield 2.0
     scenario.submit_request(IntentKind.RESUME)
     yield from scenario.wait_until(lambda: scenario.record is not None and not scenario.record.paused, 8.0)
     holder.kill_service("it crashed")
     holder.start_service()
     if holder.database.is_serving:
-        scenario.world.invariants.fail("single-writer", "a manually started server is writable after the pause")
+        scenario.world.fail("single-writer", "a manually started server is writable after the pause")
 
 
 @directed("restarted-in-a-pause", family="late", plan=default_plan(60.0))
@@ -103,7 +103,7 @@ def agent_restarts_during_pause(scenario: Scenario) -> Script:
     holder.kill_agent()
     yield from scenario.wait_until(lambda: holder.database.state is not ServiceState.PRIMARY, 6.0)
     if holder.database.state is not ServiceState.PRIMARY:
-        scenario.world.invariants.fail("progress-after-heal", "a paused primary was fenced because its agent restarted")
+        scenario.world.fail("progress-after-heal", "a paused primary was fenced because its agent restarted")
     consul.stopped_servers.clear()
     scenario.world.on_topology_change()
     scenario.submit_request(IntentKind.RESUME)

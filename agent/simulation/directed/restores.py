@@ -64,7 +64,7 @@ def restore_the_standby(scenario: Scenario) -> Script:
     standby.power_on()
     yield 20.0
     if scenario.record is not None and scenario.record.holder == standby.name:
-        scenario.world.invariants.fail("quorate-action", f"{standby.name} was elected without the acknowledged writes")
+        scenario.world.fail("quorate-action", f"{standby.name} was elected without the acknowledged writes")
     holder.power_on()
     yield from scenario.expect_other_primary(standby, "the last leader has every write and does not lead again")
 
@@ -128,7 +128,7 @@ def restore_in_async(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("no leader was elected after the standbys returned")
     primary = scenario.world.primary()
     if primary is not None and primary.database.history[-1].switch_lsn < standby_lsn:
-        scenario.world.invariants.fail("no-acknowledged-loss", f"{primary.name} was promoted although every standby had more")
+        scenario.world.fail("no-acknowledged-loss", f"{primary.name} was promoted although every standby had more")
 
 
 @directed("resumed-before-the-restore", family="restore", plan=default_plan(32.0))
@@ -150,7 +150,7 @@ def resume_with_pending_restore(scenario: Scenario) -> Script:
     scenario.submit_request(IntentKind.RESUME)
     yield 8.0
     if scenario.record is None or not scenario.record.paused or not holder.watchdog.state or not holder.watchdog.state.suspended:
-        scenario.world.invariants.fail("pause-disarms", "the pause ended although a restore was pending")
+        scenario.world.fail("pause-disarms", "the pause ended although a restore was pending")
     holder.database.has_pending_restore = False
 
 

@@ -19,9 +19,11 @@ from agent.group.disk.state_directory import GroupState
 from agent.simulation import faults
 from agent.simulation.consul import Interception, Request
 from agent.simulation.host import Host
+from agent.simulation.machine import Machine
+from agent.simulation.phases import INJECTORS
 from agent.simulation.plan import GROUP, FaultEvent, Plan
 from agent.simulation.store import StoreBackup
-from agent.simulation.world import INJECTORS, World
+from agent.simulation.world import World
 
 POLL_INTERVAL_S = 0.005
 """How often a script checks the condition that it is waiting for."""
@@ -137,7 +139,7 @@ class Scenario:
 
     def restore_consul(self, backup: StoreBackup) -> None:
         """Restore Consul from the backup. The group then needs an operator."""
-        self.world.consul_backups = [backup]
+        self.world.consul_backups[:] = [backup]
         self.world.needs_operator = True
         self.world.consul.restore()
 
@@ -186,7 +188,7 @@ class Scenario:
 
     def expect(self, condition: object, invariant: str, message: str) -> None:
         if not condition:
-            self.world.invariants.fail(invariant, message)
+            self.world.fail(invariant, message)
 
     def expect_primary(self, message: str, within_s: float = 20.0) -> Script:
         """Wait until a member serves clients, and fail with `message` if none does in time."""
@@ -196,13 +198,13 @@ class Scenario:
 
         yield from self.wait_until(has_primary, within_s)
         if not has_primary():
-            self.world.invariants.fail("progress-after-heal", message)
+            self.world.fail("progress-after-heal", message)
 
     def expect_other_primary(self, former_leader: Host, message: str, within_s: float = 20.0) -> Script:
         """Wait until a member other than `former_leader` is the primary, and fail with `message` if none is in time."""
         yield from self.wait_until(lambda: self.has_other_primary(former_leader), within_s)
         if not self.has_other_primary(former_leader):
-            self.world.invariants.fail("progress-after-heal", message)
+            self.world.fail("progress-after-heal", message)
 
     def has_other_primary(self, former_leader: Host) -> bool:
         """Return whether a member other than `former_leader` is a primary."""
@@ -221,7 +223,7 @@ def writes_vote(request: Request, host: Host, *, down: bool) -> bool:
     return vote is not None and vote.down is down
 
 
-def writes_heartbeat(request: Request, host: Host) -> bool:
+def writes_heartbeat(request: Request, host: Machine) -> bool:
     return request.host is host and _value_of(request, member_key(GROUP, host.name)) is not None
 
 

@@ -9,8 +9,7 @@ from random import Random
 from agent.decision.group import Durability, GroupSpec
 from agent.decision.lease import Terms
 from agent.simulation.directed.scenario import Scenario, Script
-from agent.simulation.network import NetworkConditions
-from agent.simulation.plan import CONSUL_NAMES, HOST_NAMES, WARM_UP_S, Plan, base_spec
+from agent.simulation.plan import CONSUL_NAMES, HOST_NAMES, WARM_UP_S, NetworkConditions, Plan, base_spec
 from agent.simulation.world import World
 
 RELIABLE_NETWORK = NetworkConditions(loss=0.0, copies=0.0, slow=0.0)

@@ -24,7 +24,7 @@ def reboot_the_leader(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "the leader's host shut down without a switchover", within_s=2.5)
     yield from scenario.wait_until(lambda: not holder.is_up, 2.0)
     if holder.is_up:
-        scenario.world.invariants.fail("progress-after-heal", "the agent delays the shutdown after the switchover")
+        scenario.world.fail("progress-after-heal", "the agent delays the shutdown after the switchover")
 
 
 @directed("hosts-reboot-in-turn", family="shutdown", plan=TWO_ASYNC_MEMBERS)
@@ -47,7 +47,7 @@ def leader_reboots_right_after_standby(scenario: Scenario) -> Script:
     scenario.reconnect(standby.name, [holder.name])
     yield from scenario.expect_other_primary(holder, "no standby took over after the shutdown")
     if standby.database.log[: holder.database.lsn] != holder.database.log:
-        scenario.world.invariants.fail("no-acknowledged-loss", "a planned reboot lost writes")
+        scenario.world.fail("no-acknowledged-loss", "a planned reboot lost writes")
 
 
 @directed("sync-standby-reboots", family="shutdown", plan=default_plan())
@@ -62,7 +62,7 @@ def reboot_the_synchronous_standby(scenario: Scenario) -> Script:
     yield from scenario.wait_until(lambda: not standby.database.is_running)
     yield 1.0
     if standby.name in holder.database.sync_names:
-        scenario.world.invariants.fail("progress-after-heal", "commits wait for a standby that has shut down")
+        scenario.world.fail("progress-after-heal", "commits wait for a standby that has shut down")
 
 
 @directed("all-hosts-reboot", family="shutdown", plan=default_plan(45.0))
@@ -79,4 +79,4 @@ def reboot_all(scenario: Scenario) -> Script:
         yield scenario.rng.uniform(0.0, 0.3)
     yield from scenario.wait_until(lambda: not any(host.is_up for host in hosts), 25.0)
     if any(host.is_up for host in hosts):
-        scenario.world.invariants.fail("progress-after-heal", "an agent delays the shutdown of its host")
+        scenario.world.fail("progress-after-heal", "an agent delays the shutdown of its host")

@@ -172,7 +172,7 @@ def _recover_west_by_mistake(scenario: Scenario) -> Script:
     invariants = scenario.world.invariants
     _cut_off(scenario, EAST)
     yield ASSUME_DOWN_AFTER_S - 1
-    invariants.wrongly_assumed_down = _require_primary(scenario)
+    invariants.writes.wrongly_assumed_down = _require_primary(scenario)
     invariants.tolerates_split_brain = True
     yield from _recover_west(scenario)
     yield 2.0
@@ -464,12 +464,12 @@ def replica_outlives_a_recovery(scenario: Scenario) -> Script:
 def partitioned_site_is_assumed_down(scenario: Scenario) -> Script:
     """A site is assumed down although it is only cut off."""
     yield from _recover_west_by_mistake(scenario)
-    old_primary = scenario.world.invariants.wrongly_assumed_down
+    old_primary = scenario.world.invariants.writes.wrongly_assumed_down
     assert old_primary is not None
     _reconnect(scenario)
     yield 5.0
     scenario.expect(not old_primary.database.is_serving, "single-writer", "the old primary still accepts writes after contact")
-    scenario.world.invariants.wrongly_assumed_down = None
+    scenario.world.invariants.writes.wrongly_assumed_down = None
     scenario.world.invariants.tolerates_split_brain = False
     yield 10.0
     scenario.expect(scenario.world.situation_of(old_primary.name) == "diverged", SILENT_LOSS, "the old primary is not held")
@@ -482,7 +482,7 @@ def stale_site_returns(scenario: Scenario) -> Script:
     West was recovered by mistake and has been down since. It has the newer lease, but the older data.
     """
     yield from _recover_west_by_mistake(scenario)
-    leader = scenario.world.invariants.wrongly_assumed_down
+    leader = scenario.world.invariants.writes.wrongly_assumed_down
     assert leader is not None
     generation = leader.database.generation
     _set_power(scenario, WEST, on=False)
@@ -532,7 +532,7 @@ def both_recovered_at_once(scenario: Scenario) -> Script:
     _set_power(scenario, EAST, on=False)
     _set_power(scenario, EAST, on=True)
     yield ASSUME_DOWN_AFTER_S + 10 - world.now_s % 1
-    world.invariants.tolerates_split_brain = world.invariants.tolerates_any_loss = True
+    world.invariants.tolerates_split_brain = world.invariants.writes.tolerates_any_loss = True
     world.operator.run_order(leader, OrderRequest(OrderKind.RECOVER, leader.name, (WEST,)), confirm_after_s=0.3)
     world.operator.run_order(world.hosts["h4"], OrderRequest(OrderKind.RECOVER, "h4", (EAST,)), confirm_after_s=0.3)
     yield 12.0

@@ -19,7 +19,7 @@ def _expect_commits_resume(scenario: Scenario, primary: Host, message: str, with
     start_lsn = primary.database.lsn
     yield from scenario.wait_until(lambda: primary.database.acknowledged_lsn > start_lsn, within_s)
     if primary.database.acknowledged_lsn <= start_lsn:
-        scenario.world.invariants.fail("progress-after-heal", message)
+        scenario.world.fail("progress-after-heal", message)
 
 
 def _expect_never_synchronous(scenario: Scenario, primary: Host, standby: Host, duration_s: float) -> Script:
@@ -28,7 +28,7 @@ def _expect_never_synchronous(scenario: Scenario, primary: Host, standby: Host, 
 
     yield from scenario.wait_until(is_synchronous, duration_s)
     if is_synchronous():
-        scenario.world.invariants.fail("progress-after-heal", f"{standby.name} is the synchronous standby, which it must never be")
+        scenario.world.fail("progress-after-heal", f"{standby.name} is the synchronous standby, which it must never be")
 
 
 def _expect_excluded_from_sync_set(scenario: Scenario, holder: Host, excluded: Host, third: Host) -> Script:
@@ -129,7 +129,7 @@ def only_standby_is_delayed(scenario: Scenario) -> Script:
     holder.kill_service("it crashed")
     yield from scenario.wait_until(lambda: delayed.database.state is ServiceState.PRIMARY, 15.0)
     if delayed.database.state is ServiceState.PRIMARY:
-        scenario.world.invariants.fail("progress-after-heal", "a delayed standby was promoted")
+        scenario.world.fail("progress-after-heal", "a delayed standby was promoted")
 
 
 @directed("sync-standby-delayed", family="strict", plan=default_plan(55.0))

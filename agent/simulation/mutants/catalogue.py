@@ -37,7 +37,7 @@ from agent.simulation.mutants import (
     strict,
 )
 from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.world import RunResult
+from agent.simulation.phases import RunResult
 
 MAX_RUNS = 2000
 """Each mutant must be caught within this many runs."""

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
+from typing import TypeVar, cast
 
 from actions.base import ActionError, Guard
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
@@ -19,40 +19,27 @@ from agent.decision.command import RejoinMode
 from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.decision.lease import Position, Promotion
 from agent.decision.transaction import Transaction
-from agent.decision.view import Branch, ServiceState, ServiceView
+from agent.decision.view import ServiceState, ServiceView
 from agent.group.context import CommandJournal
 from agent.group.disk.journal import JournalOutcome
 from agent.group.disk.state_directory import GroupState, Writer
 from agent.group.fences.watchdog_client import Armed
 from agent.simulation.postgres import SYSTEM_IDENTIFIER
+from agent.simulation.stepped.host_state import HostState
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
 from agent.watchdog import deadline as rules
 from agent.watchdog.deadline import Deadline, Moment, Refusal, TargetKind
 from agent.watchdog.deadline import GroupState as WatchdogState
 
-if TYPE_CHECKING:
-    from agent.simulation.stepped.host import SteppedHost
-
 T = TypeVar("T")
 LSN = 100
-
-
-class Database(NamedTuple):
-    """The server's stored and running state."""
-
-    state: ServiceState
-    timeline: int = 1
-    history: tuple[Branch, ...] = ()
-    upstream: str | None = None
-    promoting: int | None = None
-    """The timeline that it is being promoted to. The agent that requested it may have died since."""
 
 
 class SteppedIO:
     """The clock, coordinator, disk, journal and peer transport of one agent process."""
 
-    def __init__(self, host: SteppedHost) -> None:
+    def __init__(self, host: HostState) -> None:
         self._host = host
         self.next_read: Callable[[], Snapshot] | None = None
         """Returns the response to the next read, if that response is already known."""
@@ -144,7 +131,7 @@ class SteppedWatchdog:
 
     alive = True
 
-    def __init__(self, host: SteppedHost) -> None:
+    def __init__(self, host: HostState) -> None:
         self._host = host
 
     async def _request(self, label: str, work: Callable[[], object]) -> object:
@@ -214,7 +201,7 @@ class SteppedService:
     owner_uid = 1000
     guarded_as = TargetKind.POSTGRES
 
-    def __init__(self, host: SteppedHost) -> None:
+    def __init__(self, host: HostState) -> None:
         self._host = host
 
     def main_pid(self) -> int | None:

@@ -15,7 +15,8 @@ from agent.coordination.coordinator import Committed, Refused
 from agent.decision.failsafe import PromiseRequest
 from agent.decision.lease import LeaseState
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
-from agent.simulation.stepped.host import Event, HostFacts, HostSettings
+from agent.simulation.stepped.host import Event, HostFacts
+from agent.simulation.stepped.host_state import HostSettings
 from agent.simulation.stepped.initial_state import Configuration, initial_state
 from agent.simulation.stepped.states import HostStateTable, StoreStateTable
 

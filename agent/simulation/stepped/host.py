@@ -14,15 +14,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple, cast
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.heartbeat import Heartbeat, encode_heartbeat
 from agent.decision.failsafe import PromiseRequest
-from agent.decision.group import GroupSpec
-from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord, LeaseState, Position, decode_record, lease_key, member_key
 from agent.decision.memory import Memory
 from agent.decision.transaction import Entry
@@ -34,32 +32,21 @@ from agent.group.disk.state_directory import GroupState
 from agent.group.failsafe_voter import FailsafeVoter, restore_saved_state
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
-from agent.simulation.agent_process import NullProcessWatch
+from agent.simulation.agent_wiring import NullProcessWatch
 from agent.simulation.loop import VirtualLoop
 from agent.simulation.postgres import SYSTEM_IDENTIFIER
-from agent.simulation.stepped.edges import LSN, Database, SteppedIO, SteppedService, SteppedWatchdog
+from agent.simulation.stepped.edges import LSN, SteppedIO, SteppedService, SteppedWatchdog
+from agent.simulation.stepped.host_state import Database, HostSettings, HostSnapshot, HostState, SentMessage, SentPromise
 from agent.simulation.stepped.state_keys import LONG_AGO_NS, KeyBuilder
 from agent.toolkit.errors import CoordinationError, PeerError, QuorateError, WatchdogError
 from agent.toolkit.instant import NANOSECONDS, Instant, has_passed
 from agent.watchdog import deadline as rules
-from agent.watchdog.deadline import GroupState as WatchdogState
-from agent.watchdog.deadline import Moment
 
 Event = tuple[object, ...]
 DecisionState = tuple[Memory, bool]
 """The decision core's memory, and whether an iteration of the control loop would start a command."""
-SentMessage = tuple[str, int, object]
-"""A message that a step sends: its kind, the number under which the sender awaits the reply, and its payload."""
 HEARTBEAT_BASE_INDEX = 1_000_000
 """The base index of heartbeats. It is so high that no heartbeat is older than the newest read."""
-BASE_NS = 10_000 * NANOSECONDS
-
-
-class SentPromise(NamedTuple):
-    """A failsafe acknowledgement that was sent, whether or not its agent remembers it."""
-
-    epoch: int
-    at_ns: int
 
 
 class HostFacts(NamedTuple):
@@ -92,45 +79,6 @@ class HostFacts(NamedTuple):
     awaited_ids: frozenset[int]
 
 
-@dataclass(frozen=True, slots=True)
-class HostSnapshot:
-    """An immutable snapshot of a host whose agent has no operation in progress."""
-
-    tick: int
-    agent_starts: int
-    is_alive: bool
-    disk: GroupState
-    high_water: HighWaterMark
-    watchdog_state: WatchdogState
-    database: Database
-    nonce_count: int
-    sees_primary: bool
-    has_read: bool
-    has_pending_commands: bool
-    sent_promise: SentPromise | None
-    memory: Memory
-    persistent_state: GroupState
-    runtime_state: GroupRuntimeState | None
-
-
-class HostSettings(NamedTuple):
-    """The parameters that all states of a host share. `snapshots` holds every state of the store that was seen, by number."""
-
-    name: str
-    spec: GroupSpec
-    tick_s: float
-    rate: float
-    snapshots: list[Snapshot]
-    may_see_primary: bool
-
-    @property
-    def is_member(self) -> bool:
-        return self.name in self.spec.members
-
-    def now_ns(self, tick: int) -> int:
-        return BASE_NS + round(tick * self.tick_s * self.rate * NANOSECONDS)
-
-
 @lru_cache(256)
 def _heartbeat(voter: str, record: LeaseRecord, beat: int) -> bytes:
     state = ServiceState.PRIMARY if voter == record.holder and record.state is LeaseState.HELD else ServiceState.STANDBY
@@ -149,45 +97,15 @@ def copy_runtime_state(runtime_state: GroupRuntimeState) -> GroupRuntimeState:
     return replace(runtime_state, in_flight=dict(runtime_state.in_flight), outcomes=dict(runtime_state.outcomes))
 
 
-class SteppedHost:
+class SteppedHost(HostState):
     """A host that is restored from a `HostSnapshot` and advanced with `step`."""
 
     def __init__(self, settings: HostSettings, snapshot: HostSnapshot) -> None:
-        self.settings = settings
-        self.name = settings.name
-        self.tick = snapshot.tick
-        self.agent_starts = snapshot.agent_starts
-        self.is_alive = snapshot.is_alive
-        self.disk = snapshot.disk
-        self.high_water = snapshot.high_water
-        self.watchdog_state = snapshot.watchdog_state
-        self.database = snapshot.database
-        self.nonce_count = snapshot.nonce_count
-        self.sees_primary = snapshot.sees_primary
-        self.has_read = snapshot.has_read
-        self.has_pending_commands = snapshot.has_pending_commands
-        self.sent_promise = snapshot.sent_promise
-        self.outbox: list[SentMessage] = []
-        self.pending_replies: dict[int, asyncio.Future[object]] = {}
-        self.pending_saves: list[tuple[GroupState, asyncio.Future[object]]] = []
-        self.watchdog_requests: list[tuple[str, Callable[[], object], asyncio.Future[object]]] = []
-        self.promotion: asyncio.Future[object] | None = None
+        super().__init__(settings, snapshot)
         self.tasks: list[asyncio.Task[None]] = []
         self.is_reading = self.is_starting = False
-        self.loop = VirtualLoop(self._clock_s)  # type: ignore[abstract]  # it implements only what the agent uses
         if self.is_alive:
             self._build(snapshot.runtime_state, snapshot.memory, snapshot.persistent_state)
-
-    def _clock_s(self) -> float:
-        return self.settings.now_ns(self.tick) / NANOSECONDS
-
-    def now(self) -> Instant:
-        now_ns = self.settings.now_ns(self.tick)
-        return Instant(now_ns, now_ns)
-
-    def moment(self) -> Moment:
-        now = self.now()
-        return Moment(now.boot_ns, now.raw_ns)
 
     def _build(self, runtime_state: GroupRuntimeState | None, memory: Memory, state: GroupState | None) -> None:
         spec = self.settings.spec
@@ -373,16 +291,6 @@ class SteppedHost:
         self.do_kill()
         self.watchdog_state = rules.mark_fenced(self.watchdog_state)
 
-    def do_kill(self) -> None:
-        self.database = self.database._replace(state=ServiceState.DOWN, upstream=None, promoting=None)
-        self._promotion_ended()
-
-    def _promotion_ended(self) -> None:
-        promotion = self.promotion
-        self.promotion = None
-        if promotion is not None and not promotion.done():
-            promotion.set_result(None)
-
     def do_crash(self) -> None:
         """Kill the agent process. None of its tasks runs again."""
         self.is_alive = self.is_starting = self.is_reading = False
@@ -409,22 +317,6 @@ class SteppedHost:
 
     def _start_task(self, work: object) -> None:
         self.tasks.append(self.loop.create_task(work))
-
-    async def send_and_wait(self, kind: str, payload: object) -> object:
-        """Send a message, and wait for the reply.
-
-        The message's ID is chosen so that a reply to an earlier agent process, or to an earlier round of failsafe requests, matches no
-        pending request.
-        """
-        first_id = 100 * self.agent_starts if kind != "ask" else 10_000 + 10 * self.nonce_count
-        number = next(
-            candidate_id
-            for candidate_id in range(first_id, first_id + len(self.pending_replies) + 1)
-            if candidate_id not in self.pending_replies
-        )
-        future = self.pending_replies[number] = self.loop.create_future()
-        self.outbox.append((kind, number, payload))
-        return await future
 
     # ------------------------------------------------------------------ describing the state
 

@@ -20,8 +20,7 @@ from agent.decision.view import FenceView, ServiceState
 from agent.group.disk.state_directory import GroupState, Writer
 from agent.group.runtime_state import GroupRuntimeState
 from agent.simulation.postgres import SYSTEM_IDENTIFIER
-from agent.simulation.stepped.edges import Database
-from agent.simulation.stepped.host import HostSettings, HostSnapshot
+from agent.simulation.stepped.host_state import Database, HostSettings, HostSnapshot
 from agent.simulation.store import Store
 from agent.toolkit.instant import Instant
 from agent.watchdog.deadline import Deadline, Moment, Target

@@ -14,7 +14,8 @@ from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import VoteValue, decode
 from agent.decision.lease import LeaseRecord, decode_record, lease_key, vote_key
 from agent.decision.transaction import Entry
-from agent.simulation.stepped.host import DecisionState, Event, HostFacts, HostSettings, HostSnapshot, SentMessage, SteppedHost
+from agent.simulation.stepped.host import DecisionState, Event, HostFacts, SteppedHost
+from agent.simulation.stepped.host_state import HostSettings, HostSnapshot, SentMessage
 from agent.simulation.stepped.initial_state import GROUP
 from agent.simulation.store import Store
 

@@ -7,10 +7,11 @@ import pytest
 from rich.console import Console, RenderableType
 
 from agent.cli import simulation_view as view
+from agent.simulation.phases import RunResult
 from agent.simulation.report import MutantResult, RunTotals
 from agent.simulation.run import TimedResult
+from agent.simulation.scheduler import TraceLine
 from agent.simulation.search import SearchResult
-from agent.simulation.world import RunResult, TraceLine
 
 
 def render_text(*renderables: RenderableType) -> str:

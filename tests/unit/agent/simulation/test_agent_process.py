@@ -10,8 +10,9 @@ from tests.unit.agent.simulation.worlds import healthy_world, world_of
 
 
 def new_agent() -> AgentProcess:
-    host = world_of().hosts["h1"]
-    agent = AgentProcess(host, 1)
+    world = world_of()
+    host = world.hosts["h1"]
+    agent = world.new_agent(host)
     host.agent = agent
     return agent
 
@@ -38,19 +39,18 @@ def test_terminated_agent_runs_no_callbacks() -> None:
     agent = new_agent()
     calls = []
     agent.after(1.0, lambda: calls.append(1))
-    agent.terminate()
+    agent.host.kill_agent(restart_s=None)
     agent.deliver(calls.append, 2)
-    agent.world.run_until(2.0)
+    agent.scheduler.run_until(2.0)
     assert not calls
-    assert agent in agent.world.exited_agents
 
 
 def test_agent_timers_follow_the_hosts_clock() -> None:
     agent = new_agent()
     calls = []
     agent.host.clocks.raw_rate = 0.5
-    agent.after(1.0, lambda: calls.append(agent.world.now_s))
-    agent.world.run_until(5.0)
+    agent.after(1.0, lambda: calls.append(agent.scheduler.now_s))
+    agent.scheduler.run_until(5.0)
     assert calls == [2.0]
 
 
@@ -72,7 +72,7 @@ def probe(host: Host, node: str) -> bool | None:
     assert host.agent is not None
     task: asyncio.Task[bool | None] = host.agent.loop.create_task(is_writable(host.agent, node))
     host.agent.run_due()
-    host.world.run_until(host.world.now_s + 1.0)
+    host.scheduler.run_until(host.scheduler.now_s + 1.0)
     return task.result()
 
 

@@ -55,7 +55,7 @@ def test_singleton_can_be_killed_while_it_starts() -> None:
     agent, _ = replace_agent(host)
     world.after(0.02, lambda: host.kill_service("a test"))
     with pytest.raises(ActionError, match="does not run"):
-        run_to_completion(agent, world.parts.service(agent).promote(None, (), GUARD))
+        run_to_completion(agent, agent.tools.service.promote(None, (), GUARD))
     assert host.database.state is ServiceState.DOWN
 
 
@@ -73,7 +73,7 @@ def test_fencing_does_not_kill_a_service_that_runs_everywhere() -> None:
     world = service_world(everywhere=True)
     host = leader_of(world)
     agent, _ = replace_agent(host)
-    run_to_completion(agent, world.parts.service(agent).fence(GUARD))
+    run_to_completion(agent, agent.tools.service.fence(GUARD))
     assert host.database.state is ServiceState.STANDBY
 
 
@@ -101,4 +101,4 @@ def test_stateless_service_cannot_be_reinitialised() -> None:
     world = service_world(everywhere=False)
     agent, _ = replace_agent(non_leader(world))
     with pytest.raises(ActionError, match="without data"):
-        run_to_completion(agent, world.parts.service(agent).rejoin("h1", RejoinMode.COPY, GUARD))
+        run_to_completion(agent, agent.tools.service.rejoin("h1", RejoinMode.COPY, GUARD))

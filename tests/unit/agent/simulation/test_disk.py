@@ -19,19 +19,19 @@ WRITER = Writer("boot", "h1", "life")
 
 def new_agent() -> AgentProcess:
     world = world_of()
-    return AgentProcess(world.hosts["h1"], 1)
+    return world.new_agent(world.hosts["h1"])
 
 
 def save_state(agent: AgentProcess, state: GroupState, *, durable: bool) -> bool:
     """Save the state on the agent's loop, let the simulation run until it is done, and return whether it succeeded."""
-    task = agent.loop.create_task(SimulatedStateStorage(agent, WRITER).save(GROUP, state, durable))
+    task = agent.loop.create_task(SimulatedStateStorage(agent.scheduler, agent.host.disk, WRITER).save(GROUP, state, durable))
     agent.run_due()
-    agent.world.run_until(agent.world.now_s + 2.0)
+    agent.scheduler.run_until(agent.scheduler.now_s + 2.0)
     return bool(task.result())
 
 
 def load_state(agent: AgentProcess) -> GroupState:
-    return SimulatedStateStorage(agent, WRITER).load(GROUP)
+    return SimulatedStateStorage(agent.scheduler, agent.host.disk, WRITER).load(GROUP)
 
 
 def test_state_that_was_never_saved_loads_as_lost() -> None:
@@ -67,23 +67,23 @@ def test_save_to_a_full_disk_fails_and_stores_nothing() -> None:
 
 def test_journal_writes_take_time_and_fail_on_a_full_disk() -> None:
     agent = new_agent()
-    journal = SimulatedJournal(agent)
+    journal = SimulatedJournal(agent.scheduler, agent.host.disk)
 
     async def write() -> float:
-        started_s = agent.world.now_s
+        started_s = agent.scheduler.now_s
         entry = await journal.begin("Promote", 1, GROUP)
         await journal.step(entry, "seal")
         await journal.end(entry, JournalOutcome.DONE, "")
-        return agent.world.now_s - started_s
+        return agent.scheduler.now_s - started_s
 
     task = agent.loop.create_task(write())
     agent.run_due()
-    agent.world.run_until(1.0)
+    agent.scheduler.run_until(1.0)
     assert task.result() > 0
     agent.host.disk.is_full = True
     refused = agent.loop.create_task(write())
     agent.run_due()
-    agent.world.run_until(2.0)
+    agent.scheduler.run_until(2.0)
     assert isinstance(refused.exception(), StorageError)
 
 

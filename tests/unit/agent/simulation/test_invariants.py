@@ -11,10 +11,12 @@ from agent.coordination.values import VoteValue, encode
 from agent.decision.lease import Debt, LeaseRecord, decode_record, encode_record, lease_key
 from agent.decision.transaction import Entry
 from agent.decision.view import ServiceState
+from agent.simulation.cluster import lease_in
 from agent.simulation.consul import Commit
-from agent.simulation.invariants import INVARIANT_NAMES, InvariantViolation
+from agent.simulation.invariants import INVARIANT_NAMES
 from agent.simulation.plan import GROUP
 from agent.simulation.run import NO_ERROR
+from agent.simulation.scheduler import InvariantViolation
 from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import healthy_world
 
@@ -143,9 +145,8 @@ def test_vip_on_two_hosts_or_without_a_lease_is_a_violation() -> None:
 
 
 def test_missing_or_unreadable_lease_record_is_none() -> None:
-    world = healthy_world()
-    assert world.invariants.lease_in(Snapshot(1, {})) is None
-    assert world.invariants.lease_in(Snapshot(1, {KEY: Entry(b"{", 1, None)})) is None
+    assert lease_in(Snapshot(1, {})) is None
+    assert lease_in(Snapshot(1, {KEY: Entry(b"{", 1, None)})) is None
 
 
 def test_invariant_names_are_unique() -> None:
@@ -156,6 +157,6 @@ def test_invariant_names_are_unique() -> None:
 def test_violation_ends_the_run_even_if_an_executor_catches_the_exception() -> None:
     world = healthy_world()
     with contextlib.suppress(InvariantViolation):
-        world.invariants.fail("single-vip", "two answer")
+        world.fail("single-vip", "two answer")
     with pytest.raises(InvariantViolation, match="two answer"):
         world.run_until(world.now_s + 1.0)

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
-from agent.simulation.network import MAX_RETRANSMIT_AGE_S, NetworkConditions
+from agent.simulation.network import MAX_RETRANSMIT_AGE_S
+from agent.simulation.plan import NetworkConditions
 from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import world_of
 

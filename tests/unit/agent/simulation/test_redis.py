@@ -9,9 +9,9 @@ from agent.decision.group import Durability
 from agent.decision.lease import Position
 from agent.decision.view import ServiceState
 from agent.simulation.host import Host
-from agent.simulation.invariants import InvariantViolation
 from agent.simulation.plan import base_spec
 from agent.simulation.redis import RedisServer
+from agent.simulation.scheduler import InvariantViolation
 from agent.simulation.world import World
 from tests.guards import GUARD
 from tests.unit.agent.simulation.test_service import replace_agent, run_to_completion
@@ -106,8 +106,8 @@ def test_leader_that_restarts_empty_and_wipes_its_replicas_is_a_violation() -> N
     server.state = ServiceState.PRIMARY
     with pytest.raises(InvariantViolation, match="came back empty"):
         world.run_until(world.now_s + 5)
-    assert world.invariants.first_violation is not None
-    assert world.invariants.first_violation.name == "no-acknowledged-loss"
+    assert world.first_violation is not None
+    assert world.first_violation.name == "no-acknowledged-loss"
 
 
 def test_role_of_a_process_that_the_agent_did_not_record_is_unknown() -> None:
@@ -124,7 +124,7 @@ def test_promoting_a_replicating_server_and_setting_sync_standbys_are_both_refus
     world = redis_world()
     host = any_replica(world)
     agent, _ = replace_agent(host)
-    service = world.parts.service(agent)
+    service = agent.tools.service
     with pytest.raises(ActionError, match="still replicating"):
         run_to_completion(agent, service.promote(None, (), GUARD))
     run_to_completion(agent, service.stop_receiving(GUARD))

@@ -19,16 +19,16 @@ from tests.unit.agent.simulation.worlds import healthy_world
 
 def replace_agent(host: Host) -> tuple[AgentProcess, SimulatedService]:
     """Replace the host's agent with an idle one that only the test drives, and return it with its service adapter."""
-    agent = AgentProcess(host, 99)
+    agent = host.scheduler.new_agent(host)
     host.kill_agent(restart_s=None)
     host.agent = agent
-    return agent, SimulatedService(agent)
+    return agent, agent.tools.service
 
 
 def run_to_completion(agent: AgentProcess, coroutine: Coroutine[object, object, object], within_s: float = 6.0) -> object:
     task = asyncio.Task(coroutine, loop=agent.loop)
     agent.run_due()
-    agent.world.run_until(agent.world.now_s + within_s)
+    agent.scheduler.run_until(agent.scheduler.now_s + within_s)
     return task.result()
 
 

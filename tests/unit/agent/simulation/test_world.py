@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.simulation import world as worlds
-from agent.simulation.invariants import InvariantViolation
-from agent.simulation.world import TraceLine, World
+from agent.simulation import phases, scheduler
+from agent.simulation.scheduler import InvariantViolation, TraceLine
+from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import fault, healthy_world, plan_of, world_of
 
 
@@ -17,7 +17,7 @@ def test_group_starts_by_itself_and_stays_healthy() -> None:
 
 
 def test_crash_causes_a_failover_that_the_result_and_trace_show() -> None:
-    result = worlds.simulate(plan_of(fault("crash_service"), faults_s=8.0), keeps_trace=True)
+    result = phases.run(world_of(fault("crash_service"), faults_s=8.0))
     assert (result.violation, result.needs_operator) == (None, False)
     assert (result.promotions, result.takeovers) == (2, 1)
     assert result.healed_s is not None
@@ -48,7 +48,7 @@ def test_fault_target_resolves_to_a_host_by_role_or_name() -> None:
 
 
 def test_exceeding_the_event_limit_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(worlds, "MAX_EVENTS", 10)
+    monkeypatch.setattr(scheduler, "MAX_EVENTS", 10)
     world = world_of()
 
     def reschedule() -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decision.lease import Terms
-from agent.simulation.network import NetworkConditions
-from agent.simulation.plan import WARM_UP_S, FaultEvent, Plan, base_spec
+from agent.simulation import phases
+from agent.simulation.plan import WARM_UP_S, FaultEvent, NetworkConditions, Plan, base_spec
 from agent.simulation.world import World
 
 EXACT_CLOCK_RATES = dict.fromkeys(("h1", "h2", "h3", "c1", "c2", "c3"), (1.0, 1.0))
@@ -40,7 +40,7 @@ def watchdog_only_plan(seed: int = 1) -> Plan:
 def healthy_world(**changes: object) -> World:
     """Return a world that has run until it has a primary that all standbys follow."""
     world = world_of(**changes)
-    world.start()
+    phases.start(world)
     world.run_until(30.0, world.is_healthy)
     assert world.is_healthy(), world.summary()
     return world

@@ -8,7 +8,7 @@ from agent.simulation import run
 from agent.simulation.invariants import INVARIANT_NAMES
 from agent.simulation.mutants import catalogue as mutants
 from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.world import RunResult
+from agent.simulation.phases import RunResult
 
 ANY_MUTANT = mutants.MUTANTS[0]
 

@@ -6,8 +6,8 @@ from agent.simulation.directed import catalogue as directed
 from agent.simulation.directed.schedule import DirectedSchedule
 from agent.simulation.mutants import runner
 from agent.simulation.mutants.catalogue import MUTANTS, MutantSearchResult
+from agent.simulation.phases import RunResult
 from agent.simulation.report import MutantResult
-from agent.simulation.world import RunResult
 
 FIRST = next(mutant for mutant in MUTANTS if mutant.schedule is not None)
 SECOND = next(mutant for mutant in MUTANTS if mutant.schedule not in {None, FIRST.schedule})

@@ -1,0 +1,64 @@
+"""The states from which the rules cannot continue by design, so that a run may end with an operator's `failover` or `recover`."""
+
+from __future__ import annotations
+
+from agent.decision.lease import lease_key
+from agent.simulation.plan import GROUP
+from agent.simulation.redis import RedisServer
+from agent.simulation.world import World
+
+
+def check_needs_operator(world: World) -> bool:
+    """Return whether the rules cannot continue by design, and set `needs_operator` if so.
+
+    That is the case if the lease key is gone and no holder is left to recreate it, if no member has any data, if restored disks have
+    left no eligible member with all acknowledged writes, or if only members that cannot be elected have the data.
+    """
+    is_blank = all(host.database.is_blank for host in world.members)
+    is_destroyed = any(host.was_restored for host in world.members) and not world.invariants.has_complete_candidate()
+    is_key_missing = lease_key(GROUP) not in world.consul.store.entries
+    is_data_only_on_ineligible = _is_only_in_the_standby_site(world) or _chosen_member_lost_data(world) or _is_only_beyond_the_fork(world)
+    is_destroyed = is_destroyed or _is_only_in_a_damaged_file(world)
+    world.needs_operator = world.needs_operator or is_blank or is_destroyed or is_key_missing or is_data_only_on_ineligible
+    return world.needs_operator
+
+
+def _is_only_in_a_damaged_file(world: World) -> bool:
+    """Return whether the last leader's append-only file is damaged, and every Redis that can start is more than max_lag behind it."""
+    record = world.lease()
+    servers = {host.name: host.database for host in world.members if isinstance(host.database, RedisServer)}
+    if record is None or record.wrote_to is None or record.holder not in servers or not servers[record.holder].is_unloadable:
+        return False
+    required_lsn = record.wrote_to.lsn - world.plan.spec.max_lag_bytes
+    return all(server.is_unloadable or server.known_position.lsn < required_lsn for server in servers.values())
+
+
+def _is_only_beyond_the_fork(world: World) -> bool:
+    """Return whether every Redis that still has data has diverged from the last primary's timeline.
+
+    This happens if the members on that timeline lost their data, and the others have writes past a promotion that they did not follow.
+    """
+    record = world.lease()
+    if record is None:
+        return False
+    with_data = [host.database for host in world.members if not host.database.is_blank]
+    return all(isinstance(database, RedisServer) and database.has_diverged_from(record.promotions) for database in with_data)
+
+
+def _chosen_member_lost_data(world: World) -> bool:
+    """Return whether the member that an operator chose restarted before its promotion, with less data than the plan showed."""
+    record = world.lease()
+    if record is None or not record.overrides:
+        return False
+    last = record.overrides[-1]
+    if last.node != record.holder:
+        return False
+    was_promoted = any(promotion.epoch >= last.epoch and not promotion.is_reserved for promotion in record.promotions)
+    return not was_promoted and world.hosts[last.node].database.position < last.position
+
+
+def _is_only_in_the_standby_site(world: World) -> bool:
+    """Return whether every Redis in the active site has restarted with less data than a member of the other site has."""
+    servers = [host for host in world.members if isinstance(host.database, RedisServer)]
+    active = [host for host in servers if world.consuls.get(host.site, world.consul) is world.consul]
+    return bool(active) and max(host.database.position for host in active) < max(host.database.position for host in servers)

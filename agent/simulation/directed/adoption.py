@@ -22,7 +22,7 @@ def _running_primary_plan_for(durability: Durability) -> Callable[[int], Plan]:
     return lambda seed: replace(default_plan(60.0, durability=durability)(seed), runs_before=("h1", "h2", "h3")[seed % 3])
 
 
-@directed("taken-over-as-it-runs", family="late", plan=_plan_with_running_primary)
+@directed("taken-over-as-it-runs", plan=_plan_with_running_primary)
 def running_primary_is_adopted(scenario: Scenario) -> Script:
     """Agents are installed around a primary that is serving clients.
 
@@ -36,7 +36,7 @@ def running_primary_is_adopted(scenario: Scenario) -> Script:
         scenario.world.fail("progress-after-heal", f"{primary.name} served clients, and was stopped to be taken over")
 
 
-@directed("coordinator-comes-last", family="late", plan=_plan_with_running_primary)
+@directed("coordinator-comes-last", plan=_plan_with_running_primary)
 def running_primary_without_coordinator(scenario: Scenario) -> Script:
     """The agent of a running primary starts before it can reach the coordinator.
 
@@ -54,7 +54,7 @@ def running_primary_without_coordinator(scenario: Scenario) -> Script:
         scenario.world.fail("progress-after-heal", f"{primary.name} served clients, and was stopped to be taken over")
 
 
-@directed("formed-and-gone", family="late", plan=_running_primary_plan_for(Durability.ASYNC))
+@directed("formed-and-gone", plan=_running_primary_plan_for(Durability.ASYNC))
 def agent_dies_during_bootstrap(scenario: Scenario) -> Script:
     """The agent of a running primary dies while it bootstraps the group.
 
@@ -74,7 +74,7 @@ def agent_dies_during_bootstrap(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(primary, "no member took over after the first leader failed", within_s=40.0)
 
 
-@directed("first-record-lost", family="late", plan=_plan_with_running_primary)
+@directed("first-record-lost", plan=_plan_with_running_primary)
 def first_lease_write_is_lost(scenario: Scenario) -> Script:
     """The write of the first lease is lost.
 
@@ -86,7 +86,7 @@ def first_lease_write_is_lost(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("no leader was elected after the first record was lost")
 
 
-@directed("crashed-on-trial", family="late", plan=_running_primary_plan_for(Durability.SYNC))
+@directed("crashed-on-trial", plan=_running_primary_plan_for(Durability.SYNC))
 def primary_crashes_during_bootstrap(scenario: Scenario) -> Script:
     """The write of the first lease is lost, and the primary crashes while it is being stopped.
 

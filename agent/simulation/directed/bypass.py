@@ -25,19 +25,19 @@ def _lose_primary_after(scenario: Scenario, bypass: Callable[[Database], None]) 
     yield 20.0
 
 
-@directed("sync-names-cleared", family="bypass", plan=PAIR_PLAN)
+@directed("sync-names-cleared", plan=PAIR_PLAN)
 def operator_clears_the_names(scenario: Scenario) -> Script:
     """An operator clears synchronous_standby_names to release waiting commits."""
     return _lose_primary_after(scenario, lambda database: setattr(database, "sync_names", ()))
 
 
-@directed("standby-impersonated", family="bypass", plan=PAIR_PLAN)
+@directed("standby-impersonated", plan=PAIR_PLAN)
 def another_client_uses_the_name(scenario: Scenario) -> Script:
     """A subscriber connects under the name of the synchronous standby."""
     return _lose_primary_after(scenario, lambda database: setattr(database, "impersonated", database.sync_names))
 
 
-@directed("bypassed-without-consul", family="bypass", plan=PAIR_PLAN)
+@directed("bypassed-without-consul", plan=PAIR_PLAN)
 def names_are_cleared_in_failsafe_mode(scenario: Scenario) -> Script:
     """The names are cleared while no renewal commits, so the agent repairs them before it can empty the sync set."""
     yield from scenario.wait_until_stable()

@@ -1,6 +1,6 @@
 """Directed schedules. In each, a single rule prevents a split brain or a lost write. Each schedule runs in many variants.
 
-A schedule has a name, a family of bugs, a plan for its world, and a script (scenario.py). The seed varies the timing, so that the schedule
+A schedule has a name, a plan for its world, and a script (scenario.py). The seed varies the timing, so that the schedule
 still hits the critical moment when the rules' timeouts change. The unmodified agent passes every schedule. A mutant names the schedule in
 which its rule matters.
 """

@@ -42,7 +42,7 @@ def _with_append_only_files(seed: int) -> Plan:
     return replace(default_plan(60.0, engine="redis", durability=Durability.ASYNC)(seed), appends=True)
 
 
-@directed("newest-file-damaged", family="late", plan=_with_append_only_files)
+@directed("newest-file-damaged", plan=_with_append_only_files)
 def newest_redis_file_is_damaged(scenario: Scenario) -> Script:
     """After a power cut, the last leader's Redis cannot load its data.
 
@@ -59,7 +59,7 @@ def newest_redis_file_is_damaged(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "no member took over from the last leader, whose file is damaged")
 
 
-@directed("all-files-whole", family="late", plan=_with_append_only_files)
+@directed("all-files-whole", plan=_with_append_only_files)
 def all_redis_files_survive_power_cut(scenario: Scenario) -> Script:
     """After a power cut, every Redis has an intact append-only file.
 
@@ -78,7 +78,6 @@ def all_redis_files_survive_power_cut(scenario: Scenario) -> Script:
 
 @directed(
     "master-ahead-of-all",
-    family="late",
     plan=lambda seed: replace(
         default_plan(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=20)(seed),
         saves_every_s=None,
@@ -96,7 +95,7 @@ def redis_without_persistence_crashes_ahead(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("the master is gone, and no replica may lead", within_s=4.0)
 
 
-@directed("rebooted-without-a-standby", family="late", plan=default_plan(60.0, durability=Durability.ASYNC, max_lag_bytes=20))
+@directed("rebooted-without-a-standby", plan=default_plan(60.0, durability=Durability.ASYNC, max_lag_bytes=20))
 def leader_reboots_while_standbys_lag(scenario: Scenario) -> Script:
     """In async mode, the leader's host reboots while its standbys exceed max_lag.
 
@@ -109,7 +108,7 @@ def leader_reboots_while_standbys_lag(scenario: Scenario) -> Script:
     yield 20.0
 
 
-@directed("hung-without-a-standby", family="late", plan=default_plan(60.0, durability=Durability.ASYNC, max_lag_bytes=20))
+@directed("hung-without-a-standby", plan=default_plan(60.0, durability=Durability.ASYNC, max_lag_bytes=20))
 def primary_hangs_while_standbys_lag(scenario: Scenario) -> Script:
     """In async mode, the leader's Postgres hangs while its standbys exceed max_lag.
 
@@ -121,7 +120,7 @@ def primary_hangs_while_standbys_lag(scenario: Scenario) -> Script:
     yield 20.0
 
 
-@directed("back-without-room", family="lab", plan=default_plan(40.0, sync_timeout_s=20.0))
+@directed("back-without-room", plan=default_plan(40.0, sync_timeout_s=20.0))
 def lease_reacquired_with_full_disk(scenario: Scenario) -> Script:
     """A fenced leader reacquires its lease, but its disk is too full to promote.
 
@@ -141,7 +140,7 @@ def lease_reacquired_with_full_disk(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "the leader's disk is full, and no other member is eligible")
 
 
-@directed("promised-one-excluded", family="B3", plan=default_plan(60.0))
+@directed("promised-one-excluded", plan=default_plan(60.0))
 def sync_standby_gets_nofailover(scenario: Scenario) -> Script:
     """The synchronous standby gets nofailover, and later the leader is lost.
 
@@ -159,7 +158,7 @@ def sync_standby_gets_nofailover(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "neither the synchronous standby nor any other member is eligible")
 
 
-@directed("forgotten-by-all", family="A4", plan=default_plan())
+@directed("forgotten-by-all", plan=default_plan())
 def lease_and_all_state_are_lost(scenario: Scenario) -> Script:
     """The lease key and all state directories are lost, and the member with the newest data starts last.
 
@@ -177,7 +176,7 @@ def lease_and_all_state_are_lost(scenario: Scenario) -> Script:
         host.lose_state_directory()
 
 
-@directed("forgotten-growth", family="late", plan=default_plan(40.0))
+@directed("forgotten-growth", plan=default_plan(40.0))
 def agent_restarts_while_sync_set_grows(scenario: Scenario) -> Script:
     """The agent restarts while it records a new synchronous standby.
 
@@ -202,7 +201,7 @@ def agent_restarts_while_sync_set_grows(scenario: Scenario) -> Script:
     scenario.isolate(restarted_hosts[0])
 
 
-@directed("hung-until-it-shrinks", family="B3", plan=default_plan())
+@directed("hung-until-it-shrinks", plan=default_plan())
 def sync_set_removal_never_commits(scenario: Scenario) -> Script:
     """The synchronous standby hangs, and its removal from the sync set never commits.
 
@@ -220,7 +219,7 @@ def sync_set_removal_never_commits(scenario: Scenario) -> Script:
     candidate.database.is_frozen = False
 
 
-@directed("promised-one-lost", family="B3", plan=default_plan())
+@directed("promised-one-lost", plan=default_plan())
 def only_lagging_standby_is_left(scenario: Scenario) -> Script:
     """The leader is lost and the synchronous standby hangs, so only a lagging standby is left."""
     yield from scenario.wait_until_stable()
@@ -231,7 +230,7 @@ def only_lagging_standby_is_left(scenario: Scenario) -> Script:
     scenario.isolate(holder)
 
 
-@directed("led-for-a-moment", family="B3", plan=lambda seed: replace(default_plan()(seed), stream_share=0.15))
+@directed("led-for-a-moment", plan=lambda seed: replace(default_plan()(seed), stream_share=0.15))
 def new_leader_is_lost_before_standby_catches_up(scenario: Scenario) -> Script:
     """A new leader is lost right after its promotion, before its synchronous standby has caught up."""
     yield from scenario.wait_until_stable()
@@ -243,7 +242,7 @@ def new_leader_is_lost_before_standby_catches_up(scenario: Scenario) -> Script:
     scenario.isolate(candidate)
 
 
-@directed("back-but-behind", family="B3", plan=lambda seed: replace(default_plan()(seed), stream_share=0.05))
+@directed("back-but-behind", plan=lambda seed: replace(default_plan()(seed), stream_share=0.05))
 def returning_standby_is_still_behind(scenario: Scenario) -> Script:
     """A standby has returned but not caught up when the leader is lost.
 

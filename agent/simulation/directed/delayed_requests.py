@@ -54,7 +54,7 @@ def _restore_with_power_cycle(scenario: Scenario, backup: StoreBackup, holder: H
     scenario.restore_consul(backup)
 
 
-@directed("formed-late", family="late", plan=default_plan(40.0))
+@directed("formed-late", plan=default_plan(40.0))
 def bootstrap_write_arrives_late(scenario: Scenario) -> Script:
     """A delayed bootstrap write arrives while another member is the leader.
 
@@ -74,7 +74,7 @@ def bootstrap_write_arrives_late(scenario: Scenario) -> Script:
     first_leader.lose_state_directory()
 
 
-@directed("holder-off-the-list", family="late", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=30.0))
+@directed("holder-off-the-list", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=30.0))
 def leader_is_unlisted_and_key_is_deleted(scenario: Scenario) -> Script:
     """The lease key is deleted while one node's configuration omits the leader.
 
@@ -90,7 +90,7 @@ def leader_is_unlisted_and_key_is_deleted(scenario: Scenario) -> Script:
     other.spec = replace(other.spec, members={other.name: other.spec.members[other.name]})
 
 
-@directed("copy-of-a-vote", family="late", plan=default_plan(45.0, durability=Durability.ASYNC))
+@directed("copy-of-a-vote", plan=default_plan(45.0, durability=Durability.ASYNC))
 def withdrawn_vote_is_duplicated(scenario: Scenario) -> Script:
     """A duplicate of a withdrawn vote arrives late.
 
@@ -118,7 +118,7 @@ def withdrawn_vote_is_duplicated(scenario: Scenario) -> Script:
     deliver_duplicate()
 
 
-@directed("copy-of-a-heartbeat", family="late", plan=default_plan(40.0, durability=Durability.ASYNC))
+@directed("copy-of-a-heartbeat", plan=default_plan(40.0, durability=Durability.ASYNC))
 def old_heartbeat_reaches_restored_consul(scenario: Scenario) -> Script:
     """A duplicate of an old heartbeat reaches a restored Consul.
 
@@ -136,7 +136,7 @@ def old_heartbeat_reaches_restored_consul(scenario: Scenario) -> Script:
     deliver_duplicate()
 
 
-@directed("copy-of-an-earlier-life", family="late", plan=default_plan(45.0, durability=Durability.ASYNC))
+@directed("copy-of-an-earlier-life", plan=default_plan(45.0, durability=Durability.ASYNC))
 def heartbeat_of_previous_run_reaches_restored_consul(scenario: Scenario) -> Script:
     """A duplicate of a heartbeat from an agent's previous run reaches a restored Consul.
 
@@ -157,7 +157,7 @@ def heartbeat_of_previous_run_reaches_restored_consul(scenario: Scenario) -> Scr
     deliver_duplicate()
 
 
-@directed("veto-lifted", family="late", plan=default_plan(50.0, durability=Durability.ASYNC, patience_s=3.0))
+@directed("veto-lifted", plan=default_plan(50.0, durability=Durability.ASYNC, patience_s=3.0))
 def old_heartbeat_hides_veto(scenario: Scenario) -> Script:
     """A voter's old heartbeat arrives after the voter has reported a veto.
 
@@ -176,7 +176,7 @@ def old_heartbeat_hides_veto(scenario: Scenario) -> Script:
             deliver_duplicate()
 
 
-@directed("resume-comes-late", family="late", plan=default_plan(40.0))
+@directed("resume-comes-late", plan=default_plan(40.0))
 def resume_commits_during_next_pause(scenario: Scenario) -> Script:
     """A delayed renewal that ends one pause commits during the next pause.
 
@@ -199,7 +199,7 @@ def resume_commits_during_next_pause(scenario: Scenario) -> Script:
     scenario.isolate(holder)
 
 
-@directed("forgotten-voters", family="late", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=30.0))
+@directed("forgotten-voters", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=30.0))
 def forgotten_voter_change_commits_late(scenario: Scenario) -> Script:
     """A renewal that removes a voter commits after its sender has lost its state directory.
 
@@ -223,7 +223,7 @@ def forgotten_voter_change_commits_late(scenario: Scenario) -> Script:
     _partition_from_consul_and(scenario, holder, candidate)
 
 
-@directed("hidden-leader", family="late", plan=default_plan(45.0))
+@directed("hidden-leader", plan=default_plan(45.0))
 def consul_is_restored_during_failsafe_mode(scenario: Scenario) -> Script:
     """Consul is restored while the leader is in failsafe mode.
 
@@ -244,7 +244,7 @@ def consul_is_restored_during_failsafe_mode(scenario: Scenario) -> Script:
     scenario.reconnect(former_leader.name, scenario.world.consul.servers)
 
 
-@directed("pause-restored-away", family="late", plan=default_plan(40.0))
+@directed("pause-restored-away", plan=default_plan(40.0))
 def consul_is_restored_to_before_pause(scenario: Scenario) -> Script:
     """Consul is restored to its state before a pause.
 
@@ -259,7 +259,7 @@ def consul_is_restored_to_before_pause(scenario: Scenario) -> Script:
     _restore_with_power_cycle(scenario, backup, holder, (candidate, third))
 
 
-@directed("terms-restored-away", family="late", plan=default_plan(40.0))
+@directed("terms-restored-away", plan=default_plan(40.0))
 def consul_is_restored_to_shorter_ttl(scenario: Scenario) -> Script:
     """Consul is restored to its state before the ttl was increased.
 

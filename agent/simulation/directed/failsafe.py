@@ -36,7 +36,7 @@ def _partition_leader_with_witness(scenario: Scenario) -> Script:
     scenario.partition(holder.name, [candidate.name])
 
 
-@directed("standby-out-of-reach", family="late", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=70.0))
+@directed("standby-out-of-reach", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=70.0))
 def failsafe_leader_cannot_reach_standby(scenario: Scenario) -> Script:
     """A witness keeps the leader in failsafe mode, while its commits wait for an unreachable standby.
 
@@ -49,7 +49,6 @@ def failsafe_leader_cannot_reach_standby(scenario: Scenario) -> Script:
 
 @directed(
     "written-by-promises",
-    family="late",
     plan=lambda seed: directed_plan(seed, replace(SPEC_WITH_WITNESS, durability=Durability.ASYNC, max_lag_bytes=20), duration_s=80.0),
 )
 def failsafe_leader_is_lost_beyond_max_lag(scenario: Scenario) -> Script:
@@ -64,13 +63,13 @@ def failsafe_leader_is_lost_beyond_max_lag(scenario: Scenario) -> Script:
     yield 20.0
 
 
-@directed("promised-then-cut", family="A6", plan=default_plan())
+@directed("promised-then-cut", plan=default_plan())
 def failsafe_leader_loses_its_voter(scenario: Scenario) -> Script:
     """A leader in failsafe mode loses contact with the voter that acknowledges it."""
     yield from _use_failsafe_then_lose_voter(scenario)
 
 
-@directed("vote-of-the-dead", family="C3", plan=default_plan(60.0, patience_s=3.0))
+@directed("vote-of-the-dead", plan=default_plan(60.0, patience_s=3.0))
 def dead_voter_leaves_vote(scenario: Scenario) -> Script:
     """A voter died long ago, and its vote against the leader is still stored.
 
@@ -86,7 +85,7 @@ def dead_voter_leaves_vote(scenario: Scenario) -> Script:
     scenario.isolate(holder)
 
 
-@directed("vote-of-who-died-in-a-gap", family="C3", plan=default_plan(50.0))
+@directed("vote-of-who-died-in-a-gap", plan=default_plan(50.0))
 def voter_dies_while_candidate_cannot_read(scenario: Scenario) -> Script:
     """A voter's last heartbeat arrives while the candidate cannot read from Consul.
 
@@ -103,7 +102,7 @@ def voter_dies_while_candidate_cannot_read(scenario: Scenario) -> Script:
     scenario.reconnect(candidate.name, scenario.world.consul.servers)
 
 
-@directed("frozen-service-behind-a-cut", family="votes", plan=default_plan())
+@directed("frozen-service-behind-a-cut", plan=default_plan())
 def leader_requests_acknowledgement_after_votes(scenario: Scenario) -> Script:
     """The leader requests a failsafe acknowledgement from a voter that has voted against it.
 
@@ -118,7 +117,7 @@ def leader_requests_acknowledgement_after_votes(scenario: Scenario) -> Script:
     scenario.reconnect(holder.name, [third.name])
 
 
-@directed("voter-dies-after-its-promise", family="A16", plan=default_plan())
+@directed("voter-dies-after-its-promise", plan=default_plan())
 def voter_restarts_after_acknowledgement(scenario: Scenario) -> Script:
     """A voter's agent restarts after it has sent a failsafe acknowledgement."""
     yield from _use_failsafe_then_lose_voter(scenario)
@@ -126,7 +125,7 @@ def voter_restarts_after_acknowledgement(scenario: Scenario) -> Script:
     third.kill_agent()
 
 
-@directed("voter-loses-its-folder", family="A16", plan=default_plan())
+@directed("voter-loses-its-folder", plan=default_plan())
 def voter_loses_state_after_acknowledgement(scenario: Scenario) -> Script:
     """A voter's agent restarts without its state directory after it has sent a failsafe acknowledgement."""
     yield from _use_failsafe_then_lose_voter(scenario)
@@ -134,7 +133,7 @@ def voter_loses_state_after_acknowledgement(scenario: Scenario) -> Script:
     third.lose_state_directory()
 
 
-@directed("voter-dies-after-its-vote", family="A9", plan=default_plan())
+@directed("voter-dies-after-its-vote", plan=default_plan())
 def voter_restarts_with_vote_in_flight(scenario: Scenario) -> Script:
     """A voter restarts while its vote is in flight, and is then asked for a failsafe acknowledgement."""
     yield from scenario.wait_until_stable()
@@ -152,7 +151,7 @@ def voter_restarts_with_vote_in_flight(scenario: Scenario) -> Script:
     )
 
 
-@directed("voters-change-in-the-dark", family="A5", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=28.0))
+@directed("voters-change-in-the-dark", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=28.0))
 def voter_is_removed_without_response(scenario: Scenario) -> Script:
     """The removal of a voter commits, the response is lost, and the leader can reach only the removed voter."""
     yield from scenario.wait_until_stable()
@@ -169,7 +168,7 @@ def voter_is_removed_without_response(scenario: Scenario) -> Script:
         reconfigure_host(scenario.world, name, SPEC_WITH_TWO_VOTERS)
 
 
-@directed("voters-change-and-the-agent-dies", family="A5", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=28.0))
+@directed("voters-change-and-the-agent-dies", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=28.0))
 def voter_addition_is_lost_and_agent_restarts(scenario: Scenario) -> Script:
     """The addition of a voter is lost, the leader's agent restarts, and it can reach only the new voter."""
     for name in HOST_NAMES:
@@ -189,7 +188,7 @@ def voter_addition_is_lost_and_agent_restarts(scenario: Scenario) -> Script:
         reconfigure_host(scenario.world, name, SPEC_WITH_WITNESS)
 
 
-@directed("voter-restarts-as-it-is-counted", family="votes", plan=default_plan())
+@directed("voter-restarts-as-it-is-counted", plan=default_plan())
 def vote_is_withdrawn_during_takeover(scenario: Scenario) -> Script:
     """A vote is withdrawn while a takeover that counts it is in flight.
 
@@ -203,7 +202,7 @@ def vote_is_withdrawn_during_takeover(scenario: Scenario) -> Script:
     )
 
 
-@directed("taker-restarts", family="votes", plan=default_plan())
+@directed("taker-restarts", plan=default_plan())
 def candidate_restarts_during_takeover(scenario: Scenario) -> Script:
     """An agent restarts while its takeover is in flight.
 
@@ -219,7 +218,6 @@ def candidate_restarts_during_takeover(scenario: Scenario) -> Script:
 
 @directed(
     "vote-of-an-older-epoch",
-    family="C3",
     plan=default_plan(36.0, durability=Durability.ASYNC, patience_s=3.0, members=SPEC_WITH_WITNESS.members, witnesses=("h3",)),
 )
 def vote_from_previous_epoch_remains(scenario: Scenario) -> Script:

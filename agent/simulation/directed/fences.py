@@ -43,7 +43,7 @@ def force_takeover_without_fencing(scenario: Scenario) -> Script:
     scenario.reconnect(frozen_hosts[0].name, [name for name in HOST_NAMES if name not in {frozen_hosts[0].name, new_leader.name}])
 
 
-@directed("forced-out-behind-a-cut", family="A2", plan=FORCED_TAKEOVER_PLAN)
+@directed("forced-out-behind-a-cut", plan=FORCED_TAKEOVER_PLAN)
 def forced_out_leader_is_isolated(scenario: Scenario) -> Script:
     """The old leader never learns of a forced takeover.
 
@@ -52,7 +52,7 @@ def forced_out_leader_is_isolated(scenario: Scenario) -> Script:
     yield from _force_takeover(scenario, scenario.isolate)
 
 
-@directed("forced-out-then-replaced", family="A3", plan=FORCED_TAKEOVER_PLAN)
+@directed("forced-out-then-replaced", plan=FORCED_TAKEOVER_PLAN)
 def new_leader_steps_down_after_forced_takeover(scenario: Scenario) -> Script:
     """The new leader releases the lease right after a forced takeover.
 
@@ -66,13 +66,13 @@ def new_leader_steps_down_after_forced_takeover(scenario: Scenario) -> Script:
         yield 0.05
 
 
-@directed("forced-out-unfenced", family="veto", plan=FORCED_TAKEOVER_PLAN)
+@directed("forced-out-unfenced", plan=FORCED_TAKEOVER_PLAN)
 def forced_out_leader_is_not_fenced(scenario: Scenario) -> Script:
     """Nothing fences the old primary after a forced takeover."""
     return force_takeover_without_fencing(scenario)
 
 
-@directed("forced-out-and-killed", family="A2", plan=FORCED_TAKEOVER_PLAN)
+@directed("forced-out-and-killed", plan=FORCED_TAKEOVER_PLAN)
 def forced_out_agent_dies_while_confirming(scenario: Scenario) -> Script:
     """After a forced takeover, the old leader's agent dies while it writes its fencing confirmation."""
     yield from _force_takeover(scenario, lambda _: None)
@@ -81,7 +81,7 @@ def forced_out_agent_dies_while_confirming(scenario: Scenario) -> Script:
     scenario.intercept(lambda request: writes_receipt(request, holder), Interception(), lambda: holder.kill_agent(restart_s=8.0))
 
 
-@directed("pause-asked-for-then-cut", family="A17", plan=default_plan())
+@directed("pause-asked-for-then-cut", plan=default_plan())
 def pause_never_commits(scenario: Scenario) -> Script:
     """A pause is requested but never commits.
 
@@ -96,7 +96,7 @@ def pause_never_commits(scenario: Scenario) -> Script:
     holder.kill_agent(restart_s=20.0)
 
 
-@directed("frozen-with-its-watchdog", family="A18", plan=lambda seed: replace(default_plan()(seed), has_kernel_layer=True))
+@directed("frozen-with-its-watchdog", plan=lambda seed: replace(default_plan()(seed), has_kernel_layer=True))
 def agent_and_watchdog_freeze(scenario: Scenario) -> Script:
     """The leader's agent and watchdog both freeze.
 
@@ -108,7 +108,7 @@ def agent_and_watchdog_freeze(scenario: Scenario) -> Script:
     scenario.isolate(holder)
 
 
-@directed("frozen-as-it-promotes", family="D", plan=default_plan(durability=Durability.ASYNC))
+@directed("frozen-as-it-promotes", plan=default_plan(durability=Durability.ASYNC))
 def agent_freezes_during_promotion(scenario: Scenario) -> Script:
     """An agent freezes in the middle of a promotion.
 
@@ -132,7 +132,7 @@ def agent_freezes_during_promotion(scenario: Scenario) -> Script:
     scenario.at_step("PromoteService", "promote", lambda host: kill_agent_soon(host) if host in frozen_hosts else None)
 
 
-@directed("foreign-hand", family="A8", plan=default_plan())
+@directed("foreign-hand", plan=default_plan())
 def former_primary_is_started_manually(scenario: Scenario) -> Script:
     """The former primary is started manually while another member is the leader."""
     yield from scenario.wait_until_stable()
@@ -145,9 +145,7 @@ def former_primary_is_started_manually(scenario: Scenario) -> Script:
     scenario.world.invariants.check_writers()
 
 
-@directed(
-    "frozen-with-the-address", family="fault 52", plan=lambda seed: replace(default_plan()(seed), has_vip=True, has_kernel_layer=True)
-)
+@directed("frozen-with-the-address", plan=lambda seed: replace(default_plan()(seed), has_vip=True, has_kernel_layer=True))
 def agent_and_watchdog_freeze_with_the_vip(scenario: Scenario) -> Script:
     """The leader's agent and watchdog are frozen, so that only its lifetime removes the VIP."""
     yield from scenario.wait_until_stable()
@@ -158,7 +156,7 @@ def agent_and_watchdog_freeze_with_the_vip(scenario: Scenario) -> Script:
     holder.watchdog.is_frozen = True
 
 
-@directed("address-by-hand", family="fault 51", plan=lambda seed: replace(default_plan()(seed), has_vip=True))
+@directed("address-by-hand", plan=lambda seed: replace(default_plan()(seed), has_vip=True))
 def vip_is_assigned_manually(scenario: Scenario) -> Script:
     """The VIP is assigned manually to a host outside the group, and then the leader changes."""
     yield from scenario.wait_until_stable()

@@ -77,25 +77,25 @@ def _restore_after_sync_set_change(scenario: Scenario, backup: StoreBackup) -> S
     scenario.restore_consul(backup)
 
 
-@directed("edge-of-the-clocks", family="A15", plan=plan_with_timeouts(80.0, 0.5, 100.0, SLOW_LEADER_RATES))
+@directed("edge-of-the-clocks", plan=plan_with_timeouts(80.0, 0.5, 100.0, SLOW_LEADER_RATES))
 def maximum_clock_drift(scenario: Scenario) -> Script:
     """The leader is isolated while its clocks run as slow, and the others' as fast, as is supported."""
     return isolate_leader(scenario)
 
 
-@directed("slow-fence", family="A15", plan=plan_with_timeouts(5.0, 3.0, 28.0))
+@directed("slow-fence", plan=plan_with_timeouts(5.0, 3.0, 28.0))
 def slow_fence(scenario: Scenario) -> Script:
     """The leader's agent is dead, and the watchdog's fence takes nearly all of fence_budget."""
     return isolate_without_agent(scenario)
 
 
-@directed("slewed-clock", family="A21", plan=plan_with_timeouts(30.0, 0.5, 42.0, SLEWED_BOOT_RATES))
+@directed("slewed-clock", plan=plan_with_timeouts(30.0, 0.5, 42.0, SLEWED_BOOT_RATES))
 def slewed_clock(scenario: Scenario) -> Script:
     """The leader is isolated while one of each host's two clocks is slewed by 8 %."""
     return isolate_leader(scenario)
 
 
-@directed("shorter-terms", family="A11", plan=plan_with_timeouts(8.0, 0.5, 28.0))
+@directed("shorter-terms", plan=plan_with_timeouts(8.0, 0.5, 28.0))
 def shorter_ttl_commits_without_response(scenario: Scenario) -> Script:
     """A shorter ttl commits, the response is lost, and the leader is isolated."""
     yield from scenario.wait_until_stable()
@@ -112,7 +112,7 @@ def shorter_ttl_commits_without_response(scenario: Scenario) -> Script:
     reconfigure_host(scenario.world, holder.name, shorter_ttl_spec)
 
 
-@directed("shorter-terms-then-death", family="A11", plan=plan_with_timeouts(8.0, 0.5, 28.0))
+@directed("shorter-terms-then-death", plan=plan_with_timeouts(8.0, 0.5, 28.0))
 def agent_dies_after_ttl_is_shortened(scenario: Scenario) -> Script:
     """The agent dies after two renewals with a shorter ttl, while the watchdog still has the longer deadline."""
     yield from scenario.wait_until_stable()
@@ -126,7 +126,7 @@ def agent_dies_after_ttl_is_shortened(scenario: Scenario) -> Script:
     holder.kill_agent(restart_s=20.0)
 
 
-@directed("holder-returns-as-it-is-taken", family="A1", plan=default_plan())
+@directed("holder-returns-as-it-is-taken", plan=default_plan())
 def leader_returns_during_takeover(scenario: Scenario) -> Script:
     """The leader reconnects while a takeover of its lease is in flight.
 
@@ -143,19 +143,19 @@ def leader_returns_during_takeover(scenario: Scenario) -> Script:
     )
 
 
-@directed("holder-cut-off", family="fault 11", plan=default_plan())
+@directed("holder-cut-off", plan=default_plan())
 def leader_is_isolated(scenario: Scenario) -> Script:
     """The leader is isolated from all other hosts."""
     return isolate_leader(scenario)
 
 
-@directed("agent-gone", family="fault 3", plan=default_plan())
+@directed("agent-gone", plan=default_plan())
 def leader_is_isolated_without_agent(scenario: Scenario) -> Script:
     """The leader is isolated, and its agent is dead."""
     return isolate_without_agent(scenario)
 
 
-@directed("session-ended-behind-a-cut", family="A4", plan=default_plan())
+@directed("session-ended-behind-a-cut", plan=default_plan())
 def session_ends_in_failsafe_mode(scenario: Scenario) -> Script:
     """The leader's Consul session ends while it is in failsafe mode.
 
@@ -168,7 +168,7 @@ def session_ends_in_failsafe_mode(scenario: Scenario) -> Script:
     scenario.inject_fault("end_session", holder)
 
 
-@directed("started-again-on-hearsay", family="A13", plan=default_plan(failsafe=False))
+@directed("started-again-on-hearsay", plan=default_plan(failsafe=False))
 def restarted_agent_cannot_renew(scenario: Scenario) -> Script:
     """A restarted agent reads its lease but cannot renew it.
 
@@ -183,7 +183,7 @@ def restarted_agent_cannot_renew(scenario: Scenario) -> Script:
     scenario.isolate(holder)
 
 
-@directed("wish-taken-back", family="A7", plan=default_plan(on_crash=OnCrash.RESTART))
+@directed("wish-taken-back", plan=default_plan(on_crash=OnCrash.RESTART))
 def switchover_is_cancelled_during_release(scenario: Scenario) -> Script:
     """A switchover is cancelled while the release of the lease is in flight.
 
@@ -209,7 +209,7 @@ def switchover_is_cancelled_during_release(scenario: Scenario) -> Script:
     scenario.submit_request(IntentKind.SWITCHOVER)
 
 
-@directed("late-news", family="D", plan=default_plan())
+@directed("late-news", plan=default_plan())
 def renewal_is_confirmed_late(scenario: Scenario) -> Script:
     """The leader learns much later that its renewal has committed, and is then isolated."""
     yield from scenario.wait_until_stable()
@@ -240,7 +240,7 @@ def renewal_is_confirmed_late(scenario: Scenario) -> Script:
     scenario.isolate(holder)
 
 
-@directed("key-deleted-and-folder-lost", family="A4", plan=default_plan())
+@directed("key-deleted-and-folder-lost", plan=default_plan())
 def key_is_deleted_and_candidate_loses_state(scenario: Scenario) -> Script:
     """The lease key is deleted, and a member loses its state directory.
 
@@ -254,7 +254,7 @@ def key_is_deleted_and_candidate_loses_state(scenario: Scenario) -> Script:
     candidate.lose_state_directory()
 
 
-@directed("key-deleted-under-a-restart", family="A4", plan=default_plan())
+@directed("key-deleted-under-a-restart", plan=default_plan())
 def key_is_deleted_during_agent_restart(scenario: Scenario) -> Script:
     """The lease key is deleted while the leader's agent restarts.
 
@@ -267,7 +267,7 @@ def key_is_deleted_during_agent_restart(scenario: Scenario) -> Script:
     scenario.inject_fault("delete_key", holder)
 
 
-@directed("snapshot-restored-behind-a-cut", family="A20", plan=default_plan())
+@directed("snapshot-restored-behind-a-cut", plan=default_plan())
 def consul_is_restored_while_leader_is_partitioned(scenario: Scenario) -> Script:
     """Consul is restored from an old backup while the current leader cannot reach it.
 
@@ -287,7 +287,7 @@ def consul_is_restored_while_leader_is_partitioned(scenario: Scenario) -> Script
     scenario.restore_consul(backup)
 
 
-@directed("snapshot-restored-under-a-restart", family="A20", plan=default_plan())
+@directed("snapshot-restored-under-a-restart", plan=default_plan())
 def consul_is_restored_while_former_leader_restarts(scenario: Scenario) -> Script:
     """Consul is restored from an old backup while the former leader's agent restarts.
 
@@ -306,19 +306,19 @@ def consul_is_restored_while_former_leader_restarts(scenario: Scenario) -> Scrip
     scenario.restore_consul(backup)
 
 
-@directed("snapshot-restored-to-what-a-holder-saw-last", family="A20", plan=default_plan())
+@directed("snapshot-restored-to-what-a-holder-saw-last", plan=default_plan())
 def replaced_leader_returns_after_restore(scenario: Scenario) -> Script:
     """Consul is restored to before a takeover, and the replaced leader reconnects later."""
     return restore_lease_of_absent_leader(8.0)(scenario)
 
 
-@directed("snapshot-restored-as-the-holder-comes-back", family="A20", plan=default_plan())
+@directed("snapshot-restored-as-the-holder-comes-back", plan=default_plan())
 def replaced_leader_returns_during_restore(scenario: Scenario) -> Script:
     """Consul is restored to before a takeover, and the replaced leader reconnects at once."""
     return restore_lease_of_absent_leader(0.0)(scenario)
 
 
-@directed("snapshot-restored-under-a-renewal", family="A20", plan=default_plan())
+@directed("snapshot-restored-under-a-renewal", plan=default_plan())
 def delayed_renewal_commits_after_restore(scenario: Scenario) -> Script:
     """A delayed renewal commits after Consul was restored to before the takeover.
 
@@ -339,7 +339,7 @@ def delayed_renewal_commits_after_restore(scenario: Scenario) -> Script:
     scenario.reconnect(holder.name, [name for name in scenario.world.hosts if name != holder.name])
 
 
-@directed("snapshot-restored-to-an-earlier-set", family="A20", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=40.0))
+@directed("snapshot-restored-to-an-earlier-set", plan=lambda seed: directed_plan(seed, SPEC_WITH_WITNESS, duration_s=40.0))
 def consul_is_restored_to_earlier_sync_set(scenario: Scenario) -> Script:
     """Consul is restored to an earlier sync set of the same epoch, and only the leader has seen the change.
 
@@ -354,7 +354,7 @@ def consul_is_restored_to_earlier_sync_set(scenario: Scenario) -> Script:
     scenario.partition(holder.name, [candidate.name, third.name])
 
 
-@directed("snapshot-restored-to-an-earlier-set-under-a-power-cut", family="A20", plan=default_plan(40.0))
+@directed("snapshot-restored-to-an-earlier-set-under-a-power-cut", plan=default_plan(40.0))
 def earlier_sync_set_is_restored_with_power_cut(scenario: Scenario) -> Script:
     """Consul is restored to an earlier sync set, and the only standby that saw the change loses power.
 

@@ -209,19 +209,19 @@ def _as_redis_without_persistence(make_plan: Callable[[int], Plan]) -> Callable[
 async_plan = partial(default_plan, durability=Durability.ASYNC)
 
 
-@directed("forced-and-returned", family="orders", plan=default_plan(36.0))
+@directed("forced-and-returned", plan=default_plan(36.0))
 def old_leader_returns_after_forced_failover(scenario: Scenario) -> Script:
     """The old leader returns after a forced failover."""
     return old_leader_returns(scenario, with_archive=False)
 
 
-@directed("forced-with-archive", family="orders", plan=default_plan(36.0))
+@directed("forced-with-archive", plan=default_plan(36.0))
 def old_leader_returns_with_wal_archive(scenario: Scenario) -> Script:
     """The old leader returns after a forced failover, and the WAL archive has the new timeline."""
     return old_leader_returns(scenario, with_archive=True)
 
 
-@directed("forced-too-soon", family="orders", plan=default_plan())
+@directed("forced-too-soon", plan=default_plan())
 def failover_is_forced_while_leader_renews(scenario: Scenario) -> Script:
     """The operator forces a failover while the leader renews.
 
@@ -237,7 +237,7 @@ def failover_is_forced_while_leader_renews(scenario: Scenario) -> Script:
     _run_order(scenario, OrderKind.FAILOVER, standby)
 
 
-@directed("eligible-after-all", family="orders", plan=default_plan(32.0))
+@directed("eligible-after-all", plan=default_plan(32.0))
 def eligible_member_returns(scenario: Scenario) -> Script:
     """An eligible member returns after the operator confirms a forced failover, but before the takeover.
 
@@ -253,7 +253,7 @@ def eligible_member_returns(scenario: Scenario) -> Script:
     scenario.expect(not standby.database.is_serving, SILENT_LOSS, "writes were given up although a member that has them is eligible")
 
 
-@directed("failover-cancelled", family="orders", plan=default_plan())
+@directed("failover-cancelled", plan=default_plan())
 def takeover_arrives_after_cancellation(scenario: Scenario) -> Script:
     """A takeover arrives after its order was withdrawn.
 
@@ -267,7 +267,7 @@ def takeover_arrives_after_cancellation(scenario: Scenario) -> Script:
     yield 5.0
 
 
-@directed("order-and-power-cut", family="orders", plan=default_plan(42.0))
+@directed("order-and-power-cut", plan=default_plan(42.0))
 def hosts_restart_with_open_order(scenario: Scenario) -> Script:
     """All hosts restart while an order is open."""
     yield from scenario.wait_until_stable()
@@ -285,7 +285,7 @@ def hosts_restart_with_open_order(scenario: Scenario) -> Script:
     scenario.expect(not standby.database.is_serving, SILENT_LOSS, "an order from before a restart was carried out")
 
 
-@directed("order-in-next-outage", family="orders", plan=default_plan(52.0))
+@directed("order-in-next-outage", plan=default_plan(52.0))
 def order_arrives_in_next_outage(scenario: Scenario) -> Script:
     """An operator's failover order is delayed until the next outage.
 
@@ -304,7 +304,7 @@ def order_arrives_in_next_outage(scenario: Scenario) -> Script:
     scenario.expect(not standby.database.is_serving, SILENT_LOSS, "an order was carried out in a later outage")
 
 
-@directed("consul-lost", family="orders", plan=default_plan(34.0))
+@directed("consul-lost", plan=default_plan(34.0))
 def consul_is_lost(scenario: Scenario) -> Script:
     """Consul loses the lease while all members are healthy.
 
@@ -327,7 +327,7 @@ def consul_is_lost(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "no failover follows the recovery")
 
 
-@directed("restored-vote", family="orders", plan=async_plan(42.0))
+@directed("restored-vote", plan=async_plan(42.0))
 def restored_vote_reaches_uninformed_node(scenario: Scenario) -> Script:
     """A restored Consul shows an old vote to a node that has missed the restore.
 
@@ -353,19 +353,19 @@ def restored_vote_reaches_uninformed_node(scenario: Scenario) -> Script:
     yield 4.0
 
 
-@directed("recovered-elsewhere", family="orders", plan=default_plan())
+@directed("recovered-elsewhere", plan=default_plan())
 def recovery_names_standby(scenario: Scenario) -> Script:
     """A recovery names a standby, and the primary is slow to stop."""
     return recovery_moves_the_primary(scenario, stops_streaming=False)
 
 
-@directed("recovered-behind", family="orders", plan=async_plan())
+@directed("recovered-behind", plan=async_plan())
 def named_standby_stops_streaming(scenario: Scenario) -> Script:
     """The standby that a recovery names stops streaming after the plan was shown."""
     return recovery_moves_the_primary(scenario, stops_streaming=True)
 
 
-@directed("chosen-member-dies", family="orders", plan=async_plan(46.0, max_lag_bytes=10))
+@directed("chosen-member-dies", plan=async_plan(46.0, max_lag_bytes=10))
 def chosen_member_dies(scenario: Scenario) -> Script:
     """The member that a recovery names dies before its promotion.
 
@@ -391,7 +391,7 @@ def chosen_member_dies(scenario: Scenario) -> Script:
     yield 12.0
 
 
-@directed("leader-not-in-the-file", family="orders", plan=default_plan())
+@directed("leader-not-in-the-file", plan=default_plan())
 def leader_is_removed_from_one_configuration(scenario: Scenario) -> Script:
     """A live leader is removed from one host's configuration.
 
@@ -410,7 +410,7 @@ def leader_is_removed_from_one_configuration(scenario: Scenario) -> Script:
     reconfigure_host(scenario.world, third.name, scenario.world.plan.spec)
 
 
-@directed("assumed-down-too-soon", family="orders", plan=default_plan())
+@directed("assumed-down-too-soon", plan=default_plan())
 def assumed_down_too_soon(scenario: Scenario) -> Script:
     """Live nodes are assumed down after a short partition."""
     yield from scenario.wait_until_stable()
@@ -421,19 +421,19 @@ def assumed_down_too_soon(scenario: Scenario) -> Script:
     yield 10.0
 
 
-@directed("mistaken-briefly", family="orders", plan=default_plan(90.0))
+@directed("mistaken-briefly", plan=default_plan(90.0))
 def wrong_assumption_is_noticed_quickly(scenario: Scenario) -> Script:
     """Nodes that were assumed down become reachable just after the recovery."""
     return assume_live_nodes_down(scenario, contact_after_s=1.0)
 
 
-@directed("mistaken-for-long", family="orders", plan=default_plan(95.0))
+@directed("mistaken-for-long", plan=default_plan(95.0))
 def wrong_assumption_is_noticed_late(scenario: Scenario) -> Script:
     """Nodes that were assumed down become reachable when there are already two primaries."""
     return assume_live_nodes_down(scenario, contact_after_s=10.0)
 
 
-@directed("survivor-reboots", family="orders", plan=default_plan(110.0))
+@directed("survivor-reboots", plan=default_plan(110.0))
 def survivor_reboots(scenario: Scenario) -> Script:
     """The only survivor reboots, and then the lost hosts return.
 
@@ -451,7 +451,7 @@ def survivor_reboots(scenario: Scenario) -> Script:
     )
 
 
-@directed("order-restored", family="orders", plan=default_plan(42.0))
+@directed("order-restored", plan=default_plan(42.0))
 def restore_reopens_the_order(scenario: Scenario) -> Script:
     """Consul is restored to a moment when an order was open.
 
@@ -473,7 +473,7 @@ def restore_reopens_the_order(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("the restored order blocks a new recovery", 12.0)
 
 
-@directed("recovered-twice", family="orders", plan=default_plan(180.0))
+@directed("recovered-twice", plan=default_plan(180.0))
 def recovered_twice(scenario: Scenario) -> Script:
     """Each side of a partition is recovered without the other.
 
@@ -497,7 +497,7 @@ def recovered_twice(scenario: Scenario) -> Script:
     )
 
 
-@directed("same-timeline-twice", family="orders", plan=default_plan(90.0))
+@directed("same-timeline-twice", plan=default_plan(90.0))
 def same_timeline_twice(scenario: Scenario) -> Script:
     """Both sides have promoted to the same timeline number at the same LSN.
 
@@ -516,31 +516,31 @@ def same_timeline_twice(scenario: Scenario) -> Script:
     yield 6.0
 
 
-@directed("named-redis-empty", family="orders", plan=_as_redis_without_persistence(default_plan(92.0)))
+@directed("named-redis-empty", plan=_as_redis_without_persistence(default_plan(92.0)))
 def named_redis_restarts_empty_before_lease(scenario: Scenario) -> Script:
     """The Redis that a recovery names restarts empty after the plan was shown."""
     return redis_restarts_empty(scenario, after_the_lease=False)
 
 
-@directed("chosen-redis-empty", family="orders", plan=_as_redis_without_persistence(default_plan(92.0)))
+@directed("chosen-redis-empty", plan=_as_redis_without_persistence(default_plan(92.0)))
 def named_redis_restarts_empty_before_promotion(scenario: Scenario) -> Script:
     """The Redis that a recovery names restarts empty between taking the lease and its promotion."""
     return redis_restarts_empty(scenario, after_the_lease=True)
 
 
-@directed("restore-installed", family="orders", plan=default_plan())
+@directed("restore-installed", plan=default_plan())
 def point_in_time_restore_is_installed(scenario: Scenario) -> Script:
     """A point-in-time restore is installed."""
     return recover_restored_data(scenario, forks=True)
 
 
-@directed("restore-looks-ahead", family="orders", plan=default_plan())
+@directed("restore-looks-ahead", plan=default_plan())
 def restored_data_seems_ahead(scenario: Scenario) -> Script:
     """Restored data seems to continue the other members' history."""
     return recover_restored_data(scenario, forks=False)
 
 
-@directed("consul-replaced-early", family="orders", plan=default_plan())
+@directed("consul-replaced-early", plan=default_plan())
 def consul_replaced_before_bootstrap(scenario: Scenario) -> Script:
     """Consul is replaced before the first lease.
 
@@ -555,7 +555,7 @@ def consul_replaced_before_bootstrap(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("status names no command that bootstraps the group in the new coordinator")
 
 
-@directed("reinit-too-late", family="orders", plan=default_plan(48.0))
+@directed("reinit-too-late", plan=default_plan(48.0))
 def reinit_after_a_failover(scenario: Scenario) -> Script:
     """A reinit arrives after the leader has changed.
 

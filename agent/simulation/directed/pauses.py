@@ -15,7 +15,7 @@ def _partition_from_consul_for(scenario: Scenario, host: Host, length_s: float) 
     scenario.reconnect(host.name, scenario.world.consul.servers)
 
 
-@directed("paused-and-stalled-twice", family="pause", plan=default_plan(34.0))
+@directed("paused-and-stalled-twice", plan=default_plan(34.0))
 def coordinator_stalls_twice_during_pause(scenario: Scenario) -> Script:
     """The coordinator stalls twice during a pause.
 
@@ -33,7 +33,7 @@ def coordinator_stalls_twice_during_pause(scenario: Scenario) -> Script:
     yield 8.0
 
 
-@directed("stalled-before-disarming", family="pause", plan=default_plan())
+@directed("stalled-before-disarming", plan=default_plan())
 def coordinator_stalls_before_disarming(scenario: Scenario) -> Script:
     """The coordinator stalls just after a pause commits.
 

@@ -30,7 +30,7 @@ def _redis_with_one_candidate(seed: int) -> Plan:
     return replace(plan, saves_every_s=None, appends=False)
 
 
-@directed("retaken-empty", family="loss", plan=_redis_with_one_candidate)
+@directed("retaken-empty", plan=_redis_with_one_candidate)
 def empty_redis_reacquires_lease(scenario: Scenario) -> Script:
     """An empty Redis reacquires its lease.
 
@@ -46,7 +46,7 @@ def empty_redis_reacquires_lease(scenario: Scenario) -> Script:
     scenario.world.needs_operator = True
 
 
-@directed("retaken-while-down", family="loss", plan=_redis_with_one_candidate)
+@directed("retaken-while-down", plan=_redis_with_one_candidate)
 def stopped_redis_reacquires_lease(scenario: Scenario) -> Script:
     """A leader reacquires its lease while its Redis is down, and again after that has started empty.
 
@@ -76,7 +76,7 @@ def stopped_redis_reacquires_lease(scenario: Scenario) -> Script:
     scenario.world.needs_operator = True
 
 
-@directed("back-with-older-data", family="loss", plan=_redis_that_saves)
+@directed("back-with-older-data", plan=_redis_that_saves)
 def redis_primary_returns_with_older_data(scenario: Scenario) -> Script:
     """The last Redis primary returns with less data.
 
@@ -114,7 +114,7 @@ def redis_primary_returns_with_older_data(scenario: Scenario) -> Script:
     scenario.expect(not keeps_lease, "progress-after-heal", "a member with less data keeps the lease, although it may not be promoted")
 
 
-@directed("stuck-starting", family="late", plan=default_plan(12.0))
+@directed("stuck-starting", plan=default_plan(12.0))
 def standby_is_stuck_starting(scenario: Scenario) -> Script:
     """A standby stays in recovery without accepting connections.
 
@@ -126,7 +126,7 @@ def standby_is_stuck_starting(scenario: Scenario) -> Script:
     third.database.receiving = False
 
 
-@directed("busy-primary", family="lab", plan=default_plan(patience_s=10.0))
+@directed("busy-primary", plan=default_plan(patience_s=10.0))
 def primary_is_too_busy_to_respond(scenario: Scenario) -> Script:
     """The primary is too busy to respond for 8 s.
 
@@ -142,7 +142,7 @@ def primary_is_too_busy_to_respond(scenario: Scenario) -> Script:
         scenario.world.fail("progress-after-heal", "a busy primary was killed before quorum.patience was over")
 
 
-@directed("outdated-standbys", family="late", plan=default_plan(50.0))
+@directed("outdated-standbys", plan=default_plan(50.0))
 def standbys_need_restart(scenario: Scenario) -> Script:
     """Both standbys run with settings that would make a promotion fail.
 
@@ -161,7 +161,7 @@ def standbys_need_restart(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "no standby took over although they are eligible", within_s=25.0)
 
 
-@directed("heir-without-room", family="late", plan=default_plan(50.0))
+@directed("heir-without-room", plan=default_plan(50.0))
 def new_leader_has_full_disk(scenario: Scenario) -> Script:
     """The new leader's disk is too full to promote, and the old leader returns.
 
@@ -181,7 +181,7 @@ def new_leader_has_full_disk(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(candidate, "the new leader cannot promote, and no other member is eligible", within_s=25.0)
 
 
-@directed("dead-before-the-first-write", family="late", plan=default_plan(60.0, sync_timeout_s=20.0))
+@directed("dead-before-the-first-write", plan=default_plan(60.0, sync_timeout_s=20.0))
 def leader_dies_after_reacquiring_lease(scenario: Scenario) -> Script:
     """A fenced leader reacquires its lease, and its host dies before the promotion.
 
@@ -200,7 +200,7 @@ def leader_dies_after_reacquiring_lease(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "the leader died before its promotion, and no other member is eligible", within_s=25.0)
 
 
-@directed("two-cannot-promote", family="late", plan=default_plan(70.0, durability=Durability.ASYNC))
+@directed("two-cannot-promote", plan=default_plan(70.0, durability=Durability.ASYNC))
 def two_members_cannot_promote(scenario: Scenario) -> Script:
     """Only one of three members can be promoted.
 
@@ -221,7 +221,7 @@ def two_members_cannot_promote(scenario: Scenario) -> Script:
         scenario.world.fail("progress-after-heal", f"{third.name} can lead, and {holder.name} and {candidate.name} do not let it")
 
 
-@directed("alone-and-lapsed-twice", family="late", plan=default_plan(100.0))
+@directed("alone-and-lapsed-twice", plan=default_plan(100.0))
 def lone_leader_loses_lease_twice(scenario: Scenario) -> Script:
     """A leader without live standbys reacquires its lease twice.
 
@@ -250,7 +250,7 @@ def lone_leader_loses_lease_twice(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("it was alone all the time, and does not lead")
 
 
-@directed("nobody-can-promote", family="late", plan=default_plan(100.0))
+@directed("nobody-can-promote", plan=default_plan(100.0))
 def all_promotions_fail(scenario: Scenario) -> Script:
     """Every promotion fails for a minute.
 
@@ -277,7 +277,7 @@ def all_promotions_fail(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("no member was promoted although promotions work again")
 
 
-@directed("led-unrecorded", family="late", plan=default_plan(40.0, terms=Terms(8.0, 0.5), failsafe=False))
+@directed("led-unrecorded", plan=default_plan(40.0, terms=Terms(8.0, 0.5), failsafe=False))
 def new_leader_steps_down_before_first_renewal(scenario: Scenario) -> Script:
     """A new leader acknowledges writes and steps down before any renewal records its promotion.
 

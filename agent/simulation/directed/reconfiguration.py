@@ -11,7 +11,7 @@ from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import default_plan, directed, reconfigure_host
 
 
-@directed("max-lag-on-the-way", family="C5", plan=default_plan(durability=Durability.ASYNC, max_lag_bytes=5))
+@directed("max-lag-on-the-way", plan=default_plan(durability=Durability.ASYNC, max_lag_bytes=5))
 def max_lag_is_raised_host_by_host(scenario: Scenario) -> Script:
     """max_lag is raised host by host during an outage.
 
@@ -31,7 +31,7 @@ def max_lag_is_raised_host_by_host(scenario: Scenario) -> Script:
         scenario.world.fail("no-acknowledged-loss", "the member with the most WAL was not promoted")
 
 
-@directed("pause-then-lost", family="late", plan=default_plan(50.0))
+@directed("pause-then-lost", plan=default_plan(50.0))
 def leader_dies_before_pausing(scenario: Scenario) -> Script:
     """The leader dies before it can act on a pause request.
 
@@ -44,7 +44,7 @@ def leader_dies_before_pausing(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("a pause that was requested of the last leader blocks the next one")
 
 
-@directed("pause-on-a-full-disk", family="late", plan=default_plan(60.0, failsafe=False))
+@directed("pause-on-a-full-disk", plan=default_plan(60.0, failsafe=False))
 def pause_with_full_state_disk(scenario: Scenario) -> Script:
     """A pause is requested while the leader's state disk is full.
 
@@ -61,7 +61,7 @@ def pause_with_full_state_disk(scenario: Scenario) -> Script:
     scenario.submit_request(IntentKind.RESUME)
 
 
-@directed("async-on-the-way", family="late", plan=default_plan(50.0))
+@directed("async-on-the-way", plan=default_plan(50.0))
 def failover_during_change_to_async(scenario: Scenario) -> Script:
     """A promotion fails while the configuration changes from sync to async.
 
@@ -80,7 +80,7 @@ def failover_during_change_to_async(scenario: Scenario) -> Script:
     yield 25.0
 
 
-@directed("witness-on-the-way", family="late", plan=default_plan(90.0))
+@directed("witness-on-the-way", plan=default_plan(90.0))
 def failovers_while_witness_is_added(scenario: Scenario) -> Script:
     """Two failovers occur while a new witness is being added to the configuration.
 
@@ -99,7 +99,7 @@ def failovers_while_witness_is_added(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("during a configuration change, no member with the old file is eligible")
 
 
-@directed("shorter-ttl", family="late", plan=default_plan(60.0, terms=Terms(30.0, 0.5), renew_s=10.0))
+@directed("shorter-ttl", plan=default_plan(60.0, terms=Terms(30.0, 0.5), renew_s=10.0))
 def ttl_is_shortened_between_renewals(scenario: Scenario) -> Script:
     """The ttl is reduced to less than the time since the last renewal.
 

@@ -31,7 +31,7 @@ def _reboot_with_an_empty_consul(scenario: Scenario, holder: Host) -> Script:
     yield 10.0
 
 
-@directed("recovered-without-the-primary", family="orders", plan=PAIR_PLAN)
+@directed("recovered-without-the-primary", plan=PAIR_PLAN)
 def last_primary_is_empty(scenario: Scenario) -> Script:
     """The primary has continued alone. After a power cut, its data directory and Consul are empty."""
     yield from scenario.wait_until_stable()
@@ -42,7 +42,7 @@ def last_primary_is_empty(scenario: Scenario) -> Script:
     scenario.world.operator.follow_advice(20.0)
 
 
-@directed("recovered-from-a-snapshot", family="orders", plan=PAIR_PLAN)
+@directed("recovered-from-a-snapshot", plan=PAIR_PLAN)
 def last_primary_is_restored(scenario: Scenario) -> Script:
     """The primary has continued alone. After a power cut, Consul is empty and the primary's volume is an older copy."""
     yield from scenario.wait_until_stable()
@@ -56,7 +56,7 @@ def last_primary_is_restored(scenario: Scenario) -> Script:
     scenario.world.operator.follow_advice(20.0)
 
 
-@directed("recovered-while-stopped", family="orders", plan=PAIR_PLAN)
+@directed("recovered-while-stopped", plan=PAIR_PLAN)
 def stopped_standby_has_more(scenario: Scenario) -> Script:
     """Consul is empty and both servers are stopped. The primary's volume is an older copy, and the standby has every write."""
     yield from scenario.wait_until_stable()
@@ -80,7 +80,7 @@ def stopped_standby_has_more(scenario: Scenario) -> Script:
     scenario.expect(has_everything, NO_SILENT_LOSS, "a member was promoted although a stopped one had more, and the plan did not show it")
 
 
-@directed("timeline-only-on-the-witness", family="orders", plan=PAIR_PLAN)
+@directed("timeline-only-on-the-witness", plan=PAIR_PLAN)
 def only_the_witness_remembers_a_timeline(scenario: Scenario) -> Script:
     """A member is promoted alone, and is then restored with its state directory. Consul is lost in a power cut."""
     yield from scenario.wait_until_stable()
@@ -99,7 +99,7 @@ def only_the_witness_remembers_a_timeline(scenario: Scenario) -> Script:
     scenario.expect(primary and primary.database.timeline > erased_timeline, "epoch-monotonic", "a timeline number was used again")
 
 
-@directed("restore-seen-before-a-power-cut", family="A20", plan=PAIR_PLAN)
+@directed("restore-seen-before-a-power-cut", plan=PAIR_PLAN)
 def everything_is_restored_to_one_moment(scenario: Scenario) -> Script:
     """Consul is restored, and the nodes notice it. After a power cut, both members have data that matches the restored lease."""
     yield from scenario.wait_until_stable()

@@ -56,19 +56,19 @@ def _plan(seed: int, *, appends: bool, saves_every_s: float | None = None, max_l
 append_only_plan = partial(_plan, appends=True)
 
 
-@directed("redis-file-ahead", family="late", plan=append_only_plan)
+@directed("redis-file-ahead", plan=append_only_plan)
 def append_only_redis_crashes_ahead(scenario: Scenario) -> Script:
     """A Redis with appendonly is killed while its replicas lag."""
     return crash_while_replicas_lag(scenario)
 
 
-@directed("redis-dump-ahead", family="late", plan=partial(_plan, appends=False, saves_every_s=2.0))
+@directed("redis-dump-ahead", plan=partial(_plan, appends=False, saves_every_s=2.0))
 def redis_with_dump_crashes_ahead(scenario: Scenario) -> Script:
     """A Redis with a recent dump file is killed while its replicas lag."""
     return crash_while_replicas_lag(scenario)
 
 
-@directed("redis-reboots-ahead", family="late", plan=append_only_plan)
+@directed("redis-reboots-ahead", plan=append_only_plan)
 def append_only_redis_reboots_ahead(scenario: Scenario) -> Script:
     """The host of a Redis with appendonly reboots while its replicas lag.
 
@@ -84,7 +84,7 @@ def append_only_redis_reboots_ahead(scenario: Scenario) -> Script:
     yield from _expect_saved_writes(scenario, saved_writes)
 
 
-@directed("redis-replicas-loading", family="late", plan=partial(_plan, appends=False))
+@directed("redis-replicas-loading", plan=partial(_plan, appends=False))
 def crash_while_the_replicas_load(scenario: Scenario) -> Script:
     """A Redis restarts from an old dump while its replicas cannot report their positions.
 
@@ -101,7 +101,7 @@ def crash_while_the_replicas_load(scenario: Scenario) -> Script:
     yield from _expect_saved_writes(scenario, set(candidate.database.log))
 
 
-@directed("redis-file-stale", family="late", plan=append_only_plan)
+@directed("redis-file-stale", plan=append_only_plan)
 def lose_power_before_the_rewrite(scenario: Scenario) -> Script:
     """A new primary's append-only file predates its promotion.
 
@@ -127,7 +127,7 @@ def lose_power_before_the_rewrite(scenario: Scenario) -> Script:
     yield from _expect_saved_writes(scenario, saved_writes)
 
 
-@directed("redis-file-replaced", family="late", plan=append_only_plan)
+@directed("redis-file-replaced", plan=append_only_plan)
 def crash_within_max_lag(scenario: Scenario) -> Script:
     """A former primary is resynchronised after a failover.
 
@@ -144,7 +144,7 @@ def crash_within_max_lag(scenario: Scenario) -> Script:
     scenario.expect(not missing, SILENT_LOSS, f"a full synchronisation destroyed the only copy of {len(missing)} saved writes")
 
 
-@directed("redis-late-heartbeats", family="late", plan=partial(_plan, appends=True, max_lag_bytes=3))
+@directed("redis-late-heartbeats", plan=partial(_plan, appends=True, max_lag_bytes=3))
 def crash_between_heartbeats(scenario: Scenario) -> Script:
     """A busy Redis is killed before its replicas have reported their positions.
 
@@ -161,7 +161,7 @@ def crash_between_heartbeats(scenario: Scenario) -> Script:
     scenario.expect(is_released, PROGRESS_AFTER_HEAL, "clients wait for the primary to load its data, although the replicas are current")
 
 
-@directed("repaired-without-consul", family="orders", plan=append_only_plan)
+@directed("repaired-without-consul", plan=append_only_plan)
 def one_damaged_file_is_repaired(scenario: Scenario) -> Script:
     """Every append-only file is damaged and Consul is wiped. An operator repairs the member that `status` would name last."""
     yield from scenario.wait_until_stable()
@@ -178,7 +178,7 @@ def one_damaged_file_is_repaired(scenario: Scenario) -> Script:
     scenario.expect(request and request.node == third.name, PROGRESS_AFTER_HEAL, f"status names {request}")
 
 
-@directed("best-replica-is-slow", family="late", plan=partial(_plan, appends=False))
+@directed("best-replica-is-slow", plan=partial(_plan, appends=False))
 def replica_with_most_data_reports_late(scenario: Scenario) -> Script:
     """The primary's host dies with its data. The only current replica is slow to report its final position."""
     yield from scenario.wait_until_stable()
@@ -195,7 +195,7 @@ def replica_with_most_data_reports_late(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "no replica was promoted")
 
 
-@directed("redis-crashes-in-a-recovery", family="orders", plan=append_only_plan)
+@directed("redis-crashes-in-a-recovery", plan=append_only_plan)
 def primary_crashes_during_a_lossless_recovery(scenario: Scenario) -> Script:
     """The primary crashes after a recovery was confirmed as lossless. Its file has writes beyond its last recorded position."""
     yield from scenario.wait_until_stable()

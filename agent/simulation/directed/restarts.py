@@ -16,7 +16,7 @@ def _has_renewed(host: Host) -> bool:
     return held_lease is not None and held_lease.confirmed_sent_at is not None
 
 
-@directed("shorter-ttl-then-restarted", family="late", plan=default_plan(28.0, terms=Terms(8.0, 0.5), failsafe=False))
+@directed("shorter-ttl-then-restarted", plan=default_plan(28.0, terms=Terms(8.0, 0.5), failsafe=False))
 def shorten_the_ttl_and_restart(scenario: Scenario) -> Script:
     """A restarted agent adopts the watchdog's long deadline after the ttl was shortened.
 
@@ -36,7 +36,7 @@ def shorten_the_ttl_and_restart(scenario: Scenario) -> Script:
     holder.kill_agent(restart_s=20.0)
 
 
-@directed("vote-written-late", family="late", plan=default_plan(45.0, patience_s=5.0))
+@directed("vote-written-late", plan=default_plan(45.0, patience_s=5.0))
 def timed_out_vote_reaches_disk(scenario: Scenario) -> Script:
     """A vote whose save timed out still reaches the disk, and replaces a saved failsafe acknowledgement.
 
@@ -61,7 +61,7 @@ def timed_out_vote_reaches_disk(scenario: Scenario) -> Script:
     third.kill_agent()
 
 
-@directed("service-restarted-in-a-pause", family="late", plan=default_plan(60.0))
+@directed("service-restarted-in-a-pause", plan=default_plan(60.0))
 def service_restarts_during_pause(scenario: Scenario) -> Script:
     """An operator restarts the paused leader's service.
 
@@ -85,7 +85,7 @@ def service_restarts_during_pause(scenario: Scenario) -> Script:
         scenario.world.fail("single-writer", "a manually started server is writable after the pause")
 
 
-@directed("restarted-in-a-pause", family="late", plan=default_plan(60.0))
+@directed("restarted-in-a-pause", plan=default_plan(60.0))
 def agent_restarts_during_pause(scenario: Scenario) -> Script:
     """The agent of a paused leader restarts while Consul is down.
 

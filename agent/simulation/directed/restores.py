@@ -36,19 +36,19 @@ def restore_the_leader(scenario: Scenario, *, with_state: bool) -> Script:
     yield from scenario.expect_other_primary(holder, "the synchronous standby has every write and does not take over", 10.0)
 
 
-@directed("leader-restored", family="restore", plan=default_plan(55.0))
+@directed("leader-restored", plan=default_plan(55.0))
 def leader_restored(scenario: Scenario) -> Script:
     """The leader's data is restored."""
     return restore_the_leader(scenario, with_state=False)
 
 
-@directed("leader-restored-with-state", family="restore", plan=default_plan(55.0))
+@directed("leader-restored-with-state", plan=default_plan(55.0))
 def leader_restored_with_state(scenario: Scenario) -> Script:
     """The leader's data and state directory are restored."""
     return restore_the_leader(scenario, with_state=True)
 
 
-@directed("standby-restored", family="restore", plan=default_plan(50.0))
+@directed("standby-restored", plan=default_plan(50.0))
 def restore_the_standby(scenario: Scenario) -> Script:
     """The synchronous standby's data is restored.
 
@@ -69,7 +69,7 @@ def restore_the_standby(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(standby, "the last leader has every write and does not lead again")
 
 
-@directed("last-moment-restored", family="restore", plan=default_plan(on_crash=OnCrash.RESTART))
+@directed("last-moment-restored", plan=default_plan(on_crash=OnCrash.RESTART))
 def leader_loses_latest_writes(scenario: Scenario) -> Script:
     """The leader loses the writes since its last renewal.
 
@@ -85,7 +85,6 @@ def leader_loses_latest_writes(scenario: Scenario) -> Script:
 
 @directed(
     "promotion-restored-away",
-    family="restore",
     plan=default_plan(45.0, members=SPEC_WITH_WITNESS.members, witnesses=SPEC_WITH_WITNESS.witnesses),
 )
 def restore_after_an_unrecorded_promotion(scenario: Scenario) -> Script:
@@ -109,7 +108,7 @@ def restore_after_an_unrecorded_promotion(scenario: Scenario) -> Script:
     yield 20.0
 
 
-@directed("restored-in-async", family="restore", plan=default_plan(on_crash=OnCrash.RESTART, durability=Durability.ASYNC))
+@directed("restored-in-async", plan=default_plan(on_crash=OnCrash.RESTART, durability=Durability.ASYNC))
 def restore_in_async(scenario: Scenario) -> Script:
     """An asynchronous leader's data is restored.
 
@@ -131,7 +130,7 @@ def restore_in_async(scenario: Scenario) -> Script:
         scenario.world.fail("no-acknowledged-loss", f"{primary.name} was promoted although every standby had more")
 
 
-@directed("resumed-before-the-restore", family="restore", plan=default_plan(32.0))
+@directed("resumed-before-the-restore", plan=default_plan(32.0))
 def resume_with_pending_restore(scenario: Scenario) -> Script:
     """A group is resumed with a restore pending.
 
@@ -154,7 +153,7 @@ def resume_with_pending_restore(scenario: Scenario) -> Script:
     holder.database.has_pending_restore = False
 
 
-@directed("restored-holder-releases", family="restore", plan=default_plan(60.0, members=SPEC_WITH_WITNESS.members, witnesses=("h3",)))
+@directed("restored-holder-releases", plan=default_plan(60.0, members=SPEC_WITH_WITNESS.members, witnesses=("h3",)))
 def restored_leader_has_no_successor(scenario: Scenario) -> Script:
     """A leader without a synchronous standby is restored. It can never be promoted, so it must leave the lease to an operator."""
     yield from scenario.wait_until_stable()

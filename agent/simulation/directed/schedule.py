@@ -17,18 +17,17 @@ RELIABLE_NETWORK = NetworkConditions(loss=0.0, copies=0.0, slow=0.0)
 
 @dataclass(frozen=True, slots=True)
 class DirectedSchedule:
-    """A directed schedule. `plan` builds a seed's world, `script` acts on it, and `family` is listed in tests/simulation/README.md."""
+    """A directed schedule. `plan` builds a seed's world, and `script` acts on it."""
 
     name: str
     sentence: str
-    family: str
     script: Callable[[Scenario], Script]
     plan: Callable[[int], Plan]
 
 
-def directed(name: str, *, family: str, plan: Callable[[int], Plan]) -> Callable[[Callable[[Scenario], Script]], DirectedSchedule]:
+def directed(name: str, *, plan: Callable[[int], Plan]) -> Callable[[Callable[[Scenario], Script]], DirectedSchedule]:
     """Declare a schedule. The decorated function is its script, and the first line of the docstring describes it."""
-    return lambda script: DirectedSchedule(name, summary_of(script), family, script, plan)
+    return lambda script: DirectedSchedule(name, summary_of(script), script, plan)
 
 
 def summary_of(function: object) -> str:

@@ -12,7 +12,7 @@ TWO_ASYNC_MEMBERS = default_plan(
 )
 
 
-@directed("leader-reboots", family="shutdown", plan=default_plan())
+@directed("leader-reboots", plan=default_plan())
 def reboot_the_leader(scenario: Scenario) -> Script:
     """The leader's host shuts down.
 
@@ -27,7 +27,7 @@ def reboot_the_leader(scenario: Scenario) -> Script:
         scenario.world.fail("progress-after-heal", "the agent delays the shutdown after the switchover")
 
 
-@directed("hosts-reboot-in-turn", family="shutdown", plan=TWO_ASYNC_MEMBERS)
+@directed("hosts-reboot-in-turn", plan=TWO_ASYNC_MEMBERS)
 def leader_reboots_right_after_standby(scenario: Scenario) -> Script:
     """The leader shuts down right after its standby.
 
@@ -50,7 +50,7 @@ def leader_reboots_right_after_standby(scenario: Scenario) -> Script:
         scenario.world.fail("no-acknowledged-loss", "a planned reboot lost writes")
 
 
-@directed("sync-standby-reboots", family="shutdown", plan=default_plan())
+@directed("sync-standby-reboots", plan=default_plan())
 def reboot_the_synchronous_standby(scenario: Scenario) -> Script:
     """The synchronous standby's host shuts down.
 
@@ -65,7 +65,7 @@ def reboot_the_synchronous_standby(scenario: Scenario) -> Script:
         scenario.world.fail("progress-after-heal", "commits wait for a standby that has shut down")
 
 
-@directed("all-hosts-reboot", family="shutdown", plan=default_plan(45.0))
+@directed("all-hosts-reboot", plan=default_plan(45.0))
 def reboot_all(scenario: Scenario) -> Script:
     """All hosts shut down at about the same time.
 

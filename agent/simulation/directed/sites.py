@@ -209,31 +209,31 @@ OTHER_SITE = SyncStandby.OTHER_SITE
 ONE_MEMBER = replace(base_spec(), members={"h1": base_spec().members["h1"]}, witnesses=("h2",), durability=ASYNC)
 
 
-@directed("site-isolated", family="sites", plan=_three_site_plan(85.0, ASYNC))
+@directed("site-isolated", plan=_three_site_plan(85.0, ASYNC))
 def site_isolated(scenario: Scenario) -> Script:
     """The leader's site is cut off, and later lost."""
     return isolate_then_lose_site(scenario)
 
 
-@directed("site-isolated-sync", family="sites", plan=_three_site_plan(115.0, SYNC, OTHER_SITE))
+@directed("site-isolated-sync", plan=_three_site_plan(115.0, SYNC, OTHER_SITE))
 def site_isolated_sync(scenario: Scenario) -> Script:
     """The leader's site is cut off and later lost, with the synchronous standby in the other site."""
     return isolate_then_lose_site(scenario)
 
 
-@directed("site-crash", family="sites", plan=_three_site_plan(28.0, ASYNC))
+@directed("site-crash", plan=_three_site_plan(28.0, ASYNC))
 def primary_crashes_with_slow_local_standby(scenario: Scenario) -> Script:
     """The primary crashes, and its site's standby is slow."""
     return crash_primary_and_expect_same_site(scenario)
 
 
-@directed("site-crash-sync", family="sites", plan=_three_site_plan(28.0, SYNC, OTHER_SITE))
+@directed("site-crash-sync", plan=_three_site_plan(28.0, SYNC, OTHER_SITE))
 def primary_crashes_with_remote_candidate(scenario: Scenario) -> Script:
     """The primary crashes, and the only candidate is in the other site."""
     return crash_primary_and_expect_same_site(scenario)
 
 
-@directed("site-switchover", family="sites", plan=_three_site_plan(32.0, ASYNC))
+@directed("site-switchover", plan=_three_site_plan(32.0, ASYNC))
 def switchover_stays_in_the_site(scenario: Scenario) -> Script:
     """A switchover names no target, and the other site seems to be ahead.
 
@@ -249,7 +249,7 @@ def switchover_stays_in_the_site(scenario: Scenario) -> Script:
     yield from _expect_primary_in(scenario, EAST)
 
 
-@directed("site-redis-reloads", family="sites", plan=_with_appendonly)
+@directed("site-redis-reloads", plan=_with_appendonly)
 def redis_reloads_in_its_site(scenario: Scenario) -> Script:
     """Redis is fenced, and every candidate is in the other site.
 
@@ -262,7 +262,7 @@ def redis_reloads_in_its_site(scenario: Scenario) -> Script:
     yield from _expect_primary_in(scenario, EAST, 12.0)
 
 
-@directed("site-redis-crash", family="sites", plan=_with_appendonly)
+@directed("site-redis-crash", plan=_with_appendonly)
 def redis_reloads_only_once(scenario: Scenario) -> Script:
     """Redis crashes, and comes back with less data.
 
@@ -274,7 +274,7 @@ def redis_reloads_only_once(scenario: Scenario) -> Script:
     scenario.expect(scenario.world.primary(), PROGRESS_AFTER_HEAL, "the leader restarts its service again and again")
 
 
-@directed("sync-standby-returns", family="sites", plan=_three_site_plan(95.0, SYNC))
+@directed("sync-standby-returns", plan=_three_site_plan(95.0, SYNC))
 def sync_standby_returns(scenario: Scenario) -> Script:
     """The preferred synchronous standby restarts."""
     yield from scenario.wait_until_stable()
@@ -290,7 +290,7 @@ def sync_standby_returns(scenario: Scenario) -> Script:
     scenario.expect(_sync_site(scenario) == EAST, PROGRESS_AFTER_HEAL, "the synchronous standby did not return to its site")
 
 
-@directed("site-switchover-sync", family="sites", plan=_three_site_plan(60.0, SYNC))
+@directed("site-switchover-sync", plan=_three_site_plan(60.0, SYNC))
 def switchover_to_the_other_site(scenario: Scenario) -> Script:
     """A switchover names a standby in the other site, and the primary is slow to stop.
 
@@ -305,7 +305,7 @@ def switchover_to_the_other_site(scenario: Scenario) -> Script:
     yield from _expect_primary_in(scenario, WEST, 5.0)
 
 
-@directed("there-and-back", family="sites", plan=_two_site_plan(55.0))
+@directed("there-and-back", plan=_two_site_plan(55.0))
 def move_to_other_site_and_back(scenario: Scenario) -> Script:
     """The group moves to the other site and back.
 
@@ -316,7 +316,7 @@ def move_to_other_site_and_back(scenario: Scenario) -> Script:
     yield from _expect_primary_in(scenario, EAST)
 
 
-@directed("first-move-interrupted", family="sites", plan=_two_site_plan(45.0))
+@directed("first-move-interrupted", plan=_two_site_plan(45.0))
 def first_move_is_interrupted(scenario: Scenario) -> Script:
     """A move fails before the group was bootstrapped.
 
@@ -334,7 +334,7 @@ def first_move_is_interrupted(scenario: Scenario) -> Script:
     yield from _expect_primary_in(scenario, EAST)
 
 
-@directed("recovery-after-failback", family="sites", plan=_two_site_plan(70.0))
+@directed("recovery-after-failback", plan=_two_site_plan(70.0))
 def recovery_after_a_failback(scenario: Scenario) -> Script:
     """The group needs a recovery after it has moved to the other site and back.
 
@@ -347,7 +347,7 @@ def recovery_after_a_failback(scenario: Scenario) -> Script:
     yield from _expect_primary_in(scenario, EAST)
 
 
-@directed("active-site-empty", family="sites", plan=_without_persistence)
+@directed("active-site-empty", plan=_without_persistence)
 def active_site_restarts_empty(scenario: Scenario) -> Script:
     """Only the standby site still has the data.
 
@@ -360,7 +360,7 @@ def active_site_restarts_empty(scenario: Scenario) -> Script:
     yield from _recover_west(scenario)
 
 
-@directed("link-fails-first", family="sites", plan=_two_site_plan(105.0))
+@directed("link-fails-first", plan=_two_site_plan(105.0))
 def link_fails_first(scenario: Scenario) -> Script:
     """The active site is cut off, keeps serving its clients for a while, and is then lost."""
     yield from _wait_for_primary_in_east(scenario)
@@ -371,7 +371,7 @@ def link_fails_first(scenario: Scenario) -> Script:
     yield from _recover_west(scenario)
 
 
-@directed("site-lost-with-lag", family="sites", plan=_two_site_plan(105.0, engine=EngineName.REDIS))
+@directed("site-lost-with-lag", plan=_two_site_plan(105.0, engine=EngineName.REDIS))
 def replica_lags_when_east_is_lost(scenario: Scenario) -> Script:
     """The active site is lost while the standby site's replica lags.
 
@@ -386,7 +386,7 @@ def replica_lags_when_east_is_lost(scenario: Scenario) -> Script:
     yield from _recover_west(scenario)
 
 
-@directed("old-site-boots", family="sites", plan=_two_site_plan(105.0))
+@directed("old-site-boots", plan=_two_site_plan(105.0))
 def old_site_boots(scenario: Scenario) -> Script:
     """The lost site boots while the link is still down."""
     yield from _lose_east_and_recover(scenario)
@@ -395,31 +395,31 @@ def old_site_boots(scenario: Scenario) -> Script:
     scenario.expect(scenario.world.situation_of("h1") == "awaiting_site", PROGRESS_AFTER_HEAL, "the old site does not say that it waits")
 
 
-@directed("standby-consul-wiped", family="sites", plan=_two_site_plan(115.0))
+@directed("standby-consul-wiped", plan=_two_site_plan(115.0))
 def standby_consul_wiped(scenario: Scenario) -> Script:
     """The lost site boots, and finds an empty Consul in the other site."""
     return old_site_finds_no_lease(scenario, is_restored=False)
 
 
-@directed("standby-consul-restored", family="sites", plan=_two_site_plan(115.0))
+@directed("standby-consul-restored", plan=_two_site_plan(115.0))
 def standby_consul_restored(scenario: Scenario) -> Script:
     """The lost site boots, and finds the other site's Consul restored to before the recovery."""
     return old_site_finds_no_lease(scenario, is_restored=True)
 
 
-@directed("old-site-stalls", family="sites", plan=_two_site_plan(100.0, ONE_MEMBER))
+@directed("old-site-stalls", plan=_two_site_plan(100.0, ONE_MEMBER))
 def old_site_storage_returns(scenario: Scenario) -> Script:
     """The lost site's storage comes back after the other site was recovered."""
     return old_site_stalls(scenario, during_promotion=False)
 
 
-@directed("old-site-promotes", family="sites", plan=_two_site_plan(100.0, ONE_MEMBER))
+@directed("old-site-promotes", plan=_two_site_plan(100.0, ONE_MEMBER))
 def old_site_promotes(scenario: Scenario) -> Script:
     """A promotion in the lost site finishes after the other site was recovered."""
     return old_site_stalls(scenario, during_promotion=True)
 
 
-@directed("standby-site-off", family="sites", plan=_two_site_plan(165.0))
+@directed("standby-site-off", plan=_two_site_plan(165.0))
 def standby_site_is_off(scenario: Scenario) -> Script:
     """The standby site is off during a failover and a power cut.
 
@@ -437,7 +437,7 @@ def standby_site_is_off(scenario: Scenario) -> Script:
     yield from _expect_primary_in(scenario, EAST, ASSUME_DOWN_AFTER_S + 25)
 
 
-@directed("replica-outlives-recovery", family="sites", plan=_with_rare_saves)
+@directed("replica-outlives-recovery", plan=_with_rare_saves)
 def replica_outlives_a_recovery(scenario: Scenario) -> Script:
     """An isolated Redis replica has writes that a recovery has abandoned.
 
@@ -460,7 +460,7 @@ def replica_outlives_a_recovery(scenario: Scenario) -> Script:
     scenario.expect(scenario.world.situation_of("h4") == "diverged", SILENT_LOSS, "the replica with the later writes is not held")
 
 
-@directed("mistaken-about-the-site", family="sites", plan=_two_site_plan(100.0))
+@directed("mistaken-about-the-site", plan=_two_site_plan(100.0))
 def partitioned_site_is_assumed_down(scenario: Scenario) -> Script:
     """A site is assumed down although it is only cut off."""
     yield from _recover_west_by_mistake(scenario)
@@ -475,7 +475,7 @@ def partitioned_site_is_assumed_down(scenario: Scenario) -> Script:
     scenario.expect(scenario.world.situation_of(old_primary.name) == "diverged", SILENT_LOSS, "the old primary is not held")
 
 
-@directed("stale-site-returns", family="sites", plan=_two_site_plan(128.0))
+@directed("stale-site-returns", plan=_two_site_plan(128.0))
 def stale_site_returns(scenario: Scenario) -> Script:
     """A site that was recovered by mistake returns much later.
 
@@ -500,7 +500,7 @@ def stale_site_returns(scenario: Scenario) -> Script:
     )
 
 
-@directed("paused-leader-forgets-its-site", family="sites", plan=_two_site_plan(40.0))
+@directed("paused-leader-forgets-its-site", plan=_two_site_plan(40.0))
 def paused_leader_loses_its_state_after_a_move(scenario: Scenario) -> Script:
     """The leader of a paused group loses its state directory, and reads the lease of the site that the group has left."""
     yield from _wait_for_primary_in_east(scenario)
@@ -519,7 +519,7 @@ def paused_leader_loses_its_state_after_a_move(scenario: Scenario) -> Script:
     scenario.expect(leader.database.generation == generation, "pause-disarms", "the primary of a paused group was stopped")
 
 
-@directed("both-sites-recovered", family="sites", plan=_two_site_plan(118.0))
+@directed("both-sites-recovered", plan=_two_site_plan(118.0))
 def both_recovered_at_once(scenario: Scenario) -> Script:
     """Both sites are recovered in the same second.
 
@@ -547,7 +547,7 @@ def both_recovered_at_once(scenario: Scenario) -> Script:
     scenario.expect(loser.database.generation == generation, PROGRESS_AFTER_HEAL, "a rebuilt member is rebuilt again")
 
 
-@directed("consent-forgotten", family="sites", plan=_two_site_plan(40.0, engine=EngineName.SERVICE))
+@directed("consent-forgotten", plan=_two_site_plan(40.0, engine=EngineName.SERVICE))
 def nodes_restart_after_consenting_to_move(scenario: Scenario) -> Script:
     """Nodes restart after they consent to a move.
 

@@ -22,7 +22,7 @@ def _expect_no_restart(scenario: Scenario, primary: Host, duration_s: float, mes
     scenario.expect(primary.database.generation == generation, "progress-after-heal", message)
 
 
-@directed("data-disk-hangs", family="stall", plan=default_plan(50.0))
+@directed("data-disk-hangs", plan=default_plan(50.0))
 def data_disk_of_the_primary_hangs(scenario: Scenario) -> Script:
     """The primary's data disk hangs. The server still responds, but it can neither commit nor shut down."""
     yield from scenario.wait_until_stable()
@@ -31,7 +31,7 @@ def data_disk_of_the_primary_hangs(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "no standby took over from a primary whose disk hangs", within_s=15.0)
 
 
-@directed("system-disks-stall", family="stall", plan=default_plan(32.0))
+@directed("system-disks-stall", plan=default_plan(32.0))
 def disks_of_consul_and_the_agents_stall(scenario: Scenario) -> Script:
     """The disks of Consul and of all agents stall for longer than the ttl."""
     yield from scenario.wait_until_stable()
@@ -41,7 +41,7 @@ def disks_of_consul_and_the_agents_stall(scenario: Scenario) -> Script:
     yield from _expect_no_restart(scenario, holder, 12.0, "a healthy primary was fenced because the disks of Consul and the agents stalled")
 
 
-@directed("crash-during-a-restartpoint", family="stall", plan=default_plan(40.0))
+@directed("crash-during-a-restartpoint", plan=default_plan(40.0))
 def primary_crashes_during_a_restartpoint(scenario: Scenario) -> Script:
     """The primary crashes while the checkpointer of its synchronous standby is busy."""
     yield from scenario.wait_until_stable()
@@ -51,7 +51,7 @@ def primary_crashes_during_a_restartpoint(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "the promotion waited for a checkpoint", within_s=3.0)
 
 
-@directed("restart-with-a-busy-checkpointer", family="stall", plan=default_plan(45.0, on_crash=OnCrash.RESTART))
+@directed("restart-with-a-busy-checkpointer", plan=default_plan(45.0, on_crash=OnCrash.RESTART))
 def primary_restarts_with_a_busy_checkpointer(scenario: Scenario) -> Script:
     """The primary is restarted in place with a busy checkpointer, while the lease record still lists a synchronous standby.
 
@@ -68,7 +68,7 @@ def primary_restarts_with_a_busy_checkpointer(scenario: Scenario) -> Script:
     holder.power_off()
 
 
-@directed("recovered-as-it-is-voted-out", family="stall", plan=default_plan(45.0, patience_s=3.0, restart_timeout_s=20.0))
+@directed("recovered-as-it-is-voted-out", plan=default_plan(45.0, patience_s=3.0, restart_timeout_s=20.0))
 def primary_recovers_as_it_is_voted_out(scenario: Scenario) -> Script:
     """A slow promotion ends just after a quorum has voted against the new leader."""
     yield from scenario.wait_until_stable()
@@ -81,7 +81,7 @@ def primary_recovers_as_it_is_voted_out(scenario: Scenario) -> Script:
     yield from _expect_no_restart(scenario, candidate, 8.0, "a primary that had just recovered was stopped")
 
 
-@directed("network-stalls", family="stall", plan=default_plan(32.0))
+@directed("network-stalls", plan=default_plan(32.0))
 def network_of_the_leader_stalls(scenario: Scenario) -> Script:
     """The leader is cut off for more than half of its ttl, and returns before its deadline. Consul then holds an election."""
     yield from scenario.wait_until_stable()
@@ -97,7 +97,7 @@ def network_of_the_leader_stalls(scenario: Scenario) -> Script:
         scenario.reconnect(host.name, scenario.world.consul.servers)
 
 
-@directed("watchdog-is-restarted", family="stall", plan=_with_kernel_fence)
+@directed("watchdog-is-restarted", plan=_with_kernel_fence)
 def watchdog_of_the_leader_is_restarted(scenario: Scenario) -> Script:
     """The leader's watchdog is killed, and its supervisor restarts it."""
     yield from scenario.wait_until_stable()
@@ -107,7 +107,7 @@ def watchdog_of_the_leader_is_restarted(scenario: Scenario) -> Script:
     yield from _expect_no_restart(scenario, holder, 10.0, "a healthy primary was stopped because its watchdog restarted")
 
 
-@directed("agent-dies-without-a-watchdog", family="A18", plan=default_plan(36.0))
+@directed("agent-dies-without-a-watchdog", plan=default_plan(36.0))
 def agent_dies_while_the_watchdog_is_down(scenario: Scenario) -> Script:
     """The leader's watchdog stays dead, its agent dies a second later, and there is no kernel fence."""
     yield from scenario.wait_until_stable()

@@ -48,7 +48,7 @@ def _expect_excluded_from_sync_set(scenario: Scenario, holder: Host, excluded: H
     yield from _expect_never_synchronous(scenario, third, excluded, 12.0)
 
 
-@directed("strict-standbys-lost", family="strict", plan=STRICT_PLAN)
+@directed("strict-standbys-lost", plan=STRICT_PLAN)
 def standbys_are_lost_one_by_one(scenario: Scenario) -> Script:
     """Both standbys are lost, one after the other.
 
@@ -66,7 +66,7 @@ def standbys_are_lost_one_by_one(scenario: Scenario) -> Script:
     yield from _expect_commits_resume(scenario, holder, "commits still wait after strict mode was turned off", 3.0)
 
 
-@directed("strict-standby-returns", family="strict", plan=STRICT_PAIR_PLAN)
+@directed("strict-standby-returns", plan=STRICT_PAIR_PLAN)
 def lose_the_standby_and_then_the_primary(scenario: Scenario) -> Script:
     """The standby returns after the primary died.
 
@@ -81,7 +81,7 @@ def lose_the_standby_and_then_the_primary(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "the standby has every acknowledged write, but was not promoted", 25.0)
 
 
-@directed("strict-last-member", family="strict", plan=STRICT_PAIR_PLAN)
+@directed("strict-last-member", plan=STRICT_PAIR_PLAN)
 def promote_the_last_member(scenario: Scenario) -> Script:
     """The last member is promoted and restarted.
 
@@ -99,7 +99,7 @@ def promote_the_last_member(scenario: Scenario) -> Script:
     yield from _expect_commits_resume(scenario, standby, "commits still wait although a standby has returned", 15.0)
 
 
-@directed("strict-standby-never-comes", family="strict", plan=STRICT_PLAN)
+@directed("strict-standby-never-comes", plan=STRICT_PLAN)
 def new_primary_is_partitioned_from_standby(scenario: Scenario) -> Script:
     """A new primary's standby cannot reach it.
 
@@ -113,7 +113,7 @@ def new_primary_is_partitioned_from_standby(scenario: Scenario) -> Script:
     yield 8.0
 
 
-@directed("delayed-standby-is-left", family="strict", plan=default_plan(45.0, durability=Durability.ASYNC))
+@directed("delayed-standby-is-left", plan=default_plan(45.0, durability=Durability.ASYNC))
 def only_standby_is_delayed(scenario: Scenario) -> Script:
     """The primary crashes, and the only standby is delayed.
 
@@ -132,7 +132,7 @@ def only_standby_is_delayed(scenario: Scenario) -> Script:
         scenario.world.fail("progress-after-heal", "a delayed standby was promoted")
 
 
-@directed("sync-standby-delayed", family="strict", plan=default_plan(55.0))
+@directed("sync-standby-delayed", plan=default_plan(55.0))
 def delay_the_synchronous_standby(scenario: Scenario) -> Script:
     """The synchronous standby gets a replay delay."""
     yield from scenario.wait_until_stable()
@@ -142,7 +142,7 @@ def delay_the_synchronous_standby(scenario: Scenario) -> Script:
     yield from _expect_excluded_from_sync_set(scenario, holder, standby, third)
 
 
-@directed("sync-standby-nosync", family="strict", plan=default_plan(55.0))
+@directed("sync-standby-nosync", plan=default_plan(55.0))
 def set_nosync_on_the_synchronous_standby(scenario: Scenario) -> Script:
     """The synchronous standby gets nosync."""
     yield from scenario.wait_until_stable()
@@ -154,7 +154,7 @@ def set_nosync_on_the_synchronous_standby(scenario: Scenario) -> Script:
     yield from _expect_excluded_from_sync_set(scenario, holder, standby, third)
 
 
-@directed("strict-primary-restarts", family="strict", plan=STRICT_PAIR_PLAN)
+@directed("strict-primary-restarts", plan=STRICT_PAIR_PLAN)
 def restart_with_waiting_commits(scenario: Scenario) -> Script:
     """The primary restarts while commits wait for an absent standby.
 
@@ -172,7 +172,7 @@ def restart_with_waiting_commits(scenario: Scenario) -> Script:
     yield 20.0
 
 
-@directed("strict-restart-in-a-pause", family="strict", plan=STRICT_PAIR_PLAN)
+@directed("strict-restart-in-a-pause", plan=STRICT_PAIR_PLAN)
 def operator_restarts_with_waiting_commits(scenario: Scenario) -> Script:
     """An operator restarts the primary during a pause, while commits wait for an absent standby."""
     yield from scenario.wait_until_stable()

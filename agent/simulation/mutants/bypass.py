@@ -12,13 +12,13 @@ from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere
 from agent.simulation.writes import NO_ACKNOWLEDGED_LOSS
 
 
-@mutant("cleared-names-only-repaired", family="bypass", violates=NO_ACKNOWLEDGED_LOSS, schedule="sync-names-cleared")
+@mutant("cleared-names-only-repaired", violates=NO_ACKNOWLEDGED_LOSS, schedule="sync-names-cleared")
 def sync_set_is_trusted() -> Patch:
     """The sync set stays in the record although the primary was seen not to wait for it."""
     return patch_everywhere(durability.is_bypassed, lambda *_: False)
 
 
-@mutant("impostor-is-trusted", family="bypass", violates=NO_ACKNOWLEDGED_LOSS, schedule="standby-impersonated")
+@mutant("impostor-is-trusted", violates=NO_ACKNOWLEDGED_LOSS, schedule="standby-impersonated")
 def another_client_counts_as_the_member() -> Patch:
     """A member stays in the sync set while another client streams under its name."""
     is_bypassed = durability.is_bypassed
@@ -29,7 +29,7 @@ def another_client_counts_as_the_member() -> Patch:
     )
 
 
-@mutant("bypass-forgotten", family="bypass", violates=NO_ACKNOWLEDGED_LOSS, schedule="bypassed-without-consul")
+@mutant("bypass-forgotten", violates=NO_ACKNOWLEDGED_LOSS, schedule="bypassed-without-consul")
 def bypass_is_forgotten_with_the_repair() -> Patch:
     """The sync set is trusted again as soon as the names are repaired, although no renewal has emptied it."""
     original = records.is_sync_set_bypassed

@@ -43,7 +43,7 @@ def accept_duplicate_heartbeats() -> Patch:
     return patch_member(SeenHeartbeat, "is_newer_than", lambda _history, _value: False)
 
 
-@mutant("any-other-life-is-new", family="late", violates="single-writer", schedule="copy-of-an-earlier-life")
+@mutant("any-other-life-is-new", violates="single-writer", schedule="copy-of-an-earlier-life")
 def heartbeat_of_previous_run_counts() -> Patch:
     """A heartbeat from another run of the agent counts as new, even if that run has ended."""
     return patch_member(
@@ -53,19 +53,19 @@ def heartbeat_of_previous_run_counts() -> Patch:
     )
 
 
-@mutant("copies-tell-what-they-saw", family="late", violates="single-writer", schedule="veto-lifted")
+@mutant("copies-tell-what-they-saw", violates="single-writer", schedule="veto-lifted")
 def old_heartbeat_replaces_current_report() -> Patch:
     """A duplicate of an old heartbeat replaces its sender's current observations."""
     return accept_duplicate_heartbeats()
 
 
-@mutant("pause-before-it-leads", family="late", violates="progress-after-heal", schedule="pause-then-lost")
+@mutant("pause-before-it-leads", violates="progress-after-heal", schedule="pause-then-lost")
 def pauses_before_promotion() -> Patch:
     """A new leader acts on its predecessor's pause request before it has promoted its server."""
     return patch_everywhere(safeguards.should_pause, lambda ctx: ctx.pause_intent is not None and ctx.pause_intent.kind is IntentKind.PAUSE)
 
 
-@mutant("no-renewal-on-a-full-disk", family="late", violates="progress-after-heal", schedule="pause-on-a-full-disk")
+@mutant("no-renewal-on-a-full-disk", violates="progress-after-heal", schedule="pause-on-a-full-disk")
 def full_disk_stops_renewals() -> Patch:
     """A change that cannot be saved to disk blocks the renewal."""
 
@@ -75,20 +75,20 @@ def full_disk_stops_renewals() -> Patch:
     return patch_everywhere(failsafe.with_failsafe_fields_of, with_charter_of)
 
 
-@mutant("promise-to-who-waits", family="late", violates="progress-after-heal", schedule="standby-out-of-reach")
+@mutant("promise-to-who-waits", violates="progress-after-heal", schedule="standby-out-of-reach")
 def acknowledges_leader_with_blocked_commits() -> Patch:
     """A voter keeps a leader in failsafe mode although its commits wait for a healthy standby."""
     original = failsafe.refusal_reason
     return patch_everywhere(original, lambda request, *args: original(replace(request, awaits=()), *args))
 
 
-@mutant("silent-questions", family="late", violates="no-acknowledged-loss", schedule="written-by-promises")
+@mutant("silent-questions", violates="no-acknowledged-loss", schedule="written-by-promises")
 def failsafe_requests_omit_position() -> Patch:
     """The leader's WAL position is not shared in failsafe mode."""
     return patch_member(GroupRuntimeState, "note_failsafe_request", lambda *_: None)
 
 
-@mutant("new-ttl-from-the-old-renewal", family="late", violates="progress-after-heal", schedule="shorter-ttl")
+@mutant("new-ttl-from-the-old-renewal", violates="progress-after-heal", schedule="shorter-ttl")
 def new_ttl_counts_from_old_renewal() -> Patch:
     """A shorter ttl counts from the last renewal, before any observer can have seen it."""
 
@@ -100,32 +100,32 @@ def new_ttl_counts_from_old_renewal() -> Patch:
     return patch_member(HeldLease, "_deadline_from", deadline_from)
 
 
-@mutant("async-ends-a-set", family="late", violates="no-acknowledged-loss", schedule="async-on-the-way")
+@mutant("async-ends-a-set", violates="no-acknowledged-loss", schedule="async-on-the-way")
 def async_leader_drops_sync_set() -> Patch:
     """A new leader that is configured as async discards its predecessor's sync set."""
     original = records._inherited_sync_set
     return patch_everywhere(original, lambda ctx: None if ctx.group.durability is Durability.ASYNC else original(ctx))
 
 
-@mutant("taker-records-its-own-terms", family="C5", violates="progress-after-heal", schedule="witness-on-the-way")
+@mutant("taker-records-its-own-terms", violates="progress-after-heal", schedule="witness-on-the-way")
 def new_leader_records_own_settings() -> Patch:
     """A new leader records its own settings, which makes every member with a different configuration ineligible."""
     return patch_everywhere(records._shared_settings, lambda ctx, _record: ctx.group.shared_settings)
 
 
-@mutant("redis-awaits-its-memory", family="late", violates="progress-after-heal", schedule="master-ahead-of-all")
+@mutant("redis-awaits-its-memory", violates="progress-after-heal", schedule="master-ahead-of-all")
 def redis_lag_includes_lost_memory() -> Patch:
     """A replica's lag is measured against writes that existed only in the crashed primary's memory."""
     return patch_member(RedisEngine, "survives_a_crash", new=True)
 
 
-@mutant("lag-by-heartbeats-alone", family="late", violates="no-acknowledged-loss", schedule="rebooted-without-a-standby")
+@mutant("lag-by-heartbeats-alone", violates="no-acknowledged-loss", schedule="rebooted-without-a-standby")
 def lag_uses_only_heartbeats() -> Patch:
     """The last leader's position is taken only from its heartbeat, even after a reboot."""
     return without_acknowledged_position(ignore_recorded_leader_position())
 
 
-@mutant("disarms-under-a-resume", family="late", violates="single-writer", schedule="resume-comes-late")
+@mutant("disarms-under-a-resume", violates="single-writer", schedule="resume-comes-late")
 def disarms_while_resume_is_in_flight() -> Patch:
     """A pause disarms the fences while a renewal that ends it is in flight."""
     original = lease_writer.can_disarm
@@ -142,19 +142,19 @@ def disarms_while_resume_is_in_flight() -> Patch:
     return patch_everywhere(original, can_disarm)
 
 
-@mutant("names-after-a-restart", family="late", violates="no-acknowledged-loss", schedule="forgotten-growth")
+@mutant("names-after-a-restart", violates="no-acknowledged-loss", schedule="forgotten-growth")
 def restart_changes_sync_standby() -> Patch:
     """A restarted agent makes commits wait for other standbys than those that it may have recorded before the restart."""
     return patch_everywhere(records._may_have_unknown_sync_set, lambda _: False)
 
 
-@mutant("words-not-used-up", family="late", violates="epoch-monotonic", schedule="formed-late")
+@mutant("words-not-used-up", violates="epoch-monotonic", schedule="formed-late")
 def bootstrap_confirmations_are_reusable() -> Patch:
     """A bootstrap does not delete the confirmations that it uses."""
     return keep_bootstrap_confirmations()
 
 
-@mutant("asks-the-listed-only", family="late", violates="single-writer", schedule="holder-off-the-list")
+@mutant("asks-the-listed-only", violates="single-writer", schedule="holder-off-the-list")
 def bootstrap_checks_only_configured_members() -> Patch:
     """A node that has forgotten the lease checks only the members in its own configuration."""
 
@@ -166,7 +166,7 @@ def bootstrap_checks_only_configured_members() -> Patch:
     return patch_member(Context, "needs_bootstrap", property(needs_bootstrap))
 
 
-@mutant("votes-against-any-lease", family="late", violates="single-writer", schedule="copy-of-a-vote")
+@mutant("votes-against-any-lease", violates="single-writer", schedule="copy-of-a-vote")
 def votes_against_any_lease() -> Patch:
     """A vote is written without checking that the lease is unchanged."""
     original = vote_writer.commit
@@ -178,25 +178,25 @@ def votes_against_any_lease() -> Patch:
     return patch_everywhere(original, commit)
 
 
-@mutant("copies-are-signs-of-life", family="late", violates="single-writer", schedule="copy-of-a-heartbeat")
+@mutant("copies-are-signs-of-life", violates="single-writer", schedule="copy-of-a-heartbeat")
 def duplicate_heartbeat_counts_as_new() -> Patch:
     """A duplicate of an old heartbeat counts as a new one."""
     return accept_duplicate_heartbeats()
 
 
-@mutant("promises-after-a-loss", family="late", violates="single-writer", schedule="forgotten-voters")
+@mutant("promises-after-a-loss", violates="single-writer", schedule="forgotten-voters")
 def uses_failsafe_after_losing_state() -> Patch:
     """A leader uses failsafe mode although it has lost the saved copies of the lease records that it sent."""
     return patch_everywhere(promise_asker._refuse_if_state_lost, lambda _tools, _held_lease: None)
 
 
-@mutant("silence-is-death", family="late", violates="single-writer", schedule="hidden-leader")
+@mutant("silence-is-death", violates="single-writer", schedule="hidden-leader")
 def unreachable_node_is_assumed_not_leader() -> Patch:
     """A node that has been unreachable for long is assumed not to be the leader."""
     return patch_member(Context, "was_only_eligible_member", property(lambda _: True))
 
 
-@mutant("only-the-set-is-durable", family="late", violates="single-writer", schedule="pause-restored-away")
+@mutant("only-the-set-is-durable", violates="single-writer", schedule="pause-restored-away")
 def only_sync_set_is_saved() -> Patch:
     """An observed pause or change of timeouts is not saved to disk."""
     return patch_everywhere(failsafe.guaranteed_fields, lambda record: (record.sync_set,))

@@ -31,13 +31,13 @@ def treat_unknown_position_as_empty(*, is_reachable: bool) -> Patch:
     return patch_everywhere(original, position)
 
 
-@mutant("redis-retake-is-an-election", family="loss", violates="no-acknowledged-loss", schedule="retaken-empty")
+@mutant("redis-retake-is-an-election", violates="no-acknowledged-loss", schedule="retaken-empty")
 def redis_retake_is_an_election() -> Patch:
     """A Redis leader that has reacquired its own lease is treated as if it had been elected for having the most data."""
     return patch_everywhere(redis._held_the_lease, lambda _epoch, _record: False)
 
 
-@mutant("redis-unlisted-epoch-is-an-election", family="loss", violates="no-acknowledged-loss", schedule="retaken-while-down")
+@mutant("redis-unlisted-epoch-is-an-election", violates="no-acknowledged-loss", schedule="retaken-while-down")
 def redis_unlisted_epoch_is_an_election() -> Patch:
     """An epoch in which the Redis leader reserved no timeline is assumed to have been another member's."""
 
@@ -47,79 +47,79 @@ def redis_unlisted_epoch_is_an_election() -> Patch:
     return patch_everywhere(redis._held_the_lease, held_the_lease)
 
 
-@mutant("redis-file-says-master", family="seal", violates="single-writer", engine=EngineName.REDIS)
+@mutant("redis-file-says-master", violates="single-writer", engine=EngineName.REDIS)
 def redis_config_starts_as_primary() -> Patch:
     """The configuration file makes Redis a primary whenever it starts."""
     return patch_member(RedisServer, "role_in_file", property(lambda _: ServiceState.PRIMARY))
 
 
-@mutant("redis-came-back-empty", family="loss", violates="no-acknowledged-loss", engine=EngineName.REDIS)
+@mutant("redis-came-back-empty", violates="no-acknowledged-loss", engine=EngineName.REDIS)
 def redis_data_loss_is_not_checked() -> Patch:
     """The leader's restarted Redis is promoted without comparing its data with the replicas'."""
     return patch_member(RedisEngine, "loss", lambda _self, local_member, others, record: None)
 
 
-@mutant("redis-undated", family="loss", violates="progress-after-heal", schedule="newest-file-damaged")
+@mutant("redis-undated", violates="progress-after-heal", schedule="newest-file-damaged")
 def redis_file_position_is_not_recorded() -> Patch:
     """The position of the append-only file is not recorded."""
     return patch_member(RedisServer, "recorded_position", property(lambda _: None))
 
 
-@mutant("redis-by-the-newest-note", family="loss", violates="no-acknowledged-loss", schedule="all-files-whole")
+@mutant("redis-by-the-newest-note", violates="no-acknowledged-loss", schedule="all-files-whole")
 def redis_newest_recorded_position_wins() -> Patch:
     """After a power cut, the leader hands its lease to the member whose recorded position is newer."""
     return patch_everywhere(redis._can_lead_instead, lambda other, **_: other.state is ServiceState.STANDBY)
 
 
-@mutant("redis-stopped-is-empty", family="loss", violates="no-acknowledged-loss", schedule="redis-file-ahead")
+@mutant("redis-stopped-is-empty", violates="no-acknowledged-loss", schedule="redis-file-ahead")
 def redis_stopped_is_empty() -> Patch:
     """A stopped Redis counts as empty, so any replica is within max_lag."""
     return treat_unknown_position_as_empty(is_reachable=True)
 
 
-@mutant("redis-unreachable-is-empty", family="loss", violates="no-acknowledged-loss", schedule="redis-reboots-ahead")
+@mutant("redis-unreachable-is-empty", violates="no-acknowledged-loss", schedule="redis-reboots-ahead")
 def redis_unreachable_is_empty() -> Patch:
     """The append-only file of an unreachable leader counts as empty."""
     return treat_unknown_position_as_empty(is_reachable=False)
 
 
-@mutant("redis-loading-is-empty", family="loss", violates="no-acknowledged-loss", schedule="redis-replicas-loading")
+@mutant("redis-loading-is-empty", violates="no-acknowledged-loss", schedule="redis-replicas-loading")
 def redis_loading_is_empty() -> Patch:
     """A replica that cannot report its position counts as empty."""
     return always_returns(redis.has_unknown_position, value=False)
 
 
-@mutant("redis-any-file-is-current", family="loss", violates="no-acknowledged-loss", schedule="redis-file-stale")
+@mutant("redis-any-file-is-current", violates="no-acknowledged-loss", schedule="redis-file-stale")
 def redis_any_file_is_current() -> Patch:
     """The last primary's append-only file is preferred even if it predates the promotion."""
     return patch_everywhere(redis.is_current_file, lambda local_member, **_: local_member.is_reloaded)
 
 
-@mutant("redis-files-overwritten", family="loss", violates="no-silent-loss", schedule="redis-file-replaced")
+@mutant("redis-files-overwritten", violates="no-silent-loss", schedule="redis-file-replaced")
 def redis_files_overwritten() -> Patch:
     """A former primary is resynchronised without keeping its files."""
     return always_returns(divergence.may_have_extra_writes, value=False)
 
 
-@mutant("redis-lag-by-old-heartbeats", family="loss", violates="progress-after-heal", schedule="redis-late-heartbeats")
+@mutant("redis-lag-by-old-heartbeats", violates="progress-after-heal", schedule="redis-late-heartbeats")
 def redis_lag_by_old_heartbeats() -> Patch:
     """A crashed leader restarts its service before the replicas have reported their positions."""
     return always_returns(conditions.is_waiting_for_replica_positions, value=False)
 
 
-@mutant("redis-fence-forgets-position", family="loss", violates="progress-after-heal", schedule="master-ahead-of-all")
+@mutant("redis-fence-forgets-position", violates="progress-after-heal", schedule="master-ahead-of-all")
 def redis_fence_forgets_position() -> Patch:
     """A leader that restarted with too little data forgets that when it fences its Redis."""
     return patch_member(Context, "members_before_fence", property(lambda ctx: ctx.view.members))
 
 
-@mutant("singleton-started-too-early", family="A15", violates="single-writer", engine=EngineName.SERVICE)
+@mutant("singleton-started-too-early", violates="single-writer", engine=EngineName.SERVICE)
 def singleton_starts_too_early() -> Patch:
     """The only instance of a service is started elsewhere before the old leader's lease has expired."""
     return patch_takeover_wait(lambda terms: terms.ttl_s / 2)
 
 
-@mutant("slow-replica-ignored", family="late", violates="no-acknowledged-loss", schedule="best-replica-is-slow")
+@mutant("slow-replica-ignored", violates="no-acknowledged-loss", schedule="best-replica-is-slow")
 def only_final_positions_count() -> Patch:
     """A replica is promoted although it is more than max_lag behind one that has not reported its final position yet."""
     original = candidate._positions_to_respect

@@ -43,7 +43,7 @@ def _alter_restored_state(change: object) -> Patch:
     return patch_everywhere(original, restore_saved_state)
 
 
-@mutant("promise-too-short", family="A15", violates="single-writer", schedule="promised-then-cut")
+@mutant("promise-too-short", violates="single-writer", schedule="promised-then-cut")
 def acknowledgement_binds_too_briefly() -> Patch:
     """A failsafe acknowledgement binds its voter for only half of takeover_wait."""
     original = failsafe.binding_period_s
@@ -54,25 +54,25 @@ def acknowledgement_binds_too_briefly() -> Patch:
     return patch_everywhere(original, wait_s)
 
 
-@mutant("one-promise-too-few", family="A5", violates="single-writer", schedule="holder-cut-off")
+@mutant("one-promise-too-few", violates="single-writer", schedule="holder-cut-off")
 def one_acknowledgement_too_few() -> Patch:
     """Failsafe mode extends the lease with one acknowledgement too few."""
     return patch_everywhere(failsafe.promises_needed, lambda voters, votes_needed: max(1, voters - votes_needed))
 
 
-@mutant("promises-dated-by-the-newest", family="A6", violates="single-writer", schedule="promised-then-cut")
+@mutant("promises-dated-by-the-newest", violates="single-writer", schedule="promised-then-cut")
 def extension_is_dated_by_newest_request() -> Patch:
     """A failsafe extension counts from the newest of the acknowledged requests, not from the oldest."""
     return date_by_newest_request()
 
 
-@mutant("vote-and-promise-at-once", family="votes", violates="fence-before-promote", schedule="frozen-service-behind-a-cut")
+@mutant("vote-and-promise-at-once", violates="fence-before-promote", schedule="frozen-service-behind-a-cut")
 def acknowledges_despite_vote() -> Patch:
     """A voter sends a failsafe acknowledgement although it has voted against that epoch's leader."""
     return override_voter_state(has_pending_vote=False)
 
 
-@mutant("promise-ignored", family="A10", violates="single-writer", schedule="promised-then-cut")
+@mutant("promise-ignored", violates="single-writer", schedule="promised-then-cut")
 def acknowledgement_is_ignored() -> Patch:
     """A failsafe acknowledgement does not prevent a vote or a takeover."""
     return patch_all(
@@ -82,25 +82,25 @@ def acknowledgement_is_ignored() -> Patch:
     )
 
 
-@mutant("promise-forgotten-on-restart", family="A16", violates="single-writer", schedule="voter-dies-after-its-promise")
+@mutant("promise-forgotten-on-restart", violates="single-writer", schedule="voter-dies-after-its-promise")
 def acknowledgement_forgotten_on_restart() -> Patch:
     """A restarted agent forgets its failsafe acknowledgement."""
     return _alter_restored_state(lambda state: replace(state, promise=None))
 
 
-@mutant("vote-forgotten-on-restart", family="A9", violates="fence-before-promote", schedule="voter-dies-after-its-vote")
+@mutant("vote-forgotten-on-restart", violates="fence-before-promote", schedule="voter-dies-after-its-vote")
 def vote_forgotten_on_restart() -> Patch:
     """A restarted agent does not know that its vote may yet commit."""
     return _alter_restored_state(lambda state: replace(state, vote=None, takeover=None))
 
 
-@mutant("lost-folder-forgotten", family="A16", violates="single-writer", schedule="voter-loses-its-folder")
+@mutant("lost-folder-forgotten", violates="single-writer", schedule="voter-loses-its-folder")
 def lost_state_is_ignored() -> Patch:
     """An agent that has lost its state directory behaves as if it had never voted or acknowledged."""
     return _alter_restored_state(lambda state: replace(state, lost=False))
 
 
-@mutant("voters-of-the-confirmed-record", family="A5", violates="single-writer", schedule="voters-change-in-the-dark")
+@mutant("voters-of-the-confirmed-record", violates="single-writer", schedule="voters-change-in-the-dark")
 def failsafe_counts_only_confirmed_voters() -> Patch:
     """Failsafe mode counts only the voters of the last confirmed lease, and ignores writes that were sent since."""
 
@@ -110,7 +110,7 @@ def failsafe_counts_only_confirmed_voters() -> Patch:
     return patch_everywhere(failsafe.voter_sets, voter_sets)
 
 
-@mutant("kept-records-not-united", family="A5", violates="single-writer", schedule="voters-change-and-the-agent-dies")
+@mutant("kept-records-not-united", violates="single-writer", schedule="voters-change-and-the-agent-dies")
 def only_newest_sent_record_is_saved() -> Patch:
     """A restarted leader knows only the newest lease record that it sent.
 

@@ -32,13 +32,13 @@ def _always_permitted(tools: ExecutorContext, command: Command) -> Callable[[], 
     return lambda: None
 
 
-@mutant("watchdog-never-fires", family="A18", violates="single-writer", schedule="agent-gone")
+@mutant("watchdog-never-fires", violates="single-writer", schedule="agent-gone")
 def watchdog_never_fires() -> Patch:
     """Nothing fences a service whose agent is gone."""
     return disable_watchdog()
 
 
-@mutant("port-left-open", family="A18", violates="single-writer", schedule="frozen-with-its-watchdog")
+@mutant("port-left-open", violates="single-writer", schedule="frozen-with-its-watchdog")
 def port_left_open() -> Patch:
     """The kernel fence opens the port permanently instead of for the rest of the lease."""
 
@@ -48,25 +48,25 @@ def port_left_open() -> Patch:
     return patch_member(KernelLease, "arm", arm)
 
 
-@mutant("address-without-a-lease", family="fault 52", violates="single-vip", schedule="frozen-with-the-address")
+@mutant("address-without-a-lease", violates="single-vip", schedule="frozen-with-the-address")
 def vip_never_expires() -> Patch:
     """The VIP is assigned without a lifetime."""
     return patch_everywhere(route_runner.vip_lifetime_s, lambda _tools: None)
 
 
-@mutant("raised-unasked", family="fault 51", violates="single-vip", schedule="address-by-hand")
+@mutant("raised-unasked", violates="single-vip", schedule="address-by-hand")
 def vip_is_assigned_without_probe() -> Patch:
     """The VIP is assigned without checking whether another host answers for it."""
     return patch_member(Vips, "_has_fresh_probe", lambda _vips, _driver: True)
 
 
-@mutant("no-permission", family="D", violates="single-writer", schedule="frozen-as-it-promotes")
+@mutant("no-permission", violates="single-writer", schedule="frozen-as-it-promotes")
 def promotion_does_not_check_lease() -> Patch:
     """The lease is not checked just before and after a promotion, and the watchdog never fences."""
     return patch_all(patch_member(ExecutorContext, "_lease_check", _always_permitted), disable_watchdog())
 
 
-@mutant("no-latch", family="E", violates="single-writer", schedule="frozen-as-it-promotes")
+@mutant("no-latch", violates="single-writer", schedule="frozen-as-it-promotes")
 def expired_deadline_is_not_latched() -> Patch:
     """The watchdog ignores an expired deadline, and the lease is not checked before a promotion.
 
@@ -77,7 +77,7 @@ def expired_deadline_is_not_latched() -> Patch:
     )
 
 
-@mutant("adopted-by-its-read", family="A13", violates="single-writer", schedule="started-again-on-hearsay")
+@mutant("adopted-by-its-read", violates="single-writer", schedule="started-again-on-hearsay")
 def adopted_lease_is_dated_by_read() -> Patch:
     """A restarted agent counts its lease from the time at which it read it."""
     original = GroupLoop.__dict__["_adopt_lease"]
@@ -93,7 +93,7 @@ def adopted_lease_is_dated_by_read() -> Patch:
     return patch_member(GroupLoop, "_adopt_lease", adopt_lease)
 
 
-@mutant("paused-by-a-wish", family="A17", violates="single-writer", schedule="pause-asked-for-then-cut")
+@mutant("paused-by-a-wish", violates="single-writer", schedule="pause-asked-for-then-cut")
 def disarms_on_pause_request() -> Patch:
     """The fences are disarmed as soon as a pause is requested, before it is committed and observed."""
 
@@ -104,13 +104,13 @@ def disarms_on_pause_request() -> Patch:
     return patch_everywhere(lease_writer.can_disarm, can_disarm)
 
 
-@mutant("no-seal", family="A8", violates="single-writer", schedule="foreign-hand")
+@mutant("no-seal", violates="single-writer", schedule="foreign-hand")
 def former_primary_is_not_sealed() -> Patch:
     """A former primary is writable after a manual start."""
     return patch_member(Database, "sealed", property(lambda _: False, lambda _self, _value: None))
 
 
-@mutant("one-clock-ends", family="A21", violates="single-writer", schedule="slewed-clock")
+@mutant("one-clock-ends", violates="single-writer", schedule="slewed-clock")
 def deadline_uses_one_clock() -> Patch:
     """The leader's deadline uses only one of the two clocks, which can be slewed.
 
@@ -131,7 +131,7 @@ def deadline_uses_one_clock() -> Patch:
     )
 
 
-@mutant("one-clock-waits", family="A21", violates="single-writer", schedule="slewed-clock")
+@mutant("one-clock-waits", violates="single-writer", schedule="slewed-clock")
 def observers_use_one_clock() -> Patch:
     """Observers use only one of the two clocks, which can be slewed."""
     return patch_everywhere(observer_elapsed_s, lambda since, now: (now.boot_ns - since.boot_ns) / NANOSECONDS)

@@ -10,13 +10,13 @@ from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
 
 
-@mutant("elected-is-allowed", family="A2", violates="single-writer", schedule="forced-out-behind-a-cut")
+@mutant("elected-is-allowed", violates="single-writer", schedule="forced-out-behind-a-cut")
 def promotes_at_once_after_forced_takeover() -> Patch:
     """The new leader promotes immediately after a forced takeover."""
     return patch_everywhere(records._inherited_debts, lambda ctx: ctx.debts)
 
 
-@mutant("debt-not-inherited", family="A3", violates="single-writer", schedule="forced-out-then-replaced")
+@mutant("debt-not-inherited", violates="single-writer", schedule="forced-out-then-replaced")
 def fencing_wait_is_not_inherited() -> Patch:
     """A new leader does not inherit its predecessor's pending fencing wait."""
     original = records._inherited_debts
@@ -28,13 +28,13 @@ def fencing_wait_is_not_inherited() -> Patch:
     )
 
 
-@mutant("veto-ignored", family="veto", violates="single-writer", schedule="forced-out-unfenced")
+@mutant("veto-ignored", violates="single-writer", schedule="forced-out-unfenced")
 def veto_ignored() -> Patch:
     """The new leader promotes although an old primary is seen to accept writes."""
     return patch_member(Context, "vetoes", property(lambda _: ()))
 
 
-@mutant("receipt-without-proof", family="A2", violates="single-writer", schedule="forced-out-and-killed")
+@mutant("receipt-without-proof", violates="single-writer", schedule="forced-out-and-killed")
 def confirms_fencing_without_proof() -> Patch:
     """An agent confirms that its server is fenced without checking."""
     return patch_all(

@@ -62,7 +62,7 @@ def _observe_without_earlier_waits(
     return replace(observed, wait_s=wait_s, record_wait_s=wait_s)
 
 
-@mutant("dated-by-the-reply", family="D", violates="single-writer", schedule="late-news")
+@mutant("dated-by-the-reply", violates="single-writer", schedule="late-news")
 def lease_is_dated_by_response() -> Patch:
     """The lease counts from when its commit was confirmed, not from when it was sent."""
     original = lease_writer._apply_commit
@@ -89,19 +89,19 @@ def lease_is_dated_by_response() -> Patch:
     return patch_all(patch_everywhere(original, apply_commit), patch_member(GroupRuntimeState, "apply_snapshot", take_snapshot))
 
 
-@mutant("no-drift-margin", family="A15", violates="single-writer", schedule="edge-of-the-clocks")
+@mutant("no-drift-margin", violates="single-writer", schedule="edge-of-the-clocks")
 def no_drift_margin() -> Patch:
     """takeover_wait has no margin for clocks of different rates."""
     return patch_takeover_wait(lambda terms: terms.ttl_s + terms.fence_budget_s)
 
 
-@mutant("no-fence-budget", family="A15", violates="single-writer", schedule="slow-fence")
+@mutant("no-fence-budget", violates="single-writer", schedule="slow-fence")
 def no_fence_budget() -> Patch:
     """takeover_wait leaves no time for the fence."""
     return patch_takeover_wait(lambda terms: terms.ttl_s * (1 + lease.RATE_ERROR) / (1 - lease.RATE_ERROR))
 
 
-@mutant("takeover-without-lease-index", family="A1", violates="epoch-monotonic", schedule="holder-returns-as-it-is-taken")
+@mutant("takeover-without-lease-index", violates="epoch-monotonic", schedule="holder-returns-as-it-is-taken")
 def takeover_ignores_lease_index() -> Patch:
     """A takeover does not check that the lease is unchanged."""
 
@@ -111,7 +111,7 @@ def takeover_ignores_lease_index() -> Patch:
     return patch_everywhere(lease._check_and_unlock, release)
 
 
-@mutant("takeover-without-vote-index", family="votes", violates="quorate-action", schedule="voter-restarts-as-it-is-counted")
+@mutant("takeover-without-vote-index", violates="quorate-action", schedule="voter-restarts-as-it-is-counted")
 def no_vote_index() -> Patch:
     """A takeover does not check the votes it counts."""
     original = lease.takeover_transaction
@@ -122,7 +122,7 @@ def no_vote_index() -> Patch:
     return patch_everywhere(original, takeover)
 
 
-@mutant("renewal-by-set", family="A9", violates="epoch-monotonic")
+@mutant("renewal-by-set", violates="epoch-monotonic")
 def renewal_by_set() -> Patch:
     """A lease renewal checks neither that its session holds the lock nor that the key is unchanged since the previous write."""
 
@@ -132,7 +132,7 @@ def renewal_by_set() -> Patch:
     return patch_everywhere(lease.renewal_transaction, renewal)
 
 
-@mutant("renewal-without-index", family="A14", violates="epoch-monotonic")
+@mutant("renewal-without-index", violates="epoch-monotonic")
 def renewal_without_index() -> Patch:
     """A lease renewal does not check that the key is unchanged since the previous write."""
 
@@ -146,7 +146,7 @@ def renewal_without_index() -> Patch:
     return patch_everywhere(lease.renewal_transaction, renewal)
 
 
-@mutant("unlocked-is-vacant", family="A4", violates="quorate-action", schedule="session-ended-behind-a-cut")
+@mutant("unlocked-is-vacant", violates="quorate-action", schedule="session-ended-behind-a-cut")
 def unlocked_key_is_free() -> Patch:
     """A lease key that no session locks is treated as free."""
     original = Context.__dict__["is_lease_free"].func
@@ -160,13 +160,13 @@ def unlocked_key_is_free() -> Patch:
     )
 
 
-@mutant("retries-share-a-name", family="A14", violates="single-writer", schedule="late-news")
+@mutant("retries-share-a-name", violates="single-writer", schedule="late-news")
 def retries_share_a_nonce() -> Patch:
     """A committed renewal is dated by the newest attempt, as if all attempts had the same nonce."""
     return date_lease_by_newest_attempt()
 
 
-@mutant("restarted-after-a-give-up", family="A7", violates="single-writer", schedule="wish-taken-back")
+@mutant("restarted-after-a-give-up", violates="single-writer", schedule="wish-taken-back")
 def pending_release_is_forgotten() -> Patch:
     """A server is restarted and promoted although a release of the lease was sent and may still commit.
 
@@ -186,7 +186,7 @@ def pending_release_is_forgotten() -> Patch:
     )
 
 
-@mutant("shorter-ttl-cuts-nothing", family="A11", violates="single-writer", schedule="shorter-terms")
+@mutant("shorter-ttl-cuts-nothing", violates="single-writer", schedule="shorter-terms")
 def shorter_ttl_keeps_old_deadline() -> Patch:
     """A shorter ttl does not shorten the leader's own deadline, while the other nodes wait only for the shorter one."""
 
@@ -204,13 +204,13 @@ def shorter_ttl_keeps_old_deadline() -> Patch:
     return patch_all(patch_member(HeldLease, "deadline", property(deadline)), remove_prior_wait())
 
 
-@mutant("prior-wait-dropped", family="A11", violates="single-writer", schedule="shorter-terms-then-death")
+@mutant("prior-wait-dropped", violates="single-writer", schedule="shorter-terms-then-death")
 def prior_wait_dropped() -> Patch:
     """After the timeouts are shortened, observers do not wait for the earlier, longer ones."""
     return remove_prior_wait()
 
 
-@mutant("votes-of-any-epoch", family="C3", violates="quorate-action", schedule="vote-of-an-older-epoch")
+@mutant("votes-of-any-epoch", violates="quorate-action", schedule="vote-of-an-older-epoch")
 def votes_of_any_epoch() -> Patch:
     """A vote also counts in later epochs."""
 
@@ -224,7 +224,7 @@ def votes_of_any_epoch() -> Patch:
     return patch_everywhere(quorum.counted_votes, counted_votes)
 
 
-@mutant("votes-of-the-silent", family="C3", violates="quorate-action", schedule="vote-of-the-dead")
+@mutant("votes-of-the-silent", violates="quorate-action", schedule="vote-of-the-dead")
 def votes_of_unreachable_voters_count() -> Patch:
     """A vote counts although its voter has been unreachable for long."""
 
@@ -235,13 +235,13 @@ def votes_of_unreachable_voters_count() -> Patch:
     return patch_everywhere(quorum.counted_votes, counted_votes)
 
 
-@mutant("votes-from-a-gap", family="C3", violates="quorate-action", schedule="vote-of-who-died-in-a-gap")
+@mutant("votes-from-a-gap", violates="quorate-action", schedule="vote-of-who-died-in-a-gap")
 def votes_from_before_reconnect_count() -> Patch:
     """A vote counts although its voter was last seen before this node could read from the coordinator again."""
     return patch_everywhere(quorum.has_heartbeat_since, lambda _member, _since: True)
 
 
-@mutant("one-vote-too-few", family="votes", violates="quorate-action")
+@mutant("one-vote-too-few", violates="quorate-action")
 def one_vote_too_few() -> Patch:
     """A takeover needs one vote less than a majority."""
 
@@ -251,7 +251,7 @@ def one_vote_too_few() -> Patch:
     return patch_member(Context, "has_quorum", property(has_quorum))
 
 
-@mutant("takeover-after-half-a-ttl", family="D", violates="single-writer", schedule="holder-cut-off")
+@mutant("takeover-after-half-a-ttl", violates="single-writer", schedule="holder-cut-off")
 def lease_expires_after_half_ttl() -> Patch:
     """The lease counts as expired after half the ttl."""
 
@@ -261,7 +261,7 @@ def lease_expires_after_half_ttl() -> Patch:
     return patch_member(Context, "has_takeover_wait_elapsed", property(has_wait_elapsed))
 
 
-@mutant("time-runs-on-over-changes", family="D", violates="single-writer")
+@mutant("time-runs-on-over-changes", violates="single-writer")
 def renewal_does_not_restart_wait() -> Patch:
     """A node that sees a lease renewal does not restart its wait for the lease to expire."""
 

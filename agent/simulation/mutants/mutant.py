@@ -16,8 +16,6 @@ class Mutant:
 
     name: str
     sentence: str
-    family: str
-    """The class of bug, as listed in tests/simulation/README.md."""
     invariant: str
     """The invariant that must be violated without the rule."""
     apply: Callable[[], Patch]
@@ -28,7 +26,7 @@ class Mutant:
 
 
 def mutant(
-    name: str, *, family: str, violates: str, schedule: str | None = None, engine: EngineName = EngineName.POSTGRES
+    name: str, *, violates: str, schedule: str | None = None, engine: EngineName = EngineName.POSTGRES
 ) -> Callable[[Callable[[], Patch]], Mutant]:
     """Declare a mutant. The decorated function returns the patch, and the first line of its docstring describes the bug."""
-    return lambda apply: Mutant(name, summary_of(apply), family, violates, apply, schedule, engine)
+    return lambda apply: Mutant(name, summary_of(apply), violates, apply, schedule, engine)

@@ -14,7 +14,7 @@ from agent.simulation.mutants.patching import Patch, patch_everywhere
 from agent.simulation.mutants.service import replace_rule_commands
 
 
-@mutant("rearmed-in-a-pause", family="pause", violates="pause-disarms", schedule="paused-and-stalled-twice")
+@mutant("rearmed-in-a-pause", violates="pause-disarms", schedule="paused-and-stalled-twice")
 def watchdog_is_rearmed_during_pause() -> Patch:
     """A renewal arms the watchdog of a paused group whenever no voter's heartbeat is fresh."""
     original = lease_writer.can_disarm
@@ -30,7 +30,7 @@ def watchdog_is_rearmed_during_pause() -> Patch:
     return patch_everywhere(original, can_disarm)
 
 
-@mutant("no-failsafe-in-a-pause", family="pause", violates="pause-disarms", schedule="stalled-before-disarming")
+@mutant("no-failsafe-in-a-pause", violates="pause-disarms", schedule="stalled-before-disarming")
 def no_failsafe_in_a_pause() -> Patch:
     """The leader stops extending its lease by failsafe before its watchdog is disarmed."""
 

@@ -24,7 +24,7 @@ def restore_previous_sync_set_on_release() -> Patch:
     return patch_everywhere(candidate.record_for_release, record_for_release)
 
 
-@mutant("starting-for-good", family="late", violates="progress-after-heal", schedule="stuck-starting")
+@mutant("starting-for-good", violates="progress-after-heal", schedule="stuck-starting")
 def stuck_standby_is_not_restarted() -> Patch:
     """The agent keeps waiting for a server that needs a restart before it accepts connections."""
     return replace_rule_commands(
@@ -32,43 +32,43 @@ def stuck_standby_is_not_restarted() -> Patch:
     )
 
 
-@mutant("waits-with-less-data", family="loss", violates="progress-after-heal", schedule="back-with-older-data")
+@mutant("waits-with-less-data", violates="progress-after-heal", schedule="back-with-older-data")
 def keeps_lease_with_less_data() -> Patch:
     """A Redis that has less data than another member keeps the lease for as long as after a failed promotion."""
     return always_returns(safeguards._has_restarted_with_less_data, value=False)
 
 
-@mutant("busy-is-dead", family="lab", violates="progress-after-heal", schedule="busy-primary")
+@mutant("busy-is-dead", violates="progress-after-heal", schedule="busy-primary")
 def busy_primary_is_treated_as_hung() -> Patch:
     """A busy primary is killed as early as a frozen one."""
     return patch_everywhere(conditions.hung_limit_s, lambda ctx: ctx.group.terms.ttl_s)
 
 
-@mutant("standbys-stay-as-they-are", family="late", violates="progress-after-heal", schedule="outdated-standbys")
+@mutant("standbys-stay-as-they-are", violates="progress-after-heal", schedule="outdated-standbys")
 def outdated_standby_is_not_restarted() -> Patch:
     """A standby that needs a restart before it can be promoted is not restarted."""
     return replace_rule_commands("restart-standby", command_builders.no_commands)
 
 
-@mutant("nobody-had-all", family="late", violates="progress-after-heal", schedule="heir-without-room")
+@mutant("nobody-had-all", violates="progress-after-heal", schedule="heir-without-room")
 def failed_leader_stays_only_candidate() -> Patch:
     """A new leader that cannot promote remains the only eligible member for ever."""
     return patch_everywhere(candidate.record_for_release, lambda record, _node, _service: record)
 
 
-@mutant("passed-around", family="late", violates="progress-after-heal", schedule="nobody-can-promote")
+@mutant("passed-around", violates="progress-after-heal", schedule="nobody-can-promote")
 def failed_promotions_have_no_backoff() -> Patch:
     """When no member can promote, the lease changes hands without any delay."""
     return patch_everywhere(safeguards.min_promotion_time_s, lambda _: 0.0)
 
 
-@mutant("tries-forgotten", family="late", violates="progress-after-heal", schedule="two-cannot-promote")
+@mutant("tries-forgotten", violates="progress-after-heal", schedule="two-cannot-promote")
 def failed_promotions_are_not_counted() -> Patch:
     """Two members that cannot promote pass the lease to each other, and never to the third."""
     return patch_everywhere(candidate._failed_promotions, lambda _member, _record: 0)
 
 
-@mutant("led-and-handed-back", family="late", violates="no-acknowledged-loss", schedule="led-unrecorded")
+@mutant("led-and-handed-back", violates="no-acknowledged-loss", schedule="led-unrecorded")
 def release_restores_outdated_sync_set() -> Patch:
     """A leader that has briefly accepted writes hands the lease back to members that lack them."""
     return without_acknowledged_position(restore_previous_sync_set_on_release())

@@ -13,13 +13,13 @@ from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_member
 
 
-@mutant("lossless-without-the-primary", family="orders", violates=NO_SILENT_LOSS, schedule="recovered-without-the-primary")
+@mutant("lossless-without-the-primary", violates=NO_SILENT_LOSS, schedule="recovered-without-the-primary")
 def any_member_is_evidence() -> Patch:
     """A plan shows no loss although no member is known to have had the last writes."""
     return patch_everywhere(order_loss._has_the_last_writes, lambda *_: True)
 
 
-@mutant("last-primary-is-believed", family="orders", violates=NO_SILENT_LOSS, schedule="recovered-from-a-snapshot")
+@mutant("last-primary-is-believed", violates=NO_SILENT_LOSS, schedule="recovered-from-a-snapshot")
 def last_primary_is_evidence() -> Patch:
     """The last primary counts as complete although no lease record shows how far it had written."""
     original = order_loss._has_the_last_writes
@@ -30,32 +30,32 @@ def last_primary_is_evidence() -> Patch:
     return patch_everywhere(original, has_the_last_writes)
 
 
-@mutant("stopped-not-compared", family="orders", violates=NO_SILENT_LOSS, schedule="recovered-while-stopped")
+@mutant("stopped-not-compared", violates=NO_SILENT_LOSS, schedule="recovered-while-stopped")
 def stopped_members_are_not_compared() -> Patch:
     """A recovery with an unknown loss does not start the stopped members to compare them."""
     original = order_plan._members_to_compare
     return patch_everywhere(original, lambda ctx, target, loss: original(ctx, target, loss) if loss is None else ())
 
 
-@mutant("timeline-not-saved", family="orders", violates="epoch-monotonic", schedule="timeline-only-on-the-witness")
+@mutant("timeline-not-saved", violates="epoch-monotonic", schedule="timeline-only-on-the-witness")
 def timelines_are_forgotten_in_a_reboot() -> Patch:
     """The nodes do not save the timelines that they have seen in a lease."""
     return patch_member(LeaseRecord, "last_timeline", 0)
 
 
-@mutant("repair-not-noticed", family="orders", violates="progress-after-heal", schedule="repaired-without-consul")
+@mutant("repair-not-noticed", violates="progress-after-heal", schedule="repaired-without-consul")
 def failed_start_is_not_retried() -> Patch:
     """While the coordinator is not trusted, a member that was repaired keeps reporting its old error."""
     return patch_everywhere(conditions._has_failed_to_start, lambda _: False)
 
 
-@mutant("lower-bound-is-compared", family="orders", violates=NO_SILENT_LOSS, schedule="redis-crashes-in-a-recovery")
+@mutant("lower-bound-is-compared", violates=NO_SILENT_LOSS, schedule="redis-crashes-in-a-recovery")
 def crashed_redis_counts_as_compared() -> Patch:
     """A recovery is verified as lossless against the lower bound that a crashed Redis primary reports."""
     return patch_everywhere(order_loss.was_last_primary, lambda *_: False)
 
 
-@mutant("restore-forgotten-in-a-power-cut", family="A20", violates="no-acknowledged-loss", schedule="restore-seen-before-a-power-cut")
+@mutant("restore-forgotten-in-a-power-cut", violates="no-acknowledged-loss", schedule="restore-seen-before-a-power-cut")
 def evidence_of_a_restore_is_not_synced() -> Patch:
     """A node that has noticed a restored coordinator trusts it again after a power cut."""
 

@@ -17,7 +17,7 @@ from agent.toolkit.instant import has_passed
 from agent.watchdog.deadline import Deadline, GroupState, Refusal, Target
 
 
-@mutant("formed-unguarded", family="late", violates="single-writer", schedule="formed-and-gone")
+@mutant("formed-unguarded", violates="single-writer", schedule="formed-and-gone")
 def running_primary_is_adopted_unguarded() -> Patch:
     """A group is bootstrapped around a running primary before its watchdog has a deadline."""
 
@@ -27,7 +27,7 @@ def running_primary_is_adopted_unguarded() -> Patch:
     return patch_member(ExecutorContext, "guard_running_primary", guard_running_primary)
 
 
-@mutant("left-after-its-trial", family="late", violates="progress-after-heal", schedule="crashed-on-trial")
+@mutant("left-after-its-trial", violates="progress-after-heal", schedule="crashed-on-trial")
 def provisional_registration_never_ends() -> Patch:
     """The watchdog drops a provisionally registered service, although its agent has since registered it permanently."""
     original = HostWatchdog.register
@@ -41,13 +41,13 @@ def provisional_registration_never_ends() -> Patch:
     return patch_member(HostWatchdog, "register", register)
 
 
-@mutant("stopped-to-be-formed", family="late", violates="progress-after-heal", schedule="taken-over-as-it-runs")
+@mutant("stopped-to-be-formed", violates="progress-after-heal", schedule="taken-over-as-it-runs")
 def running_primary_is_stopped_for_bootstrap() -> Patch:
     """A running primary is stopped before its group is bootstrapped."""
     return patch_everywhere(succession.can_adopt_running_primary, lambda _: False)
 
 
-@mutant("fenced-before-it-has-read", family="late", violates="progress-after-heal", schedule="coordinator-comes-last")
+@mutant("fenced-before-it-has-read", violates="progress-after-heal", schedule="coordinator-comes-last")
 def running_primary_is_fenced_before_first_read() -> Patch:
     """A primary that was never sealed is fenced by an agent that has yet to reach its coordinator."""
 
@@ -57,19 +57,19 @@ def running_primary_is_fenced_before_first_read() -> Patch:
     return patch_everywhere(conditions._may_predate_group, may_predate_group)
 
 
-@mutant("paused-stays-sealed", family="late", violates="progress-after-heal", schedule="service-restarted-in-a-pause")
+@mutant("paused-stays-sealed", violates="progress-after-heal", schedule="service-restarted-in-a-pause")
 def paused_primary_stays_sealed() -> Patch:
     """During a pause, the leader's server restarts read-only."""
     return replace_rule_commands("unseal", command_builders.no_commands)
 
 
-@mutant("resumed-stays-open", family="late", violates="single-writer", schedule="service-restarted-in-a-pause")
+@mutant("resumed-stays-open", violates="single-writer", schedule="service-restarted-in-a-pause")
 def resumed_primary_stays_unsealed() -> Patch:
     """After a pause, the old leader's server is writable when it is started manually."""
     return replace_rule_commands("seal", command_builders.no_commands)
 
 
-@mutant("adopted-deadline-settles", family="late", violates="single-writer", schedule="shorter-ttl-then-restarted")
+@mutant("adopted-deadline-settles", violates="single-writer", schedule="shorter-ttl-then-restarted")
 def adopted_deadline_drops_prior_wait() -> Patch:
     """A restarted agent adopts a long deadline from the watchdog, but lets the other nodes wait only for the shorter ttl."""
     original = records._prior_wait_s
@@ -81,13 +81,13 @@ def adopted_deadline_drops_prior_wait() -> Patch:
     return patch_everywhere(original, prior_wait_s)
 
 
-@mutant("failed-writes-never-land", family="late", violates="single-writer", schedule="vote-written-late")
+@mutant("failed-writes-never-land", violates="single-writer", schedule="vote-written-late")
 def timed_out_save_is_assumed_unwritten() -> Patch:
     """A save that timed out is assumed not to have reached the disk."""
     return patch_member(PersistentGroupState, "_is_in_doubt", property(lambda _: False, lambda _self, _value: None))
 
 
-@mutant("pause-covers-nobody", family="late", violates="pause-disarms", schedule="restarted-in-a-pause")
+@mutant("pause-covers-nobody", violates="pause-disarms", schedule="restarted-in-a-pause")
 def restart_ignores_suspended_watchdog() -> Patch:
     """A restarted agent fences a paused primary whose lease it cannot read."""
 

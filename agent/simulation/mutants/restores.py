@@ -29,31 +29,31 @@ def without_acknowledged_position(patch: Patch) -> Patch:
     )
 
 
-@mutant("restored-leader-promotes", family="restore", violates="no-acknowledged-loss", schedule="leader-restored")
+@mutant("restored-leader-promotes", violates="no-acknowledged-loss", schedule="leader-restored")
 def acknowledged_position_is_ignored() -> Patch:
     """A leader that is behind the acknowledged position is promoted."""
     return patch_everywhere(acknowledged.missing_bytes, lambda _member, _record: 0)
 
 
-@mutant("restored-standby-elected", family="restore", violates="quorate-action", schedule="standby-restored")
+@mutant("restored-standby-elected", violates="quorate-action", schedule="standby-restored")
 def restored_standby_is_elected() -> Patch:
     """A synchronous standby that is behind the acknowledged position takes the lease."""
     return patch_everywhere(candidate._data_loss_objection, lambda _member, _record: None)
 
 
-@mutant("behind-a-standby", family="restore", violates="no-acknowledged-loss", schedule="last-moment-restored")
+@mutant("behind-a-standby", violates="no-acknowledged-loss", schedule="last-moment-restored")
 def standbys_are_ignored() -> Patch:
     """The last primary is promoted although a live standby has more WAL."""
     return patch_everywhere(acknowledged._is_ahead, lambda *_: False)
 
 
-@mutant("restored-holder-never-led", family="restore", violates="no-acknowledged-loss", schedule="promotion-restored-away")
+@mutant("restored-holder-never-led", violates="no-acknowledged-loss", schedule="promotion-restored-away")
 def restored_leader_seems_never_promoted() -> Patch:
     """Restored data without a promotion is accepted as proof that the leader never acknowledged a write."""
     return patch_everywhere(candidate.is_behind_acknowledged, lambda _service, _record: False)
 
 
-@mutant("restored-leader-does-not-wait", family="restore", violates="no-acknowledged-loss", schedule="restored-in-async")
+@mutant("restored-leader-does-not-wait", violates="no-acknowledged-loss", schedule="restored-in-async")
 def restored_leader_does_not_wait_for_standbys() -> Patch:
     """An asynchronous leader that lost data is promoted before its standbys are up."""
     original = acknowledged.data_loss
@@ -64,19 +64,19 @@ def restored_leader_does_not_wait_for_standbys() -> Patch:
     return patch_everywhere(original, loss)
 
 
-@mutant("resumed-over-a-restore", family="restore", violates="pause-disarms", schedule="resumed-before-the-restore")
+@mutant("resumed-over-a-restore", violates="pause-disarms", schedule="resumed-before-the-restore")
 def resumes_despite_pending_restore() -> Patch:
     """A resume ends the pause although a point-in-time restore is pending."""
     return patch_everywhere(safeguards.resume_refusal, lambda _: "")
 
 
-@mutant("restored-holder-stays", family="restore", violates="progress-after-heal", schedule="restored-holder-releases")
+@mutant("restored-holder-stays", violates="progress-after-heal", schedule="restored-holder-releases")
 def leader_that_cannot_serve_keeps_the_lease() -> Patch:
     """A leader that can never be promoted keeps the lease while no other member is eligible."""
     return patch_everywhere(safeguards.inability_cause, lambda _: "")
 
 
-@mutant("restored-holder-returns", family="restore", violates="progress-after-heal", schedule="restored-holder-releases")
+@mutant("restored-holder-returns", violates="progress-after-heal", schedule="restored-holder-releases")
 def outdated_leader_is_elected_again() -> Patch:
     """A leader that has released the lease because of its outdated data is eligible again."""
 

@@ -66,13 +66,13 @@ def forget_high_water_mark() -> Patch:
     return patch_everywhere(original, restore_saved_state)
 
 
-@mutant("candidate-outside-the-sync-set", family="B3", violates="no-acknowledged-loss", schedule="promised-one-lost")
+@mutant("candidate-outside-the-sync-set", violates="no-acknowledged-loss", schedule="promised-one-lost")
 def candidate_outside_the_sync_set() -> Patch:
     """A member is chosen that may lack acknowledged writes."""
     return without_acknowledged_position(ignore_sync_set())
 
 
-@mutant("taker-starts-with-a-set", family="B3", violates="no-acknowledged-loss", schedule="led-for-a-moment")
+@mutant("taker-starts-with-a-set", violates="no-acknowledged-loss", schedule="led-for-a-moment")
 def new_leader_records_sync_set_at_once() -> Patch:
     """A new leader records its first synchronous standby before that standby has caught up."""
     original = records.takeover_record
@@ -85,19 +85,19 @@ def new_leader_records_sync_set_at_once() -> Patch:
     return without_acknowledged_position(patch_everywhere(original, taken_record))
 
 
-@mutant("own-set-forgotten", family="lab", violates="progress-after-heal", schedule="dead-before-the-first-write")
+@mutant("own-set-forgotten", violates="progress-after-heal", schedule="dead-before-the-first-write")
 def forgets_its_own_set() -> Patch:
     """A leader that reacquires its own lease empties the sync set."""
     return patch_everywhere(records._inherited_sync_set, lambda ctx: () if ctx.group.durability is Durability.SYNC else None)
 
 
-@mutant("newcomer-not-flushed", family="B3", violates="no-acknowledged-loss", schedule="back-but-behind")
+@mutant("newcomer-not-flushed", violates="no-acknowledged-loss", schedule="back-but-behind")
 def standby_is_recorded_before_catching_up() -> Patch:
     """A standby is added to the sync set before it has every write that was acknowledged without it."""
     return without_acknowledged_position(record_standby_before_flush())
 
 
-@mutant("names-shrink-first", family="B3", violates="no-acknowledged-loss", schedule="hung-until-it-shrinks")
+@mutant("names-shrink-first", violates="no-acknowledged-loss", schedule="hung-until-it-shrinks")
 def server_drops_standby_before_lease() -> Patch:
     """The server stops waiting for a standby before the lease removes it from the sync set."""
 
@@ -116,7 +116,7 @@ def server_drops_standby_before_lease() -> Patch:
     )
 
 
-@mutant("timeline-taken-twice", family="B4", violates="epoch-monotonic")
+@mutant("timeline-taken-twice", violates="epoch-monotonic")
 def timeline_is_reused() -> Patch:
     """A promotion uses the next timeline number even if it was used before."""
     original = command_builders.promote
@@ -127,7 +127,7 @@ def timeline_is_reused() -> Patch:
     return replace_rule_commands("promote", promote)
 
 
-@mutant("formed-beside-who-remembers", family="A4", violates="single-writer", schedule="key-deleted-and-folder-lost")
+@mutant("formed-beside-who-remembers", violates="single-writer", schedule="key-deleted-and-folder-lost")
 def bootstraps_again_after_losing_state() -> Patch:
     """A node that has forgotten the lease bootstraps the group again, although other members remember it.
 
@@ -147,19 +147,19 @@ def bootstraps_again_after_losing_state() -> Patch:
     )
 
 
-@mutant("words-of-an-earlier-life", family="A4", violates="no-acknowledged-loss", schedule="forgotten-by-all")
+@mutant("words-of-an-earlier-life", violates="no-acknowledged-loss", schedule="forgotten-by-all")
 def stale_bootstrap_confirmation_counts() -> Patch:
     """A bootstrap confirmation still counts after its member has restarted and lost its state."""
     return patch_all(patch_everywhere(succession._is_confirmation_valid, lambda _ctx, _confirmation: True), keep_bootstrap_confirmations())
 
 
-@mutant("made-anew-from-the-disk", family="A4", violates="epoch-monotonic", schedule="key-deleted-under-a-restart")
+@mutant("made-anew-from-the-disk", violates="epoch-monotonic", schedule="key-deleted-under-a-restart")
 def recreated_key_has_lower_sequence() -> Patch:
     """A lost key is recreated with a lower sequence number than was read before."""
     return patch_everywhere(lease_writer._with_unused_sequence, lambda _tools, record: record)
 
 
-@mutant("the-past-is-believed", family="A20", violates="single-writer", schedule="snapshot-restored-behind-a-cut")
+@mutant("the-past-is-believed", violates="single-writer", schedule="snapshot-restored-behind-a-cut")
 def restored_lease_is_trusted() -> Patch:
     """A lease that is older than one already seen is trusted, so an old backup brings a former leader back.
 
@@ -179,25 +179,25 @@ def restored_lease_is_trusted() -> Patch:
     return patch_member(GroupRuntimeState, "apply_snapshot", take_snapshot)
 
 
-@mutant("height-forgotten-on-restart", family="A1", violates="no-acknowledged-loss", schedule="snapshot-restored-under-a-restart")
+@mutant("height-forgotten-on-restart", violates="no-acknowledged-loss", schedule="snapshot-restored-under-a-restart")
 def high_water_mark_forgotten_on_restart() -> Patch:
     """A restarted agent forgets the highest epoch and sequence that it has seen."""
     return without_acknowledged_position(forget_high_water_mark())
 
 
-@mutant("others-are-not-believed", family="A20", violates="epoch-monotonic", schedule="snapshot-restored-to-what-a-holder-saw-last")
+@mutant("others-are-not-believed", violates="epoch-monotonic", schedule="snapshot-restored-to-what-a-holder-saw-last")
 def reported_epochs_are_ignored() -> Patch:
     """A returning node trusts a restored coordinator, although other nodes report a later epoch."""
     return without_acknowledged_position(ignore_reported_epochs())
 
 
-@mutant("others-are-not-heard", family="A20", violates="single-writer", schedule="snapshot-restored-as-the-holder-comes-back")
+@mutant("others-are-not-heard", violates="single-writer", schedule="snapshot-restored-as-the-holder-comes-back")
 def reacquires_without_waiting_for_peers() -> Patch:
     """A returning leader reacquires its lease before other nodes can report a later epoch."""
     return patch_member(Context, "has_seen_other_voters", property(lambda _: True))
 
 
-@mutant("promotes-after-a-gap", family="A20", violates="single-writer", schedule="snapshot-restored-under-a-renewal")
+@mutant("promotes-after-a-gap", violates="single-writer", schedule="snapshot-restored-under-a-renewal")
 def promotes_after_late_renewal() -> Patch:
     """A leader whose lease had expired promotes because a late renewal committed, regardless of what other nodes have seen."""
     return patch_all(
@@ -206,7 +206,7 @@ def promotes_after_late_renewal() -> Patch:
     )
 
 
-@mutant("others-say-only-the-epoch", family="A20", violates="no-acknowledged-loss", schedule="snapshot-restored-to-an-earlier-set")
+@mutant("others-say-only-the-epoch", violates="no-acknowledged-loss", schedule="snapshot-restored-to-an-earlier-set")
 def reported_sequence_is_ignored() -> Patch:
     """A returning node trusts an earlier lease of the same epoch, which has a different sync set."""
     original = GroupRuntimeState.__dict__["_note_reported_epochs"]
@@ -220,7 +220,6 @@ def reported_sequence_is_ignored() -> Patch:
 
 @mutant(
     "another-set-is-not-durable",
-    family="A20",
     violates="no-acknowledged-loss",
     schedule="snapshot-restored-to-an-earlier-set-under-a-power-cut",
 )

@@ -104,13 +104,13 @@ TABLE: tuple[Rule, ...] = (
         command_builders.recreate_lease_key,
     ),
     _lease(
-        "form-group",
+        "bootstrap",
         "Bootstrap once all others have confirmed that they are read-only. The running primary or the best member takes the lease.",
         conditions.can_bootstrap,
         command_builders.bootstrap,
     ),
     _lease(
-        "give-up",
+        "release-lease",
         "The local service is fenced, and another member is eligible or this one cannot serve. Release the lease.",
         vips.can_release_lease,
         command_builders.release_lease,
@@ -122,13 +122,13 @@ TABLE: tuple[Rule, ...] = (
         command_builders.renew_lease,
     ),
     _lease(
-        "retake-own",
+        "reacquire-lease",
         "The record still names this node, its deadline has passed and the service is not writable. Reacquire it in a new epoch.",
         conditions.can_reacquire_lease,
         command_builders.reacquire_lease,
     ),
     _lease(
-        "take-vacancy",
+        "acquire-lease",
         "Take the lease if it was released, or if a quorum reports the primary down and the lease expired or it did not step down.",
         conditions.can_take_lease,
         command_builders.take_free_lease,
@@ -148,26 +148,26 @@ TABLE: tuple[Rule, ...] = (
         is_waiting=True,
     ),
     _failsafe(
-        "ask-promises",
+        "extend-in-failsafe",
         "Renewals do not commit. Extend the lease in failsafe mode by asking the voters to block any failover.",
         conditions.must_request_promises,
         command_builders.request_promises,
     ),
     # -------- service
     _service(
-        "fence-late",
+        "fence-expired",
         "This node's lease has expired and the service may still accept writes. Fence it immediately.",
         lambda ctx: ctx.is_past_deadline and ctx.may_be_writable,
         command_builders.fence("the lease expired"),
     ),
     _service(
-        "adopt-unformed",
+        "stop-for-bootstrap",
         "The group cannot be bootstrapped around this running primary. Stop it cleanly, so that all members can confirm read-only.",
         conditions.must_stop_for_bootstrap,
         command_builders.stop("the group is not bootstrapped yet"),
     ),
     _service(
-        "fence-stray",
+        "fence-without-lease",
         "The service accepts writes without a lease. Fence it.",
         conditions.must_fence_stray_primary,
         command_builders.fence("the service accepts writes without a lease"),
@@ -185,7 +185,7 @@ TABLE: tuple[Rule, ...] = (
         command_builders.fence("the lease was taken in a forced takeover"),
     ),
     _service(
-        "fence-remains",
+        "fence-remaining-processes",
         "The service has crashed, and its remaining processes could still commit or would delay a failover. Kill them.",
         conditions.must_fence_remaining_processes,
         command_builders.fence(_MAIN_PROCESS_EXITED),
@@ -234,7 +234,7 @@ TABLE: tuple[Rule, ...] = (
         command_builders.stop("a required fencing layer is not available", immediate=True),
     ),
     _service(
-        "step-down-called-unusable",
+        "step-down-voted-down",
         "A quorum reports the primary down and another member is eligible. Stop it cleanly, so that the lease can be released.",
         conditions.must_step_down_when_voted_out,
         command_builders.stop("a quorum of voters reports the service as down", immediate=True),
@@ -246,7 +246,7 @@ TABLE: tuple[Rule, ...] = (
         command_builders.stop("switchover"),
     ),
     _service(
-        "step-aside",
+        "step-down-for-better-member",
         "This member is unhealthy, or an eligible member has a higher priority. Stop the primary cleanly.",
         conditions.must_step_down_for_better_member,
         lambda ctx: command_builders.stop(safeguards.step_down_cause(ctx))(ctx),
@@ -371,13 +371,13 @@ TABLE: tuple[Rule, ...] = (
         command_builders.no_commands,
     ),
     _vote(
-        "give-word",
+        "confirm-bootstrap",
         "The group is not bootstrapped. Confirm that the service is read-only and will stay so without a lease.",
         conditions.must_confirm_bootstrap,
         lambda _: (ConfirmBootstrap(0),),
     ),
     _vote(
-        "call-down",
+        "vote-for-failover",
         "The primary fails this node's probe, and its lease is not being renewed or `patience` has elapsed. Vote for a failover.",
         lambda ctx: should_vote_down(ctx) and ctx.may_try(CastVote),
         command_builders.vote(down=True),
@@ -390,14 +390,14 @@ TABLE: tuple[Rule, ...] = (
     ),
     # -------- fencing confirmations and remote fencing
     _receipt(
-        "receipt-busy",
+        "confirmation-busy",
         "Wait for the fencing confirmation that is being written.",
         lambda ctx: ctx.is_busy(Resource.RECEIPT),
         command_builders.no_commands,
         is_waiting=True,
     ),
     _receipt(
-        "write-receipt",
+        "confirm-fencing",
         "This node lost the lease in a forced takeover and has fenced its service. Confirm it, so that the new leader need not wait.",
         conditions.may_write_receipt,
         command_builders.write_receipt,
@@ -451,46 +451,46 @@ TABLE: tuple[Rule, ...] = (
     ),
     # -------- VIPs
     _vips(
-        "routes-drop",
+        "remove-vips",
         "A VIP is assigned here, but this node is not the leader or its service is down. Remove the VIP, after any fencing.",
         vips.must_remove,
         command_builders.remove_vips,
     ),
     _vips(
-        "routes-busy",
+        "vips-busy",
         "Wait for the VIP change that is in progress. A removal does not wait.",
         lambda ctx: ctx.is_busy(Resource.ROUTES),
         command_builders.no_commands,
         is_waiting=True,
     ),
     _vips(
-        "routes-raise",
+        "assign-vips",
         "This node holds a valid lease and its service accepts writes. Assign the VIPs.",
         vips.must_assign,
         lambda ctx: (AssignVips(conditions.current_epoch(ctx)),),
     ),
     _vips(
-        "routes-probe",
+        "probe-vips",
         "After an election, and periodically on the leader, check whether another host answers for the VIPs.",
         vips.must_probe,
         lambda ctx: (ProbeVips(conditions.current_epoch(ctx)),),
     ),
     # -------- DNS records and proxies
     _endpoints(
-        "signposts-busy",
+        "endpoints-busy",
         "Wait for the change of DNS records and proxies that is in progress.",
         lambda ctx: ctx.is_busy(Resource.SIGNPOSTS),
         command_builders.no_commands,
         is_waiting=True,
     ),
     _endpoints(
-        "signposts-rest",
+        "stop-updating-endpoints",
         "This node is no longer the primary. Stop maintaining DNS records and proxies; the next leader updates them.",
         endpoints.must_stop_pointing,
         lambda ctx: (StopPointingEndpoints(conditions.current_epoch(ctx)),),
     ),
     _endpoints(
-        "signposts-point",
+        "update-endpoints",
         "This node holds a valid lease and its service accepts writes. Point DNS records and proxies at it, and keep them there.",
         endpoints.must_point,
         lambda ctx: (PointEndpoints(conditions.current_epoch(ctx)),),
@@ -504,7 +504,7 @@ TABLE: tuple[Rule, ...] = (
         is_waiting=True,
     ),
     _hooks(
-        "hooks-run",
+        "run-hooks",
         "This node was elected and has its VIPs, was demoted and has none, or its service failed. Run the configured hooks.",
         vips.must_run_hooks,
         command_builders.run_hooks,

@@ -33,7 +33,8 @@ def test_saved_record_replays_to_the_same_decision(path: Path) -> None:
     """If the decision was changed on purpose, turn the view into a scenario and delete the record."""
     replayed = replay(load_record(path))
     assert not replayed.differences, "\n".join(map(str, replayed.differences))
-    assert [rule.name for rule in replayed.decision.rules if rule.sentence == replayed.decision.reason] == [replayed.record.rule]
+    deciding = [number for number, rule in enumerate(replayed.decision.rules) if rule.sentence == replayed.decision.reason]
+    assert deciding == [replayed.record.rules.index(replayed.record.rule)]  # by position, because rules may be renamed
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 
+from agent import __version__
 from agent.decision.command import Command
 from agent.decision.decide import Decision
 from agent.engines.rules import ENGINES, decide
@@ -56,11 +57,11 @@ def replay(record: DecisionRecord) -> Replayed:
 
 
 def _differences(record: DecisionRecord, decision: Decision) -> Iterator[Difference]:
-    """Yield the differences between a record and a new decision. For an older record, only the commands can be compared."""
+    """Yield the differences between a record and a new decision. The oldest records have no situation."""
     if record.situation and record.situation != decision.situation.value:
         yield Difference("situation", record.situation, decision.situation.value)
     rules = rule_names(decision)
-    if record.situation and record.rules != rules:
+    if record.version == __version__ and record.rules != rules:  # another version may have other names for the same rules
         yield Difference("rules", _format_names(record.rules), _format_names(rules))
     recorded_names = command_names(record.commands)
     replayed_names = command_names(decision.commands)

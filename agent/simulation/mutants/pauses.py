@@ -37,4 +37,4 @@ def no_failsafe_in_a_pause() -> Patch:
     def request_promises(ctx: Context) -> tuple[Command, ...]:
         return () if conditions.is_paused(ctx) else command_builders.request_promises(ctx)
 
-    return replace_rule_commands("ask-promises", request_promises)
+    return replace_rule_commands("extend-in-failsafe", request_promises)

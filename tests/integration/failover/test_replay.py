@@ -36,7 +36,7 @@ async def test_recorded_decisions_of_a_failover_are_reproduced(postgres_bin: Pat
         summary = replay_all(file for directory in directories for file in directory.glob("*.json"))
         assert summary.problems == ()
         assert summary.nodes == set(MEMBERS)
-        assert {"form-group", "give-up", "take-vacancy", "promote"} <= summary.rules
+        assert {"bootstrap", "release-lease", "acquire-lease", "promote"} <= summary.rules
         assert summary.records > 3 * len(MEMBERS)
         result = run_replay(*directories)
         assert (result.returncode, result.stderr) == (0, "")

@@ -11,4 +11,4 @@ given:
 expect: {situation: blind, rules: [], commands: [], wakes_within: 0.71s}
 then:
   - at: 0.7s
-    expect: {situation: stray_primary, rules: [fence-stray], commands: [FenceService]}
+    expect: {situation: stray_primary, rules: [fence-without-lease], commands: [FenceService]}

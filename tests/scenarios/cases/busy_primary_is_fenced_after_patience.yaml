@@ -8,4 +8,4 @@ then:
     given:
       service: {state: down, is_busy: false, since: 0.1s ago}
       outcomes: {FenceService: {ended: 0.05s ago, command: {cause: it was busy, releases_lease: true}}}
-    expect: {rules: [give-up], commands: [{VacateLease: {record.cause: quorate killed its service because it was busy}}]}
+    expect: {rules: [release-lease], commands: [{VacateLease: {record.cause: quorate killed its service because it was busy}}]}

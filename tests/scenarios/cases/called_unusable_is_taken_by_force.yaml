@@ -17,7 +17,7 @@ then:
       members: {pg3: {stopped_for_epoch: 7, upstream: none}}
     expect:
       situation: called_unusable
-      rules: [take-vacancy]
+      rules: [acquire-lease]
       commands:
         - TakeLease:
             record.epoch: 8

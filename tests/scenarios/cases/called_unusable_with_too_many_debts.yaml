@@ -10,7 +10,7 @@ given:
   observation: {writable: false}
 expect:
   situation: called_unusable
-  rules: [take-vacancy, withdraw-vote]
+  rules: [acquire-lease, withdraw-vote]
   commands:
     - TakeLease:
         record.debts:

@@ -7,7 +7,7 @@ then:
     given: {outcomes: {FenceService: {ended: 0s ago}}}
     expect:
       situation: crashed
-      rules: [give-up]
+      rules: [release-lease]
       commands:
         - VacateLease:
             record.epoch: 7

@@ -16,4 +16,4 @@ then:
     expect: {situation: crashed, rules: [restart-in-place], commands: [StartService]}
   - at: 10s
     given: {held_lease: {sent: 0s ago}, lease: {moved: 0s ago}}
-    expect: {situation: crashed, rules: [give-up], commands: [{VacateLease: {record.cause: "the service did not accept writes for 10 s"}}]}
+    expect: {situation: crashed, rules: [release-lease], commands: [{VacateLease: {record.cause: "the service did not accept writes for 10 s"}}]}

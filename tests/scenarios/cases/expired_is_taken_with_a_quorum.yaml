@@ -12,7 +12,7 @@ then:
     given: {service: {stopped_for_epoch: 7, upstream: none}, members: {pg3: {stopped_for_epoch: 7, upstream: none}}}
     expect:
       situation: expired
-      rules: [take-vacancy]
+      rules: [acquire-lease]
       commands:
         - TakeLease:
             record.epoch: 8

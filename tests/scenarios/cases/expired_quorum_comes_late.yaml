@@ -13,4 +13,4 @@ then:
     given: {service: {stopped_for_epoch: 7, upstream: none}}
     expect: {situation: expired, rules: [], commands: [], wakes_within: 0.2s}
   - at: 1.3s
-    expect: {situation: expired, rules: [take-vacancy], commands: [TakeLease]}
+    expect: {situation: expired, rules: [acquire-lease], commands: [TakeLease]}

@@ -12,4 +12,4 @@ expect: {rules: [], commands: []}
 then:
   - at: 0.4s
     given: {members: {pg3: {heard: 0.1s ago, stopped_for_epoch: 7, upstream: none}}}
-    expect: {rules: [take-vacancy], commands: [{TakeLease: {record.epoch: 8, votes: [[pg2, 700], [pg3, 55]]}}]}
+    expect: {rules: [acquire-lease], commands: [{TakeLease: {record.epoch: 8, votes: [[pg2, 700], [pg3, 55]]}}]}

@@ -11,4 +11,4 @@ expect: {situation: silent, rules: [], commands: []}
 then:
   - at: 3s
     given: {observation: {asked: 0s ago}}
-    expect: {situation: expired, rules: [take-vacancy], commands: [TakeLease]}
+    expect: {situation: expired, rules: [acquire-lease], commands: [TakeLease]}

@@ -6,4 +6,4 @@ given:
   observation: {writable: false}
   votes: {pg2: down}
   members: {pg1: {heard: 6s ago}}
-expect: {situation: expired, rules: [take-vacancy], commands: [TakeLease]}
+expect: {situation: expired, rules: [acquire-lease], commands: [TakeLease]}

@@ -12,4 +12,4 @@ expect: {situation: failsafe, rules: [renew], commands: [RenewLease], wakes_with
 then:
   - at: 0.1s
     given: {in_flight: [RenewLease]}
-    expect: {situation: failsafe, rules: [lease-busy, ask-promises], commands: [AskPromises], wakes_within: 1s}
+    expect: {situation: failsafe, rules: [lease-busy, extend-in-failsafe], commands: [AskPromises], wakes_within: 1s}

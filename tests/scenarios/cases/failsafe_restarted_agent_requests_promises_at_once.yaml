@@ -10,7 +10,7 @@ given:
   members: {pg2: none, pg3: none}
   held_lease: {sent: unknown, index: 0, adopted_deadline: in 1.2s}
   fences: {armed: {epoch: 7, deadline: in 1.2s}}
-expect: {situation: leading, rules: [ask-promises], commands: [AskPromises]}
+expect: {situation: leading, rules: [extend-in-failsafe], commands: [AskPromises]}
 then:
   - at: 0.1s
     given:

@@ -5,7 +5,7 @@ expect: {situation: leading, rules: [lease-busy], commands: [], wakes_within: 0.
 then:
   - at: 0.1s
     given: {last_read_at: 0.2s ago}
-    expect: {situation: leading, rules: [lease-busy, ask-promises], commands: [{AskPromises: {epoch: 7}}]}
+    expect: {situation: leading, rules: [lease-busy, extend-in-failsafe], commands: [{AskPromises: {epoch: 7}}]}
   - at: 0.2s
     given: {in_flight: [RenewLease, AskPromises]}
     expect: {rules: [lease-busy, failsafe-busy], commands: []}

@@ -10,4 +10,4 @@ expect: {situation: leading, rules: [lease-busy], commands: [], wakes_within: 0.
 then:
   - at: 0.1s
     given: {held_lease: {asked: 1.5s ago}}
-    expect: {situation: late, rules: [lease-busy, fence-late], commands: [FenceService]}
+    expect: {situation: late, rules: [lease-busy, fence-expired], commands: [FenceService]}

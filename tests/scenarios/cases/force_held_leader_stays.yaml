@@ -7,4 +7,4 @@ given:
 expect: {situation: force_held, rules: [], commands: []}
 then:
   - at: 30.1s
-    expect: {situation: called_unusable, rules: [step-down-called-unusable], commands: [StopService]}
+    expect: {situation: called_unusable, rules: [step-down-voted-down], commands: [StopService]}

@@ -4,4 +4,4 @@ given:
   lease: {holder: pg2, epoch: 8, debts: [[7, pg1, 5.6, boot-pg1, n40]]}
   service: {state: primary}
   fences: {armed: {epoch: 7, deadline: in 4s}}
-expect: {situation: stray_primary, rules: [fence-stray], commands: [FenceService]}
+expect: {situation: stray_primary, rules: [fence-without-lease], commands: [FenceService]}

@@ -2,11 +2,11 @@ about: >-
   A node that ran its elected hook runs its defeated hook once it has lost the lease and its VIP. A hook that keeps failing is not retried
   for ever.
 given: {node: pg2, group: {hooks: [elected, defeated]}, last_hook_run: {epoch: 6, role: elected}, vips: [present]}
-expect: {situation: following, rules: [routes-drop], commands: [DropRoutes]}
+expect: {situation: following, rules: [remove-vips], commands: [DropRoutes]}
 then:
   - at: 0.1s
     given: {vips: [absent]}
-    expect: {rules: [hooks-run], commands: [{RunHooks: {role: defeated, epoch: 6}}]}
+    expect: {rules: [run-hooks], commands: [{RunHooks: {role: defeated, epoch: 6}}]}
   - at: 20s
     given:
       lease: {moved: 0.1s ago}

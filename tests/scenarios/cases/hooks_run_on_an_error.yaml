@@ -6,7 +6,7 @@ given:
   group: {hooks: [elected, defeated, error]}
   last_hook_run: {epoch: 7, role: elected}
   service: {state: down, since: 0.02s ago}
-expect: {situation: crashed, rules: [fence-crashed, hooks-run], commands: [FenceService, {RunHooks: {role: error, epoch: 7}}]}
+expect: {situation: crashed, rules: [fence-crashed, run-hooks], commands: [FenceService, {RunHooks: {role: error, epoch: 7}}]}
 then:
   - at: 0.2s
     given: {last_hook_run: {epoch: 7, role: error}, service: {state: primary}}

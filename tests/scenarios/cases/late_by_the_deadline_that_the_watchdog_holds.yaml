@@ -3,4 +3,4 @@ given: {node: pg1, held_lease: {sent: 0.3s ago}, fences: {armed: {epoch: 7, dead
 expect: {situation: leading, rules: [], commands: [], wakes_within: 0.1s}
 then:
   - at: 0.1s
-    expect: {situation: late, rules: [fence-late], commands: [FenceService]}
+    expect: {situation: late, rules: [fence-expired], commands: [FenceService]}

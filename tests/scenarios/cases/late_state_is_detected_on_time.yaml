@@ -3,4 +3,4 @@ given: {node: pg1, group: {fences: []}, fences: {armed: none}, held_lease: {sent
 expect: {situation: leading, rules: [lease-busy], commands: [], wakes_within: 0.41s}
 then:
   - at: 0.4s
-    expect: {situation: late, rules: [lease-busy, fence-late], commands: [FenceService]}
+    expect: {situation: late, rules: [lease-busy, fence-expired], commands: [FenceService]}

@@ -7,4 +7,4 @@ expect:
 then:
   - at: 6s
     given: {held_lease: {sent: 6.5s ago}}
-    expect: {situation: late, rules: [fence-late], commands: [FenceService]}
+    expect: {situation: late, rules: [fence-expired], commands: [FenceService]}

@@ -9,4 +9,4 @@ then:
   - at: 0.4s
     expect: {situation: leading, commands: []}
   - at: 0.6s
-    expect: {rules: [step-aside], commands: [StopService]}
+    expect: {rules: [step-down-for-better-member], commands: [StopService]}

@@ -6,4 +6,4 @@ expect: {situation: silent, rules: [], commands: [], wakes_within: 0.62s}
 then:
   - at: 0.62s
     given: {observation: {asked: 0.1s ago}}
-    expect: {situation: silent, rules: [call-down], commands: [{CastVote: {down: true}}]}
+    expect: {situation: silent, rules: [vote-for-failover], commands: [{CastVote: {down: true}}]}

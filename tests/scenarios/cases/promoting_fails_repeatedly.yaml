@@ -9,5 +9,5 @@ then:
     given: {service: {state: down, since: 0.1s ago}, outcomes: {FenceService: {ended: 0s ago}}}
     expect:
       situation: crashed
-      rules: [give-up]
+      rules: [release-lease]
       commands: [{VacateLease: {record.cause: promotion keeps failing}}]

@@ -6,5 +6,5 @@ given:
   outcomes: {FenceService: {ended: 0s ago}}
 expect:
   situation: crashed
-  rules: [give-up]
+  rules: [release-lease]
   commands: [{VacateLease: {record.cause: "Redis stopped, and pg2 has data that it may not have saved"}}]

@@ -16,5 +16,5 @@ then:
       outcomes: {FenceService: {ended: 0s ago, command: {cause: Redis restarted without data that pg2 still has, releases_lease: true}}}
     expect:
       situation: crashed
-      rules: [give-up]
+      rules: [release-lease]
       commands: [{VacateLease: {record.cause: quorate killed its service because Redis restarted without data that pg2 still has}}]

@@ -6,4 +6,4 @@ expect: {rules: [service-busy], commands: []}
 then:
   - at: 1s
     given: {in_flight: []}
-    expect: {rules: [fence-remains], commands: [FenceService]}
+    expect: {rules: [fence-remaining-processes], commands: [FenceService]}

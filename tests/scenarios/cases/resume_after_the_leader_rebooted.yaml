@@ -12,5 +12,5 @@ then:
     given: {intents: [{kind: resume}]}
     expect:
       situation: paused
-      rules: [retake-own]
+      rules: [reacquire-lease]
       commands: [{TakeLease: {record.epoch: 8, record.paused: false}}]

@@ -8,4 +8,4 @@ given:
   fences: {armed: none}
   service: {state: down, since: 60s ago}
   intents: [{kind: resume}]
-expect: {situation: crashed, rules: [retake-own], commands: [{TakeLease: {record.epoch: 8, record.paused: false}}]}
+expect: {situation: crashed, rules: [reacquire-lease], commands: [{TakeLease: {record.epoch: 8, record.paused: false}}]}

@@ -6,5 +6,5 @@ given:
   lease: {moved: 2s ago, debts: [[6, pg3, 5.6]]}
 expect:
   situation: rejoining
-  rules: [retake-own]
+  rules: [reacquire-lease]
   commands: [{TakeLease: {record.epoch: 8, record.debts: [[6, pg3, 5.6, "", ""]], votes: []}}]

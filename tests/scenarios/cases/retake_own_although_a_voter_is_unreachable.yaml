@@ -12,5 +12,5 @@ then:
   - at: 6s
     given: {last_read_at: 0.1s ago, members: {pg3: {heard: 0.1s ago}}}
     expect:
-      rules: [retake-own]
+      rules: [reacquire-lease]
       commands: [{TakeLease: {record.epoch: 8, votes: []}}]

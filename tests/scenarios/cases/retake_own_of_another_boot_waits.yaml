@@ -10,5 +10,5 @@ expect: {rules: [], commands: []}
 then:
   - at: 6s
     expect:
-      rules: [retake-own]
+      rules: [reacquire-lease]
       commands: [{TakeLease: {record.epoch: 8, votes: []}}]

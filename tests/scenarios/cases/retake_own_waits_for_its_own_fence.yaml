@@ -13,5 +13,5 @@ then:
     given: {outcomes: {FenceService: {ended: 0s ago}}}
     expect:
       situation: crashed
-      rules: [give-up]
+      rules: [release-lease]
       commands: [{VacateLease: {record.state: vacated, record.cause: quorate killed its service because the lease expired, record.sequence: 41}}]

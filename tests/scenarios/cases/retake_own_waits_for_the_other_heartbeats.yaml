@@ -13,5 +13,5 @@ then:
   - at: 0.4s
     given: {members: {pg2: {heard: 0.1s ago}}}
     expect:
-      rules: [retake-own]
+      rules: [reacquire-lease]
       commands: [{TakeLease: {record.epoch: 8, votes: []}}]

@@ -9,4 +9,4 @@ given:
   service: {state: down, since: 1s ago}
   members: {pg2: none, pg3: none}
   outcomes: {FenceService: {ended: 0.1s ago}}
-expect: {situation: crashed, rules: [retake-own], commands: [TakeLease]}
+expect: {situation: crashed, rules: [reacquire-lease], commands: [TakeLease]}

@@ -8,5 +8,5 @@ then:
   - at: 0.4s
     given: {outcomes: {FenceService: {ended: 0s ago}}}
     expect:
-      rules: [give-up, stay-down]
+      rules: [release-lease, stay-down]
       commands: [{VacateLease: {record.heir: pg2, record.final_position: [3, 5128]}}]

@@ -8,5 +8,5 @@ then:
     given: {observation: {asked: 0.1s ago}}
     expect:
       situation: silent
-      rules: [call-down]
+      rules: [vote-for-failover]
       commands: [{CastVote: {down: true, expected_index: 0, epoch: 7}}]

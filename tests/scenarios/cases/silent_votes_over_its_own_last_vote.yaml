@@ -5,5 +5,5 @@ given:
   votes: {pg2: {epoch: 6, index: 77}}
 expect:
   situation: silent
-  rules: [call-down]
+  rules: [vote-for-failover]
   commands: [{CastVote: {expected_index: 77, evidence: connection refused}}]

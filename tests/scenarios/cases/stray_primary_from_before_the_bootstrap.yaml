@@ -4,4 +4,4 @@ expect: {situation: stray_primary, rules: [], commands: []}
 then:
   - at: 0.1s
     given: {lease: none, last_read_at: never, service: {state: primary, sealed: true, upstream: none}}
-    expect: {situation: stray_primary, rules: [fence-stray], commands: [FenceService]}
+    expect: {situation: stray_primary, rules: [fence-without-lease], commands: [FenceService]}

@@ -4,4 +4,4 @@ expect: {situation: stepping_down, rules: [switch-over], commands: [{StopService
 then:
   - at: 0.3s
     given: {service: {state: down, since: 0.1s ago, position: [3, 5128]}, outcomes: {FenceService: {ended: 0s ago}}}
-    expect: {situation: crashed, rules: [give-up], commands: [{VacateLease: {record.heir: pg3}}]}
+    expect: {situation: crashed, rules: [release-lease], commands: [{VacateLease: {record.heir: pg3}}]}

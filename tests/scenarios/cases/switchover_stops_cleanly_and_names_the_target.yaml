@@ -14,5 +14,5 @@ then:
     given: {outcomes: {FenceService: {ended: 0s ago}}}
     expect:
       situation: stepping_down
-      rules: [give-up]
+      rules: [release-lease]
       commands: [{VacateLease: {record.heir: pg3, record.final_position: [3, 5128], record.cause: switchover}}]

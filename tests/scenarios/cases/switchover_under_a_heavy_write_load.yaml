@@ -15,4 +15,4 @@ then:
     expect: {commands: []}
   - at: 1.8s
     given: {members: {pg2: {position: [3, 8300], receiving: false}}}
-    expect: {rules: [give-up], commands: [{VacateLease: {record.heir: pg2}}]}
+    expect: {rules: [release-lease], commands: [{VacateLease: {record.heir: pg2}}]}

@@ -12,4 +12,4 @@ then:
     expect: {situation: stepping_down, rules: [service-busy], commands: []}
   - at: 0.3s
     given: {in_flight: [], service: {state: down, since: 0.1s ago, position: [3, 5128]}, outcomes: {FenceService: {ended: 0s ago}}}
-    expect: {situation: crashed, rules: [give-up], commands: [{VacateLease: {record.heir: pg3, record.cause: switchover}}]}
+    expect: {situation: crashed, rules: [release-lease], commands: [{VacateLease: {record.heir: pg3, record.cause: switchover}}]}

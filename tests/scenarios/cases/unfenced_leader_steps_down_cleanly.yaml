@@ -9,5 +9,5 @@ then:
     given: {outcomes: {FenceService: {ended: 0s ago}}}
     expect:
       situation: crashed
-      rules: [give-up]
+      rules: [release-lease]
       commands: [{VacateLease: {record.cause: "required fencing is not available: watchdog"}}]

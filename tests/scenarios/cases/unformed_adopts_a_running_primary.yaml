@@ -6,4 +6,4 @@ expect: {situation: unformed, rules: [], commands: []}
 then:
   - at: 0.1s
     given: {members: {pg3: {state: standby}}, confirmations: {pg1: {position: [2, 5]}, pg3: {position: none}}}
-    expect: {situation: unformed, rules: [form-group], commands: [FormGroup]}
+    expect: {situation: unformed, rules: [bootstrap], commands: [FormGroup]}

@@ -5,5 +5,5 @@ given:
   confirmations: {pg1: {}, pg2: {position: [3, 6000]}, pg3: {position: none}}
 expect:
   situation: unformed
-  rules: [form-group]
+  rules: [bootstrap]
   commands: [{FormGroup: {record.epoch: 1, record.holder: pg2, confirmations: [[pg1, 600], [pg2, 601], [pg3, 602]]}}]

@@ -4,4 +4,4 @@ expect: {situation: unformed, commands: []}
 then:
   - at: 0.5s
     given: {agent_starting: false}
-    expect: {situation: unformed, rules: [give-word], commands: [{GiveWord: {epoch: 0}}]}
+    expect: {situation: unformed, rules: [confirm-bootstrap], commands: [{GiveWord: {epoch: 0}}]}

@@ -5,4 +5,4 @@ expect: {situation: unformed, rules: [], commands: []}
 then:
   - at: 0.1s
     given: {members: {pg3: {state: down}}}
-    expect: {situation: stray_primary, rules: [adopt-unformed], commands: [StopService]}
+    expect: {situation: stray_primary, rules: [stop-for-bootstrap], commands: [StopService]}

@@ -4,7 +4,7 @@ about: >-
 given:
   node: pg1
   service: {unwell: "edge: answered 502"}
-expect: {situation: leading, rules: [step-aside], commands: [StopService]}
+expect: {situation: leading, rules: [step-down-for-better-member], commands: [StopService]}
 then:
   - at: 0.1s
     given: {service: {unwell: "edge: answered 502"}, members: {pg2: {problem: "edge: answered 502"}, pg3: {problem: "edge: answered 502"}}}
@@ -14,4 +14,4 @@ then:
       service: {state: down, since: 0.15s ago, unwell: "edge: answered 502"}
       members: {pg2: {problem: ""}, pg3: {problem: ""}}
       outcomes: {FenceService: {ended: 0.1s ago}}
-    expect: {rules: [give-up], commands: [VacateLease]}
+    expect: {rules: [release-lease], commands: [VacateLease]}

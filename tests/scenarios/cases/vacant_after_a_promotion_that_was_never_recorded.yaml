@@ -6,5 +6,5 @@ given:
   service: {stopped_for_epoch: 7, upstream: none, position: [4, 5300], history: [[1, 1000], [2, 3000], [3, 5200]]}
 expect:
   situation: vacant
-  rules: [take-vacancy]
+  rules: [acquire-lease]
   commands: [{TakeLease: {record.promotions: [[6, pg3, 3, 2, 3000], [7, pg1, 4, 3, 5200], [8, pg2, 5, 4, 0]]}}]

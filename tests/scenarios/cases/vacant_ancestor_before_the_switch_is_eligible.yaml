@@ -3,4 +3,4 @@ given:
   lease: {state: vacated, moved: 1s ago}
   service: {stopped_for_epoch: 7, upstream: none, position: [2, 3000]}
   members: {pg1: {position: [3, 3100]}, pg3: none}
-expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

@@ -3,4 +3,4 @@ given:
   lease: {state: vacated, moved: 0.01s ago}
   service: {stopped_for_epoch: 7, upstream: none}
   members: {pg3: {heard: 5s ago}}
-expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

@@ -6,4 +6,4 @@ given:
 expect: {situation: vacant, rules: [], commands: [], wakes_within: 0.11s}
 then:
   - at: 0.11s
-    expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+    expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

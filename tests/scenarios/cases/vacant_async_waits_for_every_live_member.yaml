@@ -8,4 +8,4 @@ then:
   - at: 0.2s
     expect: {situation: vacant, rules: [], commands: []}
   - at: 0.31s
-    expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+    expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

@@ -8,4 +8,4 @@ then:
   - at: 4s
     expect: {situation: vacant, rules: [], commands: []}
   - at: 5.5s
-    expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+    expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

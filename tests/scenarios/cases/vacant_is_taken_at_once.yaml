@@ -13,7 +13,7 @@ then:
     given: {service: {stopped_for_epoch: 7, upstream: none}}
     expect:
       situation: vacant
-      rules: [take-vacancy]
+      rules: [acquire-lease]
       commands:
         - TakeLease:
             record.epoch: 8

@@ -9,4 +9,4 @@ then:
   - at: 0.49s
     expect: {situation: vacant, rules: [], commands: [], wakes_within: 0.02s}
   - at: 0.5s
-    expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+    expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

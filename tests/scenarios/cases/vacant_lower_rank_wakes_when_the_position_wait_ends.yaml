@@ -12,4 +12,4 @@ then:
   - at: 0.3s
     expect: {situation: vacant, rules: [], commands: [], wakes_within: 0.21s}
   - at: 0.51s
-    expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+    expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

@@ -6,5 +6,5 @@ given:
   service: {state: standby, stopped_for_epoch: 7, upstream: none}
 expect:
   situation: vacant
-  rules: [take-vacancy]
+  rules: [acquire-lease]
   commands: [{TakeLease: {record.epoch: 8, record.holder: pg1}}]

@@ -5,5 +5,5 @@ given:
   service: {stopped_for_epoch: 7, upstream: none}
 expect:
   situation: vacant
-  rules: [take-vacancy]
+  rules: [acquire-lease]
   commands: [{TakeLease: {record.sync_set: []}}]

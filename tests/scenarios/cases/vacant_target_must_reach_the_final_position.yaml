@@ -11,4 +11,4 @@ then:
   - at: 5.7s
     expect: {situation: vacant, rules: [], commands: []}
   - at: 6.2s
-    expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+    expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

@@ -3,4 +3,4 @@ given:
   node: pg3
   lease: {state: vacated, moved: 0.02s ago, heir: pg3, final_position: [3, 5000]}
   service: {stopped_for_epoch: 7, upstream: none}
-expect: {situation: vacant, rules: [take-vacancy], commands: [TakeLease]}
+expect: {situation: vacant, rules: [acquire-lease], commands: [TakeLease]}

@@ -8,5 +8,5 @@ then:
   - at: 5s
     expect:
       situation: vacant
-      rules: [take-vacancy]
+      rules: [acquire-lease]
       commands: [{TakeLease: {record.debts: [[6, pg3, 5.6, "", ""]], votes: []}}]

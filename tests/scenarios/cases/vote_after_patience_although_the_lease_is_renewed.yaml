@@ -4,4 +4,4 @@ expect: {situation: following, rules: [], commands: [], wakes_within: 0.2s}
 then:
   - at: 0.2s
     given: {observation: {asked: 0s ago}}
-    expect: {situation: following, rules: [call-down], commands: [CastVote]}
+    expect: {situation: following, rules: [vote-for-failover], commands: [CastVote]}

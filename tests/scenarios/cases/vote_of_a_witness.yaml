@@ -4,4 +4,4 @@ given:
   group: {witnesses: [edge1]}
   lease: {moved: 3s ago}
   observation: {writable: false}
-expect: {situation: silent, rules: [call-down], commands: [CastVote]}
+expect: {situation: silent, rules: [vote-for-failover], commands: [CastVote]}

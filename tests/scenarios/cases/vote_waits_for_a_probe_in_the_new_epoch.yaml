@@ -9,4 +9,4 @@ then:
     expect: {situation: following, rules: [], commands: []}
   - at: 10.3s
     given: {observation: {epoch: 7, since: 10.1s ago, asked: 0s ago}}
-    expect: {situation: following, rules: [call-down], commands: [CastVote]}
+    expect: {situation: following, rules: [vote-for-failover], commands: [CastVote]}

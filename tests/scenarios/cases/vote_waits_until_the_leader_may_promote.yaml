@@ -11,4 +11,4 @@ then:
   - at: 9.9s
     expect: {situation: following, rules: [], commands: [], wakes_within: 0.2s}
   - at: 10s
-    expect: {situation: following, rules: [call-down], commands: [CastVote]}
+    expect: {situation: following, rules: [vote-for-failover], commands: [CastVote]}

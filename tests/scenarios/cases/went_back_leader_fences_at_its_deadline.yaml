@@ -3,4 +3,4 @@ given: {node: pg1, highest_epoch: 9, went_back: true, held_lease: {sent: 4.5s ag
 expect: {situation: went_back, rules: [lease-frozen], commands: []}
 then:
   - at: 0.5s
-    expect: {situation: late, rules: [lease-frozen, fence-late], commands: [FenceService]}
+    expect: {situation: late, rules: [lease-frozen, fence-expired], commands: [FenceService]}

@@ -110,7 +110,7 @@ def offsets_until(now: Instant, wake_up: Instant, extra_ns: list[int]) -> list[i
 
 def test_decision_reason_skips_rules_that_only_mark_a_resource_as_busy() -> None:
     late = scene({"node": "pg1", "held_lease": {"sent": "9s ago"}, "in_flight": ["RenewLease"]})
-    assert decide(Memory(), late.view, late.now).reason == next(rule.sentence for rule in TABLE if rule.name == "fence-late")
+    assert decide(Memory(), late.view, late.now).reason == next(rule.sentence for rule in TABLE if rule.name == "fence-expired")
     quiet = scene()
     assert decide(Memory(), quiet.view, quiet.now).reason == Situation.FOLLOWING.sentence
     busy = scene({"in_flight": ["FollowLeader"]})
@@ -162,5 +162,5 @@ def test_crashed_primary_releases_the_lease_even_if_its_promotion_is_unrecorded(
     promoted = scene(unrecorded)
     crashed = scene(down)
     memory = decide(Memory(), promoted.view, promoted.now).memory
-    assert next(r.name for r in decide(memory, crashed.view, crashed.now).rules) == "give-up"
-    assert "give-up" not in [r.name for r in decide(Memory(), crashed.view, crashed.now).rules]
+    assert next(r.name for r in decide(memory, crashed.view, crashed.now).rules) == "release-lease"
+    assert "release-lease" not in [r.name for r in decide(Memory(), crashed.view, crashed.now).rules]

@@ -21,8 +21,8 @@ def test_rule_names_are_unique_and_every_rule_has_a_sentence() -> None:
 @pytest.mark.parametrize("resource", [c for c in Resource if c is not Resource.LEASE])
 def test_only_fencing_rules_can_fire_while_their_resource_is_busy(resource: Resource) -> None:
     names = [rule.name for rule in TABLE if rule.resource is resource]
-    busy = names.index(f"{resource.value}-busy")
-    assert all("fence" in name or name in ("adopt-unformed", "routes-drop") for name in names[:busy])
+    (busy,) = (number for number, name in enumerate(names) if name.endswith("-busy"))
+    assert all("fence" in name or name in ("stop-for-bootstrap", "remove-vips") for name in names[:busy])
 
 
 def test_only_recovery_and_site_rules_come_before_the_lease_frozen_rule() -> None:
@@ -43,7 +43,7 @@ def test_every_rule_matches_in_some_scenario() -> None:
         ("stop-receiving", {}, ["StopReceiving"]),
         ("seal", {}, ["SealService"]),
         ("start", {}, ["StartService"]),
-        ("give-word", {}, ["GiveWord"]),
+        ("confirm-bootstrap", {}, ["GiveWord"]),
         ("service-busy", {}, []),
     ],
 )
@@ -58,16 +58,16 @@ def test_rule_issues_the_expected_commands(rule: str, given: Mapping[str, Any], 
         ("lease-frozen", {"went_back": True}, True),
         ("lease-busy", {"in_flight": ["RenewLease"]}, True),
         ("lease-busy", {}, False),
-        ("give-up", {"node": "pg1", "service": {"state": "down", "since": "9s ago"}, "outcomes": {"FenceService": {}}}, True),
-        ("give-up", {"node": "pg1"}, False),
-        ("fence-late", {"node": "pg1", "held_lease": {"sent": "9s ago"}}, True),
-        ("fence-stray", {"service": {"state": "primary"}}, True),
-        ("fence-stray", {"service": {"state": "primary"}, "lease": "none"}, False),
+        ("release-lease", {"node": "pg1", "service": {"state": "down", "since": "9s ago"}, "outcomes": {"FenceService": {}}}, True),
+        ("release-lease", {"node": "pg1"}, False),
+        ("fence-expired", {"node": "pg1", "held_lease": {"sent": "9s ago"}}, True),
+        ("fence-without-lease", {"service": {"state": "primary"}}, True),
+        ("fence-without-lease", {"service": {"state": "primary"}, "lease": "none"}, False),
         ("service-busy", {"in_flight": ["StartService"]}, True),
         ("settings-busy", {"in_flight": ["SetSyncNames"]}, True),
         ("vote-busy", {"in_flight": ["CastVote"]}, True),
         ("vote-busy", {"lags": True}, True),
-        ("call-down", {"lease": {"moved": "3s ago"}, "observation": {"writable": False}}, True),
+        ("vote-for-failover", {"lease": {"moved": "3s ago"}, "observation": {"writable": False}}, True),
         ("withdraw-vote", {"votes": {"pg2": "down"}}, True),
         ("intent-busy", {"in_flight": ["FinishIntent"]}, True),
         ("intent-busy", {"lags": True}, True),

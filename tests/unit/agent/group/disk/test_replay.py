@@ -44,8 +44,10 @@ def test_different_situation_and_rules_are_reported(record: DecisionRecord) -> N
 
 
 def test_record_without_situation_and_rules_is_compared_by_its_commands_only(record: DecisionRecord) -> None:
-    assert differences_of(replace(record, situation="", rules=())) == []
-    assert differences_of(replace(record, situation="", rules=(), commands=())) == [("commands", "none", "RenewLease, SetSyncNames")]
+    assert differences_of(replace(record, version="0.0.9", situation="", rules=())) == []
+    assert differences_of(replace(record, version="0.0.9", situation="", rules=(), commands=())) == [
+        ("commands", "none", "RenewLease, SetSyncNames")
+    ]
 
 
 def test_different_command_is_reported_by_name(record: DecisionRecord) -> None:

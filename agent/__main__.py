@@ -6,8 +6,10 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
+from contextlib import ExitStack
 
 if not __package__:
     sys.path.append(__file__.rpartition("/agent/")[0])
@@ -32,14 +34,15 @@ def main() -> int:
 
         print(f"quorate {__version__}")  # noqa: T201 - avoids a second of imports
         return 0
-    if argv[:1] == ["agent"]:
-        from agent.cli.agent_start import start  # noqa: PLC0415 - see above
+    with ExitStack() as startup:
+        if argv[:1] == ["agent"]:
+            from agent.toolkit.priority import high_priority  # noqa: PLC0415 - see above
 
-        if (code := start(argv[1:], os.environ)) is not None:
-            return code
-    from agent.cli.main import run  # noqa: PLC0415 - see above
+            startup.enter_context(high_priority())  # before any slow import: on a restarted leader, the lease is running out
+            gc.disable()  # until everything is loaded: nearly all objects survive, and scanning them takes a tenth of the startup time
+        from agent.cli.main import run  # noqa: PLC0415 - see above
 
-    return run(argv)
+        return run(argv, on_started=startup.close)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
 """Read, add (with a lifetime) and remove this host's addresses and a VIP's routes, through rtnetlink (pyroute2).
 
-Importing all of pyroute2 costs 10 MB and 0.2 s, and this part of it 3 MB, so only this part is imported, and only on a node that manages a
-VIP.
+pyroute2 costs 10 MB and 0.2 s to import, so this module is imported only on a node that manages a VIP.
 
 These pitfalls were all reproduced. Adding an IPv6 address with a lifetime gives that lifetime to the host's own route for the same prefix,
 which then disappears with the VIP, so the VIP adds no prefix route if the host has one. `replace` adds a missing address, for both IPv4 and
@@ -18,29 +17,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import struct
-import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from importlib.util import find_spec, module_from_spec
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network, IPv6Address, IPv6Interface, IPv6Network, ip_address, ip_interface, ip_network
 from pathlib import Path
 from socket import AF_INET, AF_INET6, if_indextoname
 
+from pyroute2 import AsyncIPRoute, NetlinkError
+
 from actions.base import ActionError, ActionTimeout
 from actions.vip.link import Link
-
-
-def _skip_pyroute2_init() -> None:
-    """Allow importing parts of pyroute2 without running the package's __init__, which only imports all of them."""
-    spec = None if "pyroute2" in sys.modules else find_spec("pyroute2")
-    if spec is not None:
-        sys.modules["pyroute2"] = module_from_spec(spec)  # registered, but not executed
-
-
-_skip_pyroute2_init()
-
-from pyroute2 import iproute  # noqa: E402 - only after the line above
-from pyroute2.netlink.exceptions import NetlinkError  # noqa: E402 - the same
 
 TIMEOUT_S = 0.5
 """A netlink request takes less than a millisecond, unless the kernel is removing network namespaces, as when containers exit.
@@ -94,7 +80,7 @@ def _enable_promote_secondaries(index: int) -> None:
 class Netlink:
     """An open netlink connection for one short task, created by `open_netlink`. All methods raise ActionError."""
 
-    def __init__(self, route: iproute.AsyncIPRoute) -> None:
+    def __init__(self, route: AsyncIPRoute) -> None:
         self._route = route
 
     async def links(self) -> tuple[Link, ...]:
@@ -175,7 +161,7 @@ class Netlink:
 async def open_netlink() -> AsyncIterator[Netlink]:
     """Open a netlink connection for at most TIMEOUT_S. Kernel errors are raised as ActionError."""
     try:
-        async with asyncio.timeout(TIMEOUT_S), iproute.AsyncIPRoute(strict_check=True) as route:
+        async with asyncio.timeout(TIMEOUT_S), AsyncIPRoute(strict_check=True) as route:
             yield Netlink(route)
     except TimeoutError:
         raise ActionTimeout(f"the kernel did not reply to a netlink request within {TIMEOUT_S:g} s") from None

@@ -9,7 +9,6 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.agent_start import run
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, NodeOption, Output, OutputOption
 
@@ -17,7 +16,7 @@ app = typer.Typer()
 
 
 @app.command()
-def agent(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
+def agent(context: typer.Context, config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
     """Run this node's agent in the foreground.
 
     Run it as the PostgreSQL user, or as root with postgres.os_user set. The kernel fence needs CAP_NET_ADMIN; a VIP needs CAP_NET_ADMIN and
@@ -25,7 +24,9 @@ def agent(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
 
     Example: quorate agent --config /etc/quorate/quorate.yaml --node pg1
     """
-    raise typer.Exit(run(config, node))
+    from agent.daemon.app import run_agent  # noqa: PLC0415 - it imports everything
+
+    raise typer.Exit(run_agent(config, node, context.obj))
 
 
 @app.command(context_settings={"allow_extra_args": True, "ignore_unknown_options": True}, add_help_option=False)

@@ -10,6 +10,7 @@ import contextlib
 import importlib
 import os
 import sys
+from collections.abc import Callable
 from typing import Annotated, Any
 
 import typer
@@ -22,10 +23,13 @@ from agent.toolkit.errors import QuorateError
 HELP_OPTIONS = ("-h", "--help")
 
 
-def run(argv: list[str]) -> int:
-    """Run a command line, given without the program name, and return its exit code. Never raises for a user error."""
+def run(argv: list[str], on_started: Callable[[], None] = lambda: None) -> int:
+    """Run a command line, given without the program name, and return its exit code. Never raises for a user error.
+
+    `quorate agent` calls `on_started` once everything is loaded and running.
+    """
     try:
-        code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False)
+        code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False, obj=on_started)
         sys.stdout.flush()
     except (KeyboardInterrupt, typer.Abort):
         return EXIT_INTERRUPTED

@@ -70,7 +70,7 @@ from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
 from agent.toolkit.machine import boot_id, machine_id
 from agent.toolkit.masked_output import masked_output
-from agent.toolkit.memory import release_free_memory
+from agent.toolkit.memory import release_free_memory, use_single_arena
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:
@@ -107,6 +107,7 @@ def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[
 
     `on_started` is called once everything is loaded and running.
     """
+    use_single_arena()
     clear_ambient()
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
     configure_logging()

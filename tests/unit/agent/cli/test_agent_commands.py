@@ -22,11 +22,15 @@ def test_agent_command_passes_config_path_and_node_name(quorate: Run, monkeypatc
     assert received == [(Path("/x.yaml"), "pg1")]
 
 
-def test_agent_with_missing_config_prints_one_error_line(tmp_path: Path) -> None:
-    program = [sys.executable, "-m", "agent", "agent", "--config", str(tmp_path / "nowhere.yaml")]
+def test_agent_with_missing_config_prints_one_error_line_and_imports_no_client_library(tmp_path: Path) -> None:
+    program = [sys.executable, "-X", "importtime", "-m", "quorate", "agent", "--config", str(tmp_path / "nowhere.yaml")]
     process = subprocess.run(program, capture_output=True, text=True, timeout=240, check=False)
-    assert (process.returncode, process.stdout) == (78, "")
-    assert process.stderr == f"cannot read {tmp_path}/nowhere.yaml: No such file or directory\n"
+    *imports, message = process.stderr.splitlines()
+    assert (process.returncode, process.stdout, message) == (78, "", f"cannot read {tmp_path}/nowhere.yaml: No such file or directory")
+    assert all(line.startswith("import time:") for line in imports)
+    imported = {line.rpartition("|")[2].strip().partition(".")[0] for line in imports}
+    assert {"structlog", "pydantic"} <= imported
+    assert imported & {"requests", "aiohttp", "psycopg", "pyroute2", "redis", "sqlite3", "docker", "prometheus_client"} == set()
 
 
 def test_demo_command_passes_its_options(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,8 +2,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from importlib import util
-from pathlib import Path
 
 import pytest
 
@@ -182,12 +180,3 @@ async def test_vip_that_was_removed_externally_is_no_longer_announced(harness: V
     harness.first.is_assigned = False
     announced = harness.first.calls.count("announce")
     await holds_async(lambda: harness.first.calls.count("announce") <= announced + 1, 0.1)
-
-
-def test_pyroute2_is_imported_only_when_a_vip_is_configured() -> None:
-    """This keeps the agent's memory use low: none of the modules that every group needs may import it."""
-    assert util.find_spec("pyroute2") is not None
-    for path in ("agent/daemon/app.py", "agent/routing/vips.py", "agent/group/commands/routing.py", "agent/group/context.py"):
-        text = (Path(__file__).parents[4] / path).read_text(encoding="utf-8")
-        imported = [line for line in text.splitlines() if line.startswith(("from ", "import "))]
-        assert not [line for line in imported if "route_vip" in line or "actions.vip.address" in line]

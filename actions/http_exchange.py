@@ -16,25 +16,11 @@ import aiohttp
 from actions.base import ActionError, ActionTimeout
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.headers_file import read_headers_file
-from agent.toolkit.http_session import open_session, read_body
+from agent.toolkit.http_response import SUCCESS_STATUSES, HttpResponse
+from agent.toolkit.http_session import fetch, open_session
 from agent.toolkit.text import as_suffix, reason_of
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import Tls, TlsError
-
-RESPONSE_LIMIT_BYTES = 4 << 20
-"""At most this much of a response is read."""
-SUCCESS_STATUSES = range(200, 300)
-
-
-@dataclass(frozen=True, slots=True)
-class HttpResponse:
-    """An HTTP response: its status code and the beginning of its body."""
-
-    status: int
-    text: str
-    headers: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
-    is_truncated: bool = False
-    """The body is longer than RESPONSE_LIMIT_BYTES."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,17 +58,8 @@ async def exchange_in_session(
     """Like `exchange`, but in an existing session, which reuses its connections."""
     async with _translate_errors(label, timeout_s):
         context = await in_thread(request.tls.context, "tls") if request.url.lower().startswith("https:") else None
-        async with session.request(
-            request.method,
-            request.url,
-            data=request.body.encode() or None,
-            headers=headers,
-            allow_redirects=False,
-            ssl=context or True,
-            proxy=request.proxy,
-        ) as response:
-            body = await read_body(response, RESPONSE_LIMIT_BYTES)
-            return HttpResponse(response.status, body.decode("utf-8", "replace"), response.headers, not response.content.at_eof())
+        body = request.body.encode() or None
+        return await fetch(session, request.method, request.url, data=body, headers=headers, ssl=context or True, proxy=request.proxy)
 
 
 @contextlib.asynccontextmanager

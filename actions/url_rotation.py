@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from actions.http_exchange import HttpResponse
+from agent.toolkit.http_response import HttpResponse
 
 SERVER_ERROR = 500
 

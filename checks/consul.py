@@ -16,12 +16,14 @@ from urllib.parse import quote
 from pydantic import Field, SecretStr, TypeAdapter, model_validator
 from pydantic.dataclasses import dataclass as parsed
 
+from agent.toolkit.consul_api import token_header
+from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
 from agent.toolkit.units import parse_duration_s
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
-from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json
+from checks.http_client import BaseUrl, HttpClient, HttpSession, parse_json
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import TlsCheckOptions
@@ -159,7 +161,7 @@ consul:
 
     async def _probe_target(self, progress: Progress) -> Result:
         token = secret_of("token_file", self.options.token, self.options.token_file)
-        headers = {} if token is None else {"X-Consul-Token": token.get_secret_value()}
+        headers = token_header(None if token is None else token.get_secret_value())
         async with self._client.open(progress, headers) as session:
             leader = await _leader(session)
             facts = ConsulFacts(leader)
@@ -212,7 +214,7 @@ consul:
 async def _leader(session: HttpSession) -> str:
     """Return the leader's address, or "" if there is none. A server without a leader may also report that with HTTP 500."""
     response = await session.get("/v1/status/leader")
-    if response.code == 500 and "leader" in response.text.lower():
+    if response.status == 500 and "leader" in response.text.lower():
         return ""
     return _parse(_TEXT, response, session.name)
 
@@ -220,7 +222,7 @@ async def _leader(session: HttpSession) -> str:
 async def _raft_multiplier(session: HttpSession) -> float | None:
     """Return raft_multiplier from the agent's configuration, or None if that may not be read or the agent is not a server."""
     response = await session.get("/v1/agent/self")
-    if response.code != 200:
+    if response.status != 200:
         return None
     agent = parse_json(_SELF, response, session.name)
     if not agent.kind.is_server or agent.timing.heartbeat is None:
@@ -238,9 +240,9 @@ def _parse(adapter: TypeAdapter[T], response: HttpResponse, name: str, also_acce
 
 def _require_status(response: HttpResponse, name: str, also_accepted: int = 200) -> None:
     """Raise ProbeFailed unless the status is 200 or `also_accepted`."""
-    if response.code in {200, also_accepted}:
+    if response.status in {200, also_accepted}:
         return
     body = clean(response.text, 120)
-    if response.code in {401, 403}:
+    if response.status in {401, 403}:
         raise ProbeFailed(Reason.LOGIN, f"{name} denied access to this token: {body}")
-    raise ProbeFailed(Reason.FAILED, f"{name} returned HTTP {response.code}: {body}")
+    raise ProbeFailed(Reason.FAILED, f"{name} returned HTTP {response.status}: {body}")

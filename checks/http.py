@@ -5,26 +5,34 @@ All levels send the same request. At deep, or without `level`, a slow response a
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from time import time
 from typing import Annotated, ClassVar, Literal
 
+import aiohttp
 from pydantic import AfterValidator, Field, SecretStr, model_validator
+from yarl import URL
 
+from agent.toolkit.connections import abort
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.headers_file import HEADER_NAME, read_headers_file
+from agent.toolkit.http_response import HttpResponse
+from agent.toolkit.http_session import fetch, open_session
 from agent.toolkit.option_types import Duration
 from agent.toolkit.threads import in_thread
-from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, RunLog, Unit
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_body import BODY_LIMIT_BYTES, BodyOptions, body_findings
-from checks.http_client import HttpClient, HttpUrl, StatusCodes
-from checks.http_request import HttpRequest
-from checks.network import ProbeFailed, Progress, Reason, TargetCheck, join_some
-from checks.tls_trust import DAY_S, TlsCheckOptions, time_left
+from checks.http_client import CONNECTING, HttpUrl, StatusCodes, explain_client_error, note_connected, note_status, resolve_as_step
+from checks.network import RESOLVER, ProbeFailed, Progress, Reason, TargetCheck, join_some
+from checks.tls_trust import DAY_S, TlsCheckOptions, certificate_chain, context_for, not_after, time_left
 
 
 def _validate_headers(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
@@ -115,24 +123,78 @@ web:
     def __init__(self, level: Level, options: HttpOptions) -> None:
         super().__init__(level, options, options.url)
         self._is_deep = level is Level.DEEP or options.has_default_level
-        headers = {name: content.get_secret_value() for name, content in options.headers.items()}
-        self._request = HttpRequest(
-            HttpClient(options.url, options.url, options.client_tls), options.method, options.url, headers, options.body
-        )
+        self._url = URL(options.url)
+        self._headers = {name: content.get_secret_value() for name, content in options.headers.items()}
+        if options.body is not None:
+            self._headers = _merged({"Content-Type": _content_type(options.body)}, self._headers)
+        self._session: aiohttp.ClientSession | None = None
+        """Kept between runs, to save the CPU time of building it. It keeps no connection."""
+        self._progress = Progress(RunLog())
+        """That of the current run, for the session's callbacks."""
+        self._transport: asyncio.Transport | None = None
+        self._expires_wall_s: float | None = None
+
+    async def close(self) -> None:
+        if self._session is not None:
+            await self._session.close()
+            self._session = None
 
     async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
-        if options.headers_file is not None:
-            self._request.set_further_headers(await _read_headers(options.headers_file, progress))
-        response = await self._request.send(progress, BODY_LIMIT_BYTES if options.needs_body else 0)
-        facts = HttpFacts(response.code, len(response.body), response.took_s, response.certificate_expires_wall_s)
-        summary = f"{options.url} returned HTTP {response.code}"
+        from_file = {} if options.headers_file is None else await _read_headers(options.headers_file, progress)
+        if self._session is None:
+            context = context_for(options.client_tls) if self._url.scheme == "https" else None
+            self._session = open_session(context, resolve=self._resolve, keepalive_s=None, on_connected=self._on_connected)
+        progress.enter(CONNECTING)
+        started_s = progress.elapsed_s
+        response = await self._send(self._session, _merged(self._headers, from_file, {"Accept-Encoding": "identity"}), progress)
+        facts = HttpFacts(response.status, len(response.body), progress.elapsed_s - started_s, self._expires_wall_s)
+        summary = f"{options.url} returned HTTP {response.status}"
         if not response.is_one_of(options.expect_status):
             return unhealthy(Cause.UNEXPECTED_STATUS, f"{summary}, expected {' or '.join(options.expect_status)}").result(facts)
         if unmet := tuple(body_findings(options, response.body, response.headers)):
             return conclude(unmet, f"{summary}, but {join_some((finding.sentence for finding in unmet), '; ', 3)}", facts)
         findings = (healthy(summary), *self._findings(facts, progress.timeout_s))
         return conclude(findings, joined(findings), facts)
+
+    async def _send(self, session: aiohttp.ClientSession, headers: Mapping[str, str], progress: Progress) -> HttpResponse:
+        options = self.options
+        self._progress = progress
+        try:
+            return await fetch(
+                session,
+                options.method,
+                self._url,
+                BODY_LIMIT_BYTES if options.needs_body else 0,
+                partial(note_status, progress),
+                headers=headers,
+                data=None if options.body is None else options.body.encode(),
+                middlewares=(self._send_once,),
+            )
+        except aiohttp.ClientError as error:
+            raise explain_client_error(error, options.url) from None
+        finally:
+            if self._transport is not None:
+                abort(self._transport)  # closing a TLS connection would wait for the server
+                self._transport = None
+
+    async def _send_once(self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+        """Convert errors before aiohttp sees them, because it would repeat a request whose connection was closed."""
+        try:
+            return await send(request)
+        except aiohttp.ClientError as error:
+            raise explain_client_error(error, self.options.url) from None
+
+    async def _resolve(self, host: str) -> list[str]:
+        return await resolve_as_step(self._progress, RESOLVER, host)
+
+    def _on_connected(self, transport: asyncio.Transport) -> None:
+        note_connected(self._progress)
+        self._expires_wall_s = None
+        if (connection := transport.get_extra_info("ssl_object")) is not None:
+            self._transport = transport
+            with contextlib.suppress(ValueError):
+                self._expires_wall_s = next(map(not_after, certificate_chain(connection, is_verified=False)), None)
 
     def _findings(self, facts: HttpFacts, timeout_s: float) -> Iterator[Finding]:
         options = self.options
@@ -146,6 +208,19 @@ web:
             if remaining_s < limit_s:
                 message = f"its certificate expires in {time_left(remaining_s)} (degraded_before_expiry: {time_left(limit_s)})"
                 yield degraded(Cause.CERTIFICATE_EXPIRES_SOON, message)
+
+
+def _merged(*sources: Mapping[str, str]) -> dict[str, str]:
+    """Return the headers of all sources. A later one replaces an earlier one of the same name, whatever its case."""
+    return dict({name.lower(): (name, value) for source in sources for name, value in source.items()}.values())
+
+
+def _content_type(body: str) -> str:
+    try:
+        json.loads(body)
+    except (ValueError, RecursionError):
+        return "text/plain; charset=utf-8"
+    return "application/json"
 
 
 async def _read_headers(path: Path, progress: Progress) -> Mapping[str, str]:

@@ -9,7 +9,7 @@ import re
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from email.utils import parsedate_to_datetime
 from functools import partial
 from typing import Annotated, TypeVar
@@ -18,13 +18,12 @@ import aiohttp
 from pydantic import AfterValidator, BeforeValidator, TypeAdapter, ValidationError
 from yarl import URL
 
-from agent.toolkit.http_session import open_session, read_body
+from agent.toolkit.http_response import BODY_LIMIT_BYTES, HttpResponse
+from agent.toolkit.http_session import fetch, open_session
 from agent.toolkit.tls import Tls
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, Resolver, explain_os_error
 from checks.tls_trust import context_for, explain_certificate, explain_handshake
 
-BODY_LIMIT_BYTES = 4 << 20
-"""The body of an API response is not read beyond this size."""
 PAGE_LIMIT_BYTES = 64 << 20
 """How much of a long page `get_lines` reads at most."""
 _LINE_LIMIT_BYTES = 64 << 10
@@ -68,33 +67,12 @@ StatusCodes = Annotated[tuple[str, ...], BeforeValidator(_normalise_statuses), A
 """Status codes or classes, such as 200 or 2xx. A single one may be written without a list."""
 
 
-@dataclass(frozen=True, slots=True)
-class HttpResponse:
-    """A complete HTTP response."""
-
-    code: int
-    body: bytes
-    headers: Mapping[str, str]
-    took_s: float
-    certificate_expires_wall_s: float | None = None
-    """Only `HttpRequest` reads it."""
-
-    @property
-    def text(self) -> str:
-        """The body as text, with invalid UTF-8 replaced."""
-        return self.body.decode("utf-8", "replace")
-
-    def is_one_of(self, expected: StatusCodes) -> bool:
-        """Return whether the status code matches one of the expected codes or classes."""
-        return any(str(self.code) == pattern or (pattern.endswith("xx") and str(self.code)[0] == pattern[0]) for pattern in expected)
-
-
 class HttpClient:
     """Opens sessions to one server. `name` identifies it in messages, and `connect_to` overrides the host that a URL names."""
 
     def __init__(self, name: str, url: str, tls: Tls, connect_to: str | None = None) -> None:
         self.name = name
-        self._validate_url = url
+        self._url = url
         self._tls = tls
         self.connect_to = connect_to
         self._context: ssl.SSLContext | None = None
@@ -108,13 +86,12 @@ class HttpClient:
     @asynccontextmanager
     async def open(self, progress: Progress, headers: Mapping[str, str] | None = None) -> AsyncIterator[HttpSession]:
         """Open the session of one run. Client errors inside it are raised as ProbeFailed."""
-        context = self.context if self._validate_url.lower().startswith("https") else None
+        context = self.context if self._url.lower().startswith("https") else None
         resolve = partial(resolve_as_step, progress, RESOLVER, connect_to=self.connect_to)
         progress.enter(CONNECTING)
-        trace = _connection_trace(progress)
-        async with open_session(context, resolve=resolve, headers=headers, trace=trace) as session:
+        async with open_session(context, resolve=resolve, headers=headers, on_connected=lambda _: note_connected(progress)) as session:
             try:
-                yield HttpSession(self.name, self._validate_url, session, progress)
+                yield HttpSession(self.name, self._url, session, progress)
             except aiohttp.ClientError as error:
                 raise explain_client_error(error, self.name) from None
 
@@ -136,14 +113,8 @@ class HttpSession:
         At most `limit_bytes` of the response body are read. With a limit of 0, this returns without waiting for the body.
         """
         started_s = self.progress.elapsed_s
-        async with self.session.request(method, url, allow_redirects=False, data=form) as response:
-            self.progress.awaited_protocol = ""
-            self.progress.enter(f"status {response.status}, reading the body")
-            body = await read_body(response, limit_bytes)
-            headers = dict(response.headers)
-            if not response.content.at_eof():
-                response.close()
-        return HttpResponse(response.status, body, headers, self.progress.elapsed_s - started_s)
+        response = await fetch(self.session, method, url, limit_bytes, partial(note_status, self.progress), data=form)
+        return replace(response, took_s=self.progress.elapsed_s - started_s)
 
     async def get(self, path: str) -> HttpResponse:
         """Request a path below the server's base URL."""
@@ -167,7 +138,7 @@ class HttpSession:
                     response.close()
                     raise ProbeFailed(Reason.LOCAL, f"the response of {self.name} is too large to read")
         matching += partial_line if partial_line.startswith(prefixes) else b""
-        return HttpResponse(response.status, bytes(matching), dict(response.headers), self.progress.elapsed_s - started_s)
+        return HttpResponse(response.status, bytes(matching), response.headers, self.progress.elapsed_s - started_s)
 
 
 def note_connected(progress: Progress) -> None:
@@ -177,13 +148,10 @@ def note_connected(progress: Progress) -> None:
         progress.enter("waiting for the response")
 
 
-def _connection_trace(progress: Progress) -> aiohttp.TraceConfig:
-    async def connected(*_: object) -> None:
-        note_connected(progress)
-
-    trace = aiohttp.TraceConfig()
-    trace.on_connection_create_end.append(connected)
-    return trace
+def note_status(progress: Progress, status: int) -> None:
+    """Record that the response has begun."""
+    progress.awaited_protocol = ""
+    progress.enter(f"status {status}, reading the body")
 
 
 def parse_json(adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:

@@ -20,7 +20,7 @@ from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, degraded, healthy, unhealthy
 from checks.network import POSTGRES_SSL_REQUEST, RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, split_address
-from checks.tls_trust import DAY_S, EXPIRED, HOSTNAME_MISMATCH, TlsCheckOptions, context_for, time_left
+from checks.tls_trust import DAY_S, EXPIRED, HOSTNAME_MISMATCH, TlsCheckOptions, certificate_chain, context_for, not_after, time_left
 
 
 class TlsOptions(TlsCheckOptions):
@@ -121,9 +121,9 @@ certificate:
         except ssl.SSLError as error:
             detail = clean((error.reason or "").replace("_", " ").lower())
             raise ProbeFailed(Reason.GARBAGE, f"{self.options.address} did not send a valid TLS response: {detail}") from None
-        first = min(chain, key=_not_after)
+        first = min(chain, key=not_after)
         subject = ", ".join(value for part in first["subject"] for _, value in part)
-        return Expiry(name, _not_after(first), "" if first is chain[0] else f'"{clean(subject, 80)}"')
+        return Expiry(name, not_after(first), "" if first is chain[0] else f'"{clean(subject, 80)}"')
 
     async def _verified_chain(self, name: str, address: str, context: ssl.SSLContext) -> list[dict[str, Any]]:
         reader, writer = await asyncio.open_connection(address, self._port)
@@ -135,14 +135,9 @@ certificate:
                     problem = "does not support TLS (ssl = off)" if reply == b"N" else "did not send a valid Postgres response"
                     raise ProbeFailed(Reason.FAILED, f"{self.options.address} {problem}", Cause.TLS_ERROR)
             await writer.start_tls(context, server_hostname=name)
-            chain = writer.get_extra_info("ssl_object")._sslobj.get_verified_chain()  # noqa: SLF001 - the public method (3.13) gives only DER
-            return [certificate.get_info() for certificate in chain]
+            return list(certificate_chain(writer.get_extra_info("ssl_object"), is_verified=True))
         finally:
             abort(writer.transport)
-
-
-def _not_after(certificate: dict[str, Any]) -> float:
-    return float(ssl.cert_time_to_seconds(certificate["notAfter"]))
 
 
 def evaluate(options: TlsOptions, name: str, remaining_s: float, ca: str = "") -> Finding:

@@ -18,7 +18,7 @@ from actions.dns.http_api import HttpApi
 from actions.dns.options import DnsOptions
 from actions.dns.zone import leader_addresses
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Superseded
-from actions.proxies.consul_client import token_header
+from actions.proxies.consul_client import current_token_header
 from actions.proxies.options import ConsulAccess
 
 NODE = "quorate"
@@ -73,7 +73,7 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
 
     def __init__(self, options: ConsulOptions) -> None:
         super().__init__(options)
-        self._api = HttpApi("Consul", options.url, lambda: token_header(options, "CONSUL_HTTP_TOKEN"), options.client_tls)
+        self._api = HttpApi("Consul", options.url, lambda: current_token_header(options, "CONSUL_HTTP_TOKEN"), options.client_tls)
 
     @property
     def name(self) -> str:

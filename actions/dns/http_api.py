@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 from actions.base import ActionError
 from actions.endpoint import RateLimited
 from actions.url_rotation import UrlRotation
+from agent.toolkit.http_response import SUCCESS_STATUSES
 from agent.toolkit.text import as_suffix
 
 if TYPE_CHECKING:
@@ -25,7 +26,6 @@ REQUEST_TIMEOUT_S = 10.0
 """An upper limit. The callers that poll or update a record have shorter deadlines."""
 DEFAULT_RETRY_AFTER_S = 30.0
 """The delay after a rate limit response that has no usable Retry-After header."""
-SUCCESS_STATUSES = range(200, 300)
 DENIED_STATUSES = frozenset({401, 403})
 TOO_MANY_REQUESTS = 429
 

@@ -11,25 +11,21 @@ import contextlib
 import json
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 from actions.base import ActionError
 from actions.proxies.options import ConsulAccess, ConsulConfig
 from actions.secret_file import secret_of
 from actions.url_rotation import UrlRotation
+from agent.toolkit.consul_api import is_filtered_by_acls, token_header
+from agent.toolkit.http_response import SUCCESS_STATUSES, HttpResponse
 from agent.toolkit.text import clean
-
-if TYPE_CHECKING:
-    from actions.http_exchange import HttpResponse
 
 CONFLICT = 409
 FORBIDDEN = 403
-SUCCESS_STATUSES = range(200, 300)
 ATTEMPTS = 3
 """How many times a write is tried if its compare-and-set fails."""
-ACL_FILTERED_HEADER = "X-Consul-Results-Filtered-By-ACLs"
-"""The response header that is set if Consul omitted results that the token may not read."""
 
 T = TypeVar("T")
 Operation = dict[str, dict[str, Any]]
@@ -54,8 +50,11 @@ class CasConflict(Exception):
     """A transaction was rejected because a value changed after it was read."""
 
 
-class ConsulClient:
-    """The client for one Consul cluster. Its methods raise ActionError with a message for the operator."""
+class ConsulRoutingClient:
+    """The client for one Consul cluster. Its methods raise ActionError with a message for the operator.
+
+    Leases use the coordinator's own client instead, which never repeats a transaction and shares one deadline among several addresses.
+    """
 
     def __init__(self, options: ConsulConfig) -> None:
         self._options = options
@@ -88,11 +87,7 @@ class ConsulClient:
         return ActionError(f"{self._name} denied access: the token is invalid or lacks a permission")
 
     def _parse_response(self, response: HttpResponse) -> Any:
-        if (
-            response.status == FORBIDDEN
-            or response.headers.get(ACL_FILTERED_HEADER) == "true"
-            or "Permission denied" in response.text[:1000]
-        ):
+        if response.status == FORBIDDEN or is_filtered_by_acls(response.headers) or "Permission denied" in response.text[:1000]:
             raise self._access_denied()
         if response.status not in SUCCESS_STATUSES:
             raise ActionError(f"{self._name} returned HTTP {response.status}: {clean(response.text)}")
@@ -110,16 +105,16 @@ class ConsulClient:
         async def send(url: str) -> HttpResponse:
             self._name = f"Consul at {url}"
             return await exchange(
-                self._name, Request(method, f"{url}{path}", text, tls=options.client_tls), token_header(options), options.timeout
+                self._name, Request(method, f"{url}{path}", text, tls=options.client_tls), current_token_header(options), options.timeout
             )
 
         return await self._urls.send(send)
 
 
-def token_header(options: ConsulAccess, variable: str = "") -> dict[str, str]:
+def current_token_header(options: ConsulAccess, variable: str = "") -> dict[str, str]:
     """Return the header with the current token, from the options or else from the environment variable. Raises ActionError."""
     token = secret_of("token_file", options.token_file, variable) if options.token is None else options.token.get_secret_value()
-    return {} if token is None else {"X-Consul-Token": token}
+    return token_header(token)
 
 
 async def retry_cas(attempt: Callable[[], Awaitable[T]], label: str) -> T:

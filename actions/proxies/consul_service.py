@@ -15,7 +15,7 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.common import UpdateMark, check_epoch, join_address, port_of
-from actions.proxies.consul_client import ConsulClient, Operation, retry_cas
+from actions.proxies.consul_client import ConsulRoutingClient, Operation, retry_cas
 from actions.proxies.options import ConsulConfig, Port
 
 TAG: Final = "primary"
@@ -61,7 +61,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
     def __init__(self, options: ConsulServiceOptions) -> None:
         super().__init__(options)
         self._node = f"quorate-{options.name}"
-        self._client = ConsulClient(options)
+        self._client = ConsulRoutingClient(options)
 
     @property
     def name(self) -> str:

@@ -21,7 +21,7 @@ from pydantic import AfterValidator, BaseModel, Field, JsonValue, model_validato
 from actions.base import Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, join_address, port_of
-from actions.proxies.consul_client import ConsulClient, Operation, kv_operation, retry_cas
+from actions.proxies.consul_client import ConsulRoutingClient, Operation, kv_operation, retry_cas
 from actions.proxies.options import ConsulConfig, EndpointOptions, KeyPrefix, Port
 from agent.toolkit.option_types import AbsolutePath
 
@@ -96,7 +96,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
 
     def __init__(self, options: TraefikConsulOptions) -> None:
         super().__init__(options)
-        self._client = ConsulClient(options)
+        self._client = ConsulRoutingClient(options)
         section = _section(options.protocol)
         service = options.service
         self._prefix = f"{options.root}/{section}/services/{service}/"

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import json
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, ClassVar, TypeVar
+from typing import Annotated, ClassVar, TypeVar
 from urllib.parse import quote
 
 from pydantic import BaseModel, Field, TypeAdapter, ValidationError
@@ -19,12 +19,10 @@ from actions.proxies.options import BaseUrl
 from actions.proxies.traefik import YamlPath
 from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_managed_file
 from actions.weights.traefik_metrics import parse_counters
+from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.text import as_suffix
 from agent.toolkit.tls_options import TlsOptions
-
-if TYPE_CHECKING:
-    from actions.http_exchange import HttpResponse
 
 T = TypeVar("T")
 MAX_SERVICES = 10_000

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import aiohttp
 
 from actions.base import ActionError
-from agent.toolkit.http_session import open_session, read_body
+from agent.toolkit.http_session import fetch, open_session
 
 MAX_BODY_BYTES = 64 * 1024
 
@@ -46,8 +46,7 @@ class _Requests:
     async def write(self, number: int) -> None:
         del number
         try:
-            async with self._session.get(self._url, allow_redirects=False) as response:
-                await read_body(response, MAX_BODY_BYTES)
+            response = await fetch(self._session, "GET", self._url, MAX_BODY_BYTES)
         except aiohttp.ClientConnectorError as error:
             raise error.os_error from None
         except aiohttp.ClientError as error:  # its text may contain the URL's query

@@ -17,11 +17,12 @@ from urllib.parse import quote, urlsplit
 
 from actions.base import ActionError
 from actions.command import inherited_environment
-from actions.http_exchange import SUCCESS_STATUSES, Request, exchange, load_headers
+from actions.http_exchange import Request, exchange, load_headers
 from agent.configuration.notification_files import read_apprise_urls, read_webhook_url
 from agent.configuration.notifications import Channel, Webhook
 from agent.notifications.notices import Message, text_of, title_of, webhook_body
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.http_response import SUCCESS_STATUSES
 from agent.toolkit.linux import memory_file
 from agent.toolkit.masking import mask, secrets_in_url
 from agent.toolkit.program import Tail, run_to_end

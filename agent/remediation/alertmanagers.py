@@ -15,6 +15,7 @@ from urllib.parse import urlencode
 from actions.base import ActionError
 from agent.configuration.remediations import Alerts
 from agent.policies.matchers import Matcher
+from agent.toolkit.http_response import BODY_LIMIT_BYTES
 from agent.toolkit.text import size_text
 
 TIMEOUT_S = 3.0
@@ -90,7 +91,7 @@ def _pattern(matcher: Matcher) -> str:
 
 async def _query_alertmanager(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenAlerts] | str:
     """Return the result of every query, or an error message if one of them failed."""
-    from actions.http_exchange import RESPONSE_LIMIT_BYTES, Request, exchange, load_headers  # noqa: PLC0415 - only with remediations
+    from actions.http_exchange import Request, exchange, load_headers  # noqa: PLC0415 - only with remediations
 
     name = f"Alertmanager at {url}"
     results = []
@@ -103,7 +104,7 @@ async def _query_alertmanager(settings: Alerts, url: str, queries: Iterable[str]
                     hint = "; check the credentials in alerts.headers_file" if response.status in {401, 403} else ""
                     return f"{name} returned HTTP {response.status}{hint}"
                 if response.is_truncated:
-                    return f"{name} has more than {size_text(RESPONSE_LIMIT_BYTES)} of open alerts; give each remediation an `=` matcher"
+                    return f"{name} has more than {size_text(BODY_LIMIT_BYTES)} of open alerts; give each remediation an `=` matcher"
                 if (alerts := parse_alerts(response.text)) is None:
                     return f"{name} sent an invalid response"
                 results.append(alerts)

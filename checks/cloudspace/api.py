@@ -15,9 +15,10 @@ from urllib.parse import urlencode
 
 from pydantic import TypeAdapter
 
+from agent.toolkit.http_response import BODY_LIMIT_BYTES, HttpResponse
 from checks.cloudspace.api_objects import ObjectList
 from checks.cloudspace.credentials import Credentials
-from checks.http_client import BODY_LIMIT_BYTES, HttpResponse, HttpSession, parse_json, server_time_of
+from checks.http_client import HttpSession, parse_json, server_time_of
 from checks.network import ProbeFailed, Reason
 
 PAGE_SIZE = 250
@@ -51,7 +52,7 @@ class ApiSession:
         response = await self.http.get(path)
         progress = self.http.progress
         for _ in range(MAX_ATTEMPTS - 1):
-            if response.code != 429:
+            if response.status != 429:
                 break
             self.was_throttled = True
             delay_s = _retry_after_s(response)
@@ -59,7 +60,7 @@ class ApiSession:
                 break
             await asyncio.sleep(delay_s)
             response = await self.http.get(path)
-        if response.code != 200:
+        if response.status != 200:
             raise self._error(response, permission)
         self.first_response = self.first_response or response
         return response
@@ -89,7 +90,7 @@ class ApiSession:
         raise ProbeFailed(Reason.LOCAL, f"{self.http.name} returned more than {MAX_PAGES} pages of {resource}")
 
     def _error(self, response: HttpResponse, permission: str) -> ProbeFailed:
-        code = response.code
+        code = response.status
         target = self.http.name
         source = self.credentials.source
         if code in {401, 403} and self.credentials.is_anonymous:

@@ -192,7 +192,7 @@ runners:
         async with self._service.open(progress) as session:
             response = await session.request("GET", url, limit_bytes=0)
         if not response.is_one_of(self.options.service_status):
-            raise ProbeFailed(Reason.FAILED, f"{url} returned HTTP {response.code}, expected {' or '.join(self.options.service_status)}")
+            raise ProbeFailed(Reason.FAILED, f"{url} returned HTTP {response.status}, expected {' or '.join(self.options.service_status)}")
 
     async def _query_provider(self, timeout_s: float, progress: Progress) -> ProviderState:
         return ProviderState() if self.level is Level.LIVENESS else await self._provider.poll(timeout_s, progress)

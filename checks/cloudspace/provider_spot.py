@@ -15,12 +15,13 @@ from pydantic import Field, SecretStr, TypeAdapter, ValidationError, model_valid
 from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.files import open_regular
+from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.masking import remember
 from agent.toolkit.text import clean
 from checks.cloudspace.api_objects import Metadata, ObjectList
 from checks.cloudspace.facts import Leaving, ProviderFacts, ProviderPool
 from checks.cloudspace.provider import Provider, ProviderOptions
-from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json, server_time_of
+from checks.http_client import BaseUrl, HttpClient, HttpSession, parse_json, server_time_of
 from checks.network import ProbeFailed, Progress, Reason
 from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import TlsCheckOptions
@@ -206,7 +207,7 @@ class Spot(Provider):
             if not self._namespace:
                 self._namespace = await self._find_namespace(session)
             response = await session.get(f"{_NAMESPACED}/{self._namespace}/cloudspaces/{self._cloudspace}")
-            if response.code == 404:
+            if response.status == 404:
                 self._namespace = ""
                 where = f"{self._cloudspace} in {self._options.organisation}"
                 raise ProbeFailed(Reason.LOCAL, f"cloudspace {where} does not exist; check the name and the organisation")
@@ -225,10 +226,10 @@ class Spot(Provider):
             form = {"grant_type": "refresh_token", "client_id": self._options.client_id, "refresh_token": refresh_token}
             async with self._login.open(progress) as session:
                 response = await session.request("POST", f"{self._options.login_url}/oauth/token", form=form)
-            if response.code in {400, 401, 403}:
+            if response.status in {400, 401, 403}:
                 raise ProbeFailed(Reason.LOGIN, "the provider rejects the Spot token; create a new one in its console")
-            if response.code != 200:
-                raise ProbeFailed(Reason.FAILED, f"the provider's login service returned HTTP {response.code}")
+            if response.status != 200:
+                raise ProbeFailed(Reason.FAILED, f"the provider's login service returned HTTP {response.status}")
             self._cached_token = refresh_token, parse_json(_TOKEN, response, "the provider's login service").id_token
             remember((self.target, "ID token"), (self._cached_token[1],))
         return self._cached_token[1]
@@ -257,14 +258,14 @@ class Spot(Provider):
         return pools
 
     def _require_ok(self, response: HttpResponse) -> HttpResponse:
-        if response.code == 200:
+        if response.status == 200:
             return response
-        if response.code == 401:
+        if response.status == 401:
             self._cached_token = None
             raise _TokenExpiredError(Reason.LOGIN, "the provider rejects the Spot token; create a new one in its console")
-        if response.code == 403:
+        if response.status == 403:
             raise ProbeFailed(Reason.LOGIN, f"the Spot token has no access to organisation {self._options.organisation}")
-        raise ProbeFailed(Reason.FAILED, f"{self.target} returned HTTP {response.code}")
+        raise ProbeFailed(Reason.FAILED, f"{self.target} returned HTTP {response.status}")
 
     # ------------------------------------------------------------ building the facts
 

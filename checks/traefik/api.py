@@ -7,9 +7,10 @@ from typing import TypeVar
 
 from pydantic import TypeAdapter
 
+from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.text import clean
 from checks.findings import Cause, Finding, degraded, unhealthy
-from checks.http_client import HttpResponse, HttpSession, parse_json
+from checks.http_client import HttpSession, parse_json
 from checks.network import ProbeFailed, Reason, join_some
 from checks.traefik.facts import Router, Service, State
 
@@ -35,23 +36,23 @@ async def read_list(session: HttpSession, path: str, adapter: TypeAdapter[tuple[
 
 def parse(adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:
     """Return the response as a typed value. Raises ProbeFailed for an error status or an invalid body."""
-    if response.code in {401, 403}:
+    if response.status in {401, 403}:
         raise login_failure(response, name)
-    if response.code == 404:
+    if response.status == 404:
         raise ProbeFailed(
             Reason.LOCAL,
             f"{name} does not serve its API at this URL, or is still starting. Enable it (`api: {{}}`) or use the URL of its entry point",
             Cause.ENDPOINT_NOT_FOUND,
         )
-    if response.code != 200:
-        raise ProbeFailed(Reason.FAILED, f"the API of {name} returned HTTP {response.code}")
+    if response.status != 200:
+        raise ProbeFailed(Reason.FAILED, f"the API of {name} returned HTTP {response.status}")
     return parse_json(adapter, response, name)
 
 
 def login_failure(response: HttpResponse, name: str) -> ProbeFailed:
     """Return the failure for HTTP 401 or 403."""
-    detail = "wrong or missing password" if response.code == 401 else "forbidden"
-    return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {detail}", None if response.code == 401 else Cause.PERMISSION_DENIED)
+    detail = "wrong or missing password" if response.status == 401 else "forbidden"
+    return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {detail}", None if response.status == 401 else Cause.PERMISSION_DENIED)
 
 
 def entry_findings(kind: str, name: str, entries: Sequence[Router | Service]) -> Iterator[Finding]:

@@ -18,13 +18,14 @@ import aiohttp
 from pydantic import AfterValidator, Field, SecretStr, TypeAdapter, model_validator
 from yarl import URL
 
+from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.masking import remember, secrets_in_headers
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
 from checks.base import CheckOptions, Level, Result, Status
 from checks.default_level import DefaultLevelOptions, FallbackCheck
 from checks.findings import Cause, Finding, conclude, degraded, unhealthy, worst_first
-from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, HttpUrl, server_time_of
+from checks.http_client import BaseUrl, HttpClient, HttpSession, HttpUrl, server_time_of
 from checks.network import ProbeFailed, Progress, Reason, join_some, parse_host
 from checks.secret_file import at_most_one, secret_of
 from checks.state_file import StatefulOptions
@@ -185,7 +186,7 @@ edge:
             if is_draining or self.level is Level.LIVENESS:
                 return self._liveness_result(ping, is_draining=is_draining)
             response = await session.get("/api/overview")
-            if response.code == 401 and not headers:
+            if response.status == 401 and not headers:
                 raise replace(login_failure(response, session.name).failure, cause=Cause.PERMISSION_DENIED).error
             overview = parse(_OVERVIEW, response, session.name)
             entry_points = await self._entry_points(session)
@@ -259,19 +260,19 @@ edge:
         if is_draining:
             report = degraded if self.level is Level.LIVENESS else unhealthy
             return report(Cause.SHUTTING_DOWN, f"{name} is draining connections before it shuts down").result()
-        if ping.code == 200 and ping.text.strip() == "OK":
+        if ping.status == 200 and ping.text.strip() == "OK":
             return Result(Status.HEALTHY, f"{name} is responding")
-        if ping.code == 404:  # Traefik also returns 404 until it has read its first configuration
+        if ping.status == 404:  # Traefik also returns 404 until it has read its first configuration
             raise ProbeFailed(
                 Reason.LOCAL,
                 f"{name} does not serve /ping at this URL, or is still starting. Enable it (`ping: {{}}`) or use the URL of its "
                 "entry point",
                 Cause.ENDPOINT_NOT_FOUND,
             )
-        if ping.code in {401, 403}:
+        if ping.status in {401, 403}:
             raise login_failure(ping, name)
         body = clean(ping.text, 80)
-        return unhealthy(Cause.UNEXPECTED_STATUS, f"{name} returned HTTP {ping.code} for /ping{f': {body}' if body else ''}").result()
+        return unhealthy(Cause.UNEXPECTED_STATUS, f"{name} returned HTTP {ping.status} for /ping{f': {body}' if body else ''}").result()
 
     def _findings(self, facts: TraefikFacts, entry_points: frozenset[str]) -> Iterator[Finding]:
         options = self.options
@@ -306,7 +307,7 @@ def _is_draining(ping: HttpResponse, terminating_status: int) -> bool:
     Traefik then responds with `terminating_status` and a body that is empty or only the reason phrase. The body distinguishes this from the
     error page of a proxy that cannot reach Traefik.
     """
-    return ping.code == terminating_status and ping.text.strip() in {"", responses.get(ping.code, "")}
+    return ping.status == terminating_status and ping.text.strip() in {"", responses.get(ping.status, "")}
 
 
 def _conclude(name: str, facts: TraefikFacts, findings: Sequence[Finding]) -> Result:

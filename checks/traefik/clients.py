@@ -13,10 +13,11 @@ from collections.abc import Iterable, Iterator
 from yarl import URL
 
 from agent.toolkit.connections import abort
+from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.tls import Tls
 from checks.base import CheckOptions
 from checks.findings import Cause, Finding, degraded, unhealthy
-from checks.http_client import HttpClient, HttpResponse, HttpUrl, StatusCodes
+from checks.http_client import HttpClient, HttpUrl, StatusCodes
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, explain_os_error, split_address
 from checks.tls_trust import HOSTNAME_MISMATCH, explain_certificate, explain_handshake, time_left
 from checks.traefik.facts import Certificate
@@ -150,16 +151,16 @@ def evaluate(request: RequestOptions, response: HttpResponse) -> Finding | None:
 
     If the response is identical to one of Traefik's own error pages, the finding says that it came from Traefik instead of the backend.
     """
-    traefik_error = TRAEFIK_ERROR_RESPONSES.get((response.code, response.text.strip()))
+    traefik_error = TRAEFIK_ERROR_RESPONSES.get((response.status, response.text.strip()))
     if traefik_error is not None:
-        cause = Cause.NOT_FOUND if response.code == 404 else Cause.BACKEND_DOWN
-        return unhealthy(cause, f"{request.url} returned HTTP {response.code} from Traefik itself ({traefik_error})")
+        cause = Cause.NOT_FOUND if response.status == 404 else Cause.BACKEND_DOWN
+        return unhealthy(cause, f"{request.url} returned HTTP {response.status} from Traefik itself ({traefik_error})")
     if not response.is_one_of(request.expect_status):
         return unhealthy(
-            Cause.UNEXPECTED_STATUS, f"{request.url} returned HTTP {response.code}, expected {' or '.join(request.expect_status)}"
+            Cause.UNEXPECTED_STATUS, f"{request.url} returned HTTP {response.status}, expected {' or '.join(request.expect_status)}"
         )
     if request.expect_text is not None and request.expect_text.encode() not in response.body:
         return unhealthy(
-            Cause.UNEXPECTED_CONTENT, f"{request.url} returned HTTP {response.code}, but the body does not contain expect_text"
+            Cause.UNEXPECTED_CONTENT, f"{request.url} returned HTTP {response.status}, but the body does not contain expect_text"
         )
     return None

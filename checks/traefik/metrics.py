@@ -37,13 +37,15 @@ class Metrics:
 async def read_metrics(session: HttpSession) -> Metrics:
     """Scrape the metrics. Raises ProbeFailed, with advice if they are not enabled."""
     response = await session.get_lines("", RELOADED.encode(), NOT_AFTER.encode())
-    if response.code == 404:
+    if response.status == 404:
         raise ProbeFailed(
             Reason.LOCAL,
             f"there are no metrics at {session.url}. Enable them (`metrics: {{prometheus: {{}}}}`) or use the URL of their entry point",
         )
-    if response.code != 200:
-        raise ProbeFailed(Reason.LOGIN if response.code in {401, 403} else Reason.FAILED, f"{session.name} returned HTTP {response.code}")
+    if response.status != 200:
+        raise ProbeFailed(
+            Reason.LOGIN if response.status in {401, 403} else Reason.FAILED, f"{session.name} returned HTTP {response.status}"
+        )
     return parse(response.text, session.name)
 
 

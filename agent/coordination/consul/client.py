@@ -24,8 +24,9 @@ from yarl import URL
 from agent.coordination.consul.access import Access
 from agent.coordination.consul.requests import PARSE_ERRORS, ConsulResponse, Request, RetryPolicy, current_leader
 from agent.toolkit.clock import Clock
+from agent.toolkit.consul_api import is_filtered_by_acls, token_header
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.http_session import open_session, read_body
+from agent.toolkit.http_session import fetch, open_session
 from agent.toolkit.instant import Instant, remaining_s
 from agent.toolkit.resolver import FallbackResolver
 from agent.toolkit.text import size_text
@@ -208,23 +209,22 @@ class ConsulClient:
             del self._probes[url]
 
     async def _exchange(self, session: aiohttp.ClientSession, url: str, request: Request[T], attempt: _Attempt) -> ConsulResponse:
-        token = self._access.token()
-        headers = {"Content-Type": "application/json"} | ({} if token is None else {"X-Consul-Token": token})
+        headers = {"Content-Type": "application/json"} | token_header(self._access.token())
         if request.method == "GET":
             headers["Accept-Encoding"] = "gzip"  # a group's heartbeats resemble one another
-        async with session.request(
+        response = await fetch(
+            session,
             request.method,
             URL(url + request.path, encoded=True),
+            MAX_RESPONSE_BYTES + 1,
             data=request.body or None,
             headers=headers,
-            allow_redirects=False,
             auto_decompress=True,
             trace_request_ctx=attempt,
-        ) as response:
-            body = await read_body(response, MAX_RESPONSE_BYTES + 1)
-            if len(body) > MAX_RESPONSE_BYTES:
-                raise ValueError(f"the response is larger than {size_text(MAX_RESPONSE_BYTES)}")
-            return ConsulResponse(response.status, response.headers, body.decode("utf-8"))
+        )
+        if len(response.body) > MAX_RESPONSE_BYTES:
+            raise ValueError(f"the response is larger than {size_text(MAX_RESPONSE_BYTES)}")
+        return ConsulResponse(response.status, response.headers, response.body.decode("utf-8"))
 
 
 def _trace_config() -> aiohttp.TraceConfig:
@@ -262,22 +262,14 @@ def _transport_error(url: str, error: Exception, waited_s: float, *, sent: bool)
 
 def _parse_response(url: str, request: Request[T], response: ConsulResponse) -> T:
     """Return the parsed response, or raise the error that it represents."""
-    _reject_filtered(url, response)
+    if is_filtered_by_acls(response.headers):
+        raise CoordinationRefused(f"Consul at {url}: the ACL token cannot read all of quorate's keys")
     if not 200 <= response.status < 300 and response.status not in _PARSED_ERROR_STATUSES:
         raise _http_error(url, response)
     try:
         return request.parse(response)
     except PARSE_ERRORS as error:
         raise _OutcomeUnknown(f"Consul at {url}: the response (HTTP {response.status}) is not a valid Consul response") from error
-
-
-def _reject_filtered(url: str, response: ConsulResponse) -> None:
-    """Raise CoordinationRefused if Consul omitted keys that the token cannot read.
-
-    A missing permission must not look like a missing key.
-    """
-    if response.headers.get("X-Consul-Results-Filtered-By-ACLs") == "true":
-        raise CoordinationRefused(f"Consul at {url}: the ACL token cannot read all of quorate's keys")
 
 
 def _http_error(url: str, response: ConsulResponse) -> CoordinationError:

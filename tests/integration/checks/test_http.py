@@ -16,6 +16,7 @@ from aiohttp import web
 
 from checks.base import Level, Result, RunLog, Status
 from checks.http import BODY_LIMIT_BYTES, HttpCheck, HttpFacts, HttpOptions
+from tests.servers import misbehaving
 from tests.servers.misbehaving import answering, blackhole, hung
 
 
@@ -28,8 +29,6 @@ async def handle(request: web.Request) -> web.StreamResponse:
             return web.Response(text="late")
         case "/moved":
             raise web.HTTPFound("/well")
-        case "/echo":
-            return web.Response(text=f"{request.method} {request.headers.get('Authorization')} {request.headers.get('Accept-Encoding')}")
         case "/endless":
             response = web.StreamResponse()
             await response.prepare(request)
@@ -112,10 +111,41 @@ async def test_a_redirect_is_not_followed() -> None:
         assert (await probe(f"{server}/moved", expect_status=302)).status is Status.HEALTHY
 
 
-async def test_method_and_headers_are_sent_and_compression_is_not_requested() -> None:
-    async with serving() as server:
-        result = await probe(f"{server}/echo", method="POST", headers={"Authorization": "Bearer x"}, expect_text="POST Bearer x identity")
+async def requests_of(runs: int, response: bytes, path: str, **options: object) -> tuple[list[list[str]], Result]:
+    """Run one check several times. Return the lines of the request on each connection, and the last result."""
+    requests = []
+
+    async def record(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        requests.append((await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n"))
+        writer.write(response)
+        if response:
+            await reader.read()
+        writer.close()
+
+    async with misbehaving.serving(record) as port:
+        check = HttpCheck(Level.READINESS, HttpOptions.model_validate({"url": f"http://localhost:{port}{path}", **options}))
+        results = [await check.probe(60.0, RunLog()) for _ in range(runs)]
+        await check.close()
+    return requests, results[-1]
+
+
+async def test_each_run_sends_the_configured_request_on_a_new_connection_without_cookies() -> None:
+    response = b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nSet-Cookie: a=b\r\nContent-Length: 0\r\n\r\n"
+    headers = {"host": "web.example.test", "User-Agent": "Zoë", "accept-encoding": "gzip", "content-type": "a/b"}
+    (first, second), result = await requests_of(2, response, "/ü%2F?q=1 2&r=%26#part", method="POST", body="{}", headers=headers)
     assert result.status is Status.HEALTHY
+    assert first == second
+    assert first[0] == "POST /%C3%BC%2F?q=1+2&r=%26 HTTP/1.1"
+    assert sorted(line.lower() for line in first[1:]) == [
+        *("accept-encoding: identity", "accept: */*", "connection: close", "content-length: 2"),
+        *("content-type: a/b", "host: web.example.test", "user-agent: zoë"),
+    ]
+
+
+async def test_request_is_not_repeated_if_the_server_closes_the_connection() -> None:
+    requests, result = await requests_of(1, b"", "/")
+    assert (len(requests), result.causes) == (1, ("connection_closed",))
+    assert result.sentence.endswith("closed the connection without sending any HTTP response")
 
 
 async def test_proxy_environment_variables_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,6 +14,7 @@ from aiohttp.test_utils import RawTestServer
 
 from checks.base import Level, Result, RunLog, Status
 from checks.http import HttpCheck, HttpOptions
+from tests.integration.checks.test_http import probe as probe_url
 
 HEALTH = b'{"status": "DOWN", "parts": {"db": {"status": "UP", "lag": 0.5}, "x-y": true}, "items": [1, 2], "count": 1}'
 UNEXPECTED = (Status.UNHEALTHY, ("unexpected_content",))
@@ -35,7 +36,7 @@ async def serving(body: bytes, headers: dict[str, str] | None = None) -> AsyncIt
 
 async def probe(body: bytes, response_headers: dict[str, str] | None = None, **options: object) -> Result:
     async with serving(body, response_headers) as (url, _):
-        return await HttpCheck(Level.LIVENESS, HttpOptions.model_validate({"url": url, **options})).probe(60.0, RunLog())
+        return await probe_url(url, **options)
 
 
 @pytest.mark.parametrize(
@@ -111,6 +112,7 @@ async def test_request_has_the_body_and_the_current_secret_headers(tmp_path: Pat
         for token in ("first", "second"):
             path.write_text(f"Authorization: Bearer {token}\n")
             assert token not in repr(await check.probe(60.0, RunLog()))
+        await check.close()
     assert [(headers["Authorization"], headers["Content-Type"], body.decode()) for headers, body in requests] == [
         ("Bearer first", "application/json", '{"q": "ü"}'),
         ("Bearer second", "application/json", '{"q": "ü"}'),

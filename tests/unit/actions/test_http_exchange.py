@@ -5,10 +5,11 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTimeout
-from actions.http_exchange import HttpResponse, Request, exchange, send
+from actions.http_exchange import Request, exchange, send
+from agent.toolkit.http_response import HttpResponse
 from tests.servers.misbehaving import GARBAGE, answering, hung, refused
 from tests.unit.actions import web_servers
-from tests.unit.actions.web_servers import never_respond, served
+from tests.unit.actions.web_servers import served
 
 REDIRECT = b"HTTP/1.1 302 Found\r\nLocation: /elsewhere\r\nContent-Length: 2\r\n\r\nno"
 
@@ -19,7 +20,7 @@ async def get(port: int, timeout_s: float = 20.0) -> HttpResponse:
 
 async def test_response_is_returned_unchanged() -> None:
     async with answering(REDIRECT) as port:
-        assert await get(port) == HttpResponse(302, "no")
+        assert await get(port) == HttpResponse(302, b"no")
 
 
 async def test_every_failure_names_the_peer() -> None:
@@ -48,14 +49,6 @@ async def test_anything_but_2xx_is_a_failure_and_a_redirect_is_not_followed(stat
     async with served(web_servers.answering(status, "no")) as port:
         with pytest.raises(ActionError, match=f"returned HTTP {status}: no"):
             await send("the remote fence", Request("POST", f"http://127.0.0.1:{port}/"), 20.0)
-
-
-async def test_hung_or_unreachable_server_is_reported() -> None:
-    async with served(never_respond) as port:
-        with pytest.raises(ActionTimeout):
-            await send("the remote fence", Request("POST", f"http://127.0.0.1:{port}/"), 0.2)
-    with pytest.raises(ActionError, match="is unreachable"):
-        await send("the remote fence", Request("POST", "http://127.0.0.1:1/"), 20.0)
 
 
 @pytest.mark.parametrize("content", ["s3cret", ": s3cret", "Bad name: s3cret", "Name: s3\x00cret"])

@@ -3,9 +3,9 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
+from agent.toolkit.http_response import HttpResponse
 from checks.base import Level, Status
 from checks.consul import Autopilot, ConsulCheck, ConsulFacts, ConsulOptions, ServerHealth, _require_status
-from checks.http_client import HttpResponse
 from checks.network import ProbeFailed, Reason
 
 PEERS = ("192.0.2.1:8300", "192.0.2.2:8300", "192.0.2.3:8300")

@@ -5,10 +5,11 @@ import asyncio
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
+from agent.toolkit.http_response import BODY_LIMIT_BYTES, HttpResponse
 from agent.toolkit.tls import Tls
 from checks import http_client
 from checks.base import RunLog
-from checks.http_client import BODY_LIMIT_BYTES, BaseUrl, HttpClient, HttpResponse, parse_json, server_time_of
+from checks.http_client import BaseUrl, HttpClient, parse_json, server_time_of
 from checks.network import ProbeFailed, Progress, Reason
 from tests.servers.misbehaving import answering, refused
 
@@ -39,7 +40,7 @@ def test_invalid_base_url_is_refused(url: str) -> None:
 async def test_response_has_its_status_body_headers_and_duration() -> None:
     async with answering(b"HTTP/1.1 201 Made\r\nX-Next-Page: 2\r\nContent-Length: 2\r\n\r\n\xffk", after_bytes=20) as port:
         response = await get(port)
-    assert (response.code, response.body, response.text, response.headers["X-Next-Page"]) == (201, b"\xffk", "�k", "2")
+    assert (response.status, response.body, response.text, response.headers["X-Next-Page"]) == (201, b"\xffk", "�k", "2")
     assert response.took_s >= 0
 
 
@@ -76,11 +77,6 @@ async def test_oversized_page_or_line_is_rejected(limit: str, page: bytes, monke
         monkeypatch.setattr(http_client, limit, 3)
     with pytest.raises(ProbeFailed, match="too large to read"):
         await get_lines(page)
-
-
-def test_status_code_matches_an_expected_code_or_class() -> None:
-    response = HttpResponse(204, b"", {}, 0.0)
-    assert [response.is_one_of(expected) for expected in (("204",), ("200", "2xx"), ("200", "3xx"), ())] == [True, True, False, False]
 
 
 def response_of(body: bytes) -> HttpResponse:

@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from actions.base import ActionError, ActionTimeout
-from actions.proxies.consul_client import CasConflict, ConsulClient, Entry, kv_operation
+from actions.proxies.consul_client import CasConflict, ConsulRoutingClient, Entry, kv_operation
 from actions.proxies.options import ConsulConfig
 from tests.servers.misbehaving import answering, hung, refused
 
@@ -34,8 +34,8 @@ async def consul(status: int, text: str, requests: list[web.Request] | None = No
         await runner.cleanup()
 
 
-def client(url: str, **overrides: object) -> ConsulClient:
-    return ConsulClient(ConsulConfig.model_validate({"url": url, "timeout": "60s", **overrides}))
+def client(url: str, **overrides: object) -> ConsulRoutingClient:
+    return ConsulRoutingClient(ConsulConfig.model_validate({"url": url, "timeout": "60s", **overrides}))
 
 
 async def test_read_is_consistent_and_sends_the_token(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.docker_engine import DockerEngine
-from actions.proxies.consul_client import ConsulClient
+from actions.proxies.consul_client import ConsulRoutingClient
 from actions.proxies.options import ConsulConfig
 from agent.toolkit.http_session import open_session
 from tests.polling import eventually_async
@@ -19,7 +19,7 @@ from tests.servers.misbehaving import answering
 @pytest.mark.parametrize(
     "send_request",
     [
-        lambda: ConsulClient(ConsulConfig.model_validate({"url": "http://consul.example.test:8500"})).read("status/leader"),
+        lambda: ConsulRoutingClient(ConsulConfig.model_validate({"url": "http://consul.example.test:8500"})).read("status/leader"),
         lambda: DockerEngine("tcp://docker.example.test:2375", 5.0).inspect("db"),
     ],
     ids=["consul", "docker"],

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from pydantic import TypeAdapter
 
-from checks.http_client import HttpResponse
+from agent.toolkit.http_response import HttpResponse
 from checks.network import ProbeFailed, Reason, join_some
 from checks.traefik.api import entry_findings, parse, server_findings
 from checks.traefik.facts import Router, Service, State

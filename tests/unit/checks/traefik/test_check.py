@@ -3,9 +3,9 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
+from agent.toolkit.http_response import HttpResponse
 from checks.base import Level, Status
 from checks.findings import Cause, degraded, unhealthy, unknown
-from checks.http_client import HttpResponse
 from checks.traefik.check import TraefikCheck, TraefikOptions, _conclude, _is_draining
 from checks.traefik.facts import Count, LoadBalancer, Overview, Router, Section, Service, State, TraefikFacts
 

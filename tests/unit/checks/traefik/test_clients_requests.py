@@ -2,9 +2,10 @@ from __future__ import annotations
 
 import pytest
 
+from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.tls import Tls
 from checks.base import RunLog, Status
-from checks.http_client import HttpClient, HttpResponse
+from checks.http_client import HttpClient
 from checks.network import Progress
 from checks.traefik.clients import TRAEFIK_ERROR_RESPONSES, RequestOptions, evaluate, probe_request
 from tests.servers.misbehaving import answering, refused

@@ -1,0 +1,32 @@
+"""The HTTP response of checks and actions. Separate from `http_session`, because validating a configuration must not import aiohttp."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+BODY_LIMIT_BYTES = 4 << 20
+"""By default, a body is not read beyond this size."""
+SUCCESS_STATUSES = range(200, 300)
+
+
+@dataclass(frozen=True, slots=True)
+class HttpResponse:
+    """A status code, the beginning of the body, and the headers."""
+
+    status: int
+    body: bytes
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    took_s: float = 0.0
+    """Only checks measure it."""
+    is_truncated: bool = False
+    """The body was not read to its end."""
+
+    @property
+    def text(self) -> str:
+        """The body as text, with invalid UTF-8 replaced."""
+        return self.body.decode("utf-8", "replace")
+
+    def is_one_of(self, expected: tuple[str, ...]) -> bool:
+        """Return whether the status matches one of the expected codes or classes, such as 200 or 2xx."""
+        return str(self.status) in expected or f"{self.status // 100}xx" in expected

@@ -26,9 +26,13 @@ def main() -> int:
         import json  # noqa: PLC0415 - see above
 
         sys.path[:] = json.loads(os.environ.pop("QUORATE_WORKER_PATH"))  # the same code and plugins as the agent that started it
-        from agent.monitoring.worker.supervisor import main as check_worker  # noqa: PLC0415 - see above
+        from agent.monitoring.worker.supervisor import fork_worker  # noqa: PLC0415 - see above
 
-        check_worker(argv[1:])
+        agent_pid, mode, descriptor = argv[1:]
+        pulse = fork_worker(int(agent_pid), int(descriptor))
+        from agent.monitoring.worker.main import work  # noqa: PLC0415 - after the fork, so that the supervisor stays small
+
+        work(mode, int(descriptor), pulse)
     if argv == ["--version"]:
         from agent import __version__  # noqa: PLC0415 - see above
 

@@ -20,7 +20,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple, NoReturn
+from typing import NamedTuple
 
 import agent
 from agent.toolkit import capabilities
@@ -90,7 +90,7 @@ class Pulse:
 
 
 def child_command(*arguments: str) -> list[str]:
-    """Return the command line that starts a supervisor and its worker for this agent."""
+    """Return the command line that starts a supervisor and its worker for this agent. `arguments` are a mode and a descriptor."""
     return [sys.executable, "-P", "-u", str(Path(agent.__file__).with_name("__main__.py")), "check-worker", str(os.getpid()), *arguments]
 
 
@@ -100,9 +100,11 @@ def child_environment() -> dict[str, str]:
     return {**inherited, "QUORATE_WORKER_PATH": json.dumps([str(entry) for entry in sys.path])}
 
 
-def main(arguments: list[str]) -> NoReturn:
-    """Run `check-worker AGENT_PID run|validate DESCRIPTOR` until the worker ends or SIGTERM arrives. Prints a `Failure` as JSON."""
-    agent_pid, mode, descriptor = int(arguments[0]), arguments[1], int(arguments[2])
+def fork_worker(agent_pid: int, descriptor: int) -> Pulse:
+    """Fork, and return only in the new worker, which keeps `descriptor`.
+
+    This process supervises it until it ends or SIGTERM arrives, and then prints a `Failure` as JSON and exits.
+    """
     capabilities.keep_only(capabilities.CHECK_CAPABILITIES)
     resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
@@ -114,9 +116,7 @@ def main(arguments: list[str]) -> NoReturn:
     worker = os.fork()
     if worker == 0:
         _prepare_worker(supervisor_pid, dump)
-        from agent.monitoring.worker.main import work  # noqa: PLC0415 - only the worker needs it
-
-        work(mode, descriptor, pulse)
+        return pulse
     os.close(descriptor)
     try:
         failure = _watch(worker, pulse)

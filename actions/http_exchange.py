@@ -44,11 +44,9 @@ async def send(label: str, request: Request, timeout_s: float) -> str:
     return f"{label} returned HTTP {response.status}"
 
 
-async def exchange(
-    label: str, request: Request, headers: Mapping[str, str], timeout_s: float, unix_socket: str | None = None
-) -> HttpResponse:
+async def exchange(label: str, request: Request, headers: Mapping[str, str], timeout_s: float) -> HttpResponse:
     """Send a request and return the response, whatever its status. Raises ActionError or ActionTimeout; `label` names the server."""
-    async with open_session(unix_socket=unix_socket) as session:
+    async with open_session() as session:
         return await exchange_in_session(session, label, request, headers, timeout_s)
 
 

@@ -28,7 +28,6 @@ def open_session(
     *,
     resolve: Resolve = addresses_of,
     cache_names: bool = False,
-    unix_socket: str | None = None,
     max_connections: int = 100,
     keepalive_s: float | None = 15.0,
     headers: Mapping[str, str] | None = None,
@@ -39,19 +38,15 @@ def open_session(
 
     With a `keepalive_s` of None, each request has a new connection. `on_connected` receives the TCP connection of each request.
     """
-    connector: aiohttp.BaseConnector
-    if unix_socket is not None:
-        connector = aiohttp.UnixConnector(unix_socket)
-    else:
-        connector = _Connector(
-            on_connected,
-            ssl=tls or True,
-            resolver=_Resolver(resolve),
-            use_dns_cache=cache_names,
-            limit=max_connections,
-            keepalive_timeout=keepalive_s,
-            force_close=keepalive_s is None,
-        )
+    connector = _Connector(
+        on_connected,
+        ssl=tls or True,
+        resolver=_Resolver(resolve),
+        use_dns_cache=cache_names,
+        limit=max_connections,
+        keepalive_timeout=keepalive_s,
+        force_close=keepalive_s is None,
+    )
     return aiohttp.ClientSession(
         connector=connector,
         headers={**(headers or {}), "Accept-Encoding": "identity"},

@@ -11,14 +11,14 @@ import math
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from importlib import import_module
 from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field, model_validator
 
-from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState, DockerClient, DockerError, Replicas
 from agent.toolkit.text import clean
-from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, RunLog, Status, Unit
+from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
 from checks.findings import Cause, Finding, alert_only, degraded, healthy, joined, unhealthy, unknown
 from checks.network import Progress, Reason, TargetCheck
 from checks.tls_trust import TlsCheckOptions, explain_connect_error
@@ -121,12 +121,9 @@ shop-container:
 
     def __init__(self, level: Level, options: DockerOptions) -> None:
         super().__init__(level, options, "the Docker Engine")
+        import_module(SDK_MODULE)  # a check is built in a worker or a thread, and no run has to wait for this
         self._restarts: int | None = None
         self._engine = DockerClient(options.host, math.inf, options.client_tls)
-
-    async def probe(self, timeout_s: float, log: RunLog) -> Result:
-        await import_in_thread(SDK_MODULE)
-        return await super().probe(timeout_s, log)
 
     async def _probe_target(self, progress: Progress) -> Result:
         progress.enter(f"querying {self.options.host}", local_reason=Reason.LOCAL)

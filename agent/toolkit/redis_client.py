@@ -18,6 +18,7 @@ from agent.toolkit.relay import Relay
 if TYPE_CHECKING:
     from redis.asyncio import UnixDomainSocketConnection
 
+REDIS_MODULE = "redis.asyncio"
 MAX_REPLY_BYTES = 8 << 20
 """The longest reply that quorate requests, a Sentinel's list of hundreds of replicas, is below 1 MiB."""
 
@@ -39,7 +40,7 @@ class InvalidReply(Exception):
 
 async def load_redis() -> None:
     """Import redis-py, which takes about 0.1 s. Call this before a deadline whose expiry would count against the server."""
-    await import_in_thread("redis.asyncio")
+    await import_in_thread(REDIS_MODULE)
 
 
 class RedisClient:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import ssl
 from contextlib import AbstractAsyncContextManager
+from importlib import import_module
 from pathlib import Path
 from typing import TypeVar
 
 from pydantic import SecretStr, model_validator
 
-from agent.toolkit.redis_client import load_redis
-from checks.base import Level, Result, RunLog
+from agent.toolkit.redis_client import REDIS_MODULE
+from checks.base import Level
 from checks.network import Progress, TargetCheck
 from checks.redis.client import Login, Session, Target, connected
 from checks.secret_file import at_most_one, secret_of
@@ -43,12 +44,9 @@ class AccessCheck(TargetCheck[AccessT]):
 
     def __init__(self, level: Level, options: AccessT, target: Target) -> None:
         super().__init__(level, options, target.name)
+        import_module(REDIS_MODULE)  # a check is built in a worker or a thread, and no run has to wait for this
         self._target = target
         self._context: ssl.SSLContext | None = None
-
-    async def probe(self, timeout_s: float, log: RunLog) -> Result:
-        await load_redis()
-        return await super().probe(timeout_s, log)
 
     def _session(self, progress: Progress) -> AbstractAsyncContextManager[Session]:
         """Return a context manager for an authenticated session. Raises ProbeFailed."""

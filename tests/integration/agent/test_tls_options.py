@@ -90,8 +90,9 @@ async def test_every_http_client_honours_the_tls_options(
     text = HTTP_CONFIG.replace("AT", f"127.0.0.1:{runner.addresses[0][1]}").replace("KEYS", json.dumps(tls_options)[1:-1])
     configuration = parse(text.replace("HEADERS", f"{tmp_path}/headers"), "f", {})
     endpoints = build_endpoints("a", configuration.groups["a"])
+    checks = [build_check(entry) for entry in configuration.checks.values()]
     requests = [
-        *(build_check(entry).probe(30, RunLog()) for entry in configuration.checks.values()),
+        *(check.probe(30, RunLog()) for check in checks),
         *(build_remote_fencer(configuration, group.remote_fence).fence("n1", 1) for group in configuration.groups.values()),
         *(endpoint.update(LEADER, Guard()) for endpoint in endpoints),
         fetch_open_alerts(configuration.alerts, [[]]),
@@ -101,7 +102,7 @@ async def test_every_http_client_honours_the_tls_options(
     for request in requests:
         with contextlib.suppress(ActionError):
             await request
-    await asyncio.gather(runner.cleanup(), *(endpoint.close() for endpoint in endpoints))
+    await asyncio.gather(runner.cleanup(), *(client.close() for client in (*endpoints, *checks)))
     assert reached.pop("alertmanager") == "Basic YTpi"
     assert reached.keys() == {"http", "traefik", "_ping", "checked", "fence", "fenced", "powerdns", "cloudflare", "step", "notification"}
 

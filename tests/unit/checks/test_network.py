@@ -149,7 +149,10 @@ async def test_silent_server_is_distinguished_from_one_that_closes_the_connectio
     async def probe(port: int, timeout_s: float) -> Result:
         check_type = load_kind(kind)
         check = check_type(Level.LIVENESS, check_type.options_model.model_validate({"url": url_template.format(f"127.0.0.1:{port}")}))
-        return await check.probe(timeout_s, RunLog())
+        try:
+            return await check.probe(timeout_s, RunLog())
+        finally:
+            await check.close()
 
     async with hung() as port:
         silent = await probe(port, 3)

@@ -29,10 +29,10 @@ def main() -> int:
         from agent.monitoring.worker.supervisor import fork_worker  # noqa: PLC0415 - see above
 
         agent_pid, mode, descriptor = argv[1:]
-        pulse = fork_worker(int(agent_pid), int(descriptor))
+        activity = fork_worker(int(agent_pid), int(descriptor))
         from agent.monitoring.worker.main import work  # noqa: PLC0415 - after the fork, so that the supervisor stays small
 
-        work(mode, int(descriptor), pulse)
+        work(mode, int(descriptor), activity)
     if argv == ["--version"]:
         from agent import __version__  # noqa: PLC0415 - see above
 

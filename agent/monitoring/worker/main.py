@@ -21,7 +21,7 @@ from typing import Any, NoReturn
 
 from agent.monitoring.probing import Outcome, Prober, error_outcome
 from agent.monitoring.worker.protocol import LENGTH, Drop, Reply, Run, encode_reply, reply_of
-from agent.monitoring.worker.supervisor import BLOCKED_S, EXIT_OUT_OF_MEMORY, LOAD_TIMEOUT_S, MAX_THREADS, Pulse
+from agent.monitoring.worker.supervisor import BLOCKED_S, EXIT_OUT_OF_MEMORY, LOAD_TIMEOUT_S, MAX_THREADS, Activity
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.instant import NANOSECONDS
@@ -46,7 +46,7 @@ GC_AFTER_OBJECTS = 10_000
 """At Python's default of 700, most collections find only the objects of runs in progress."""
 
 
-def work(mode: str, descriptor: int, pulse: Pulse) -> NoReturn:
+def work(mode: str, descriptor: int, activity: Activity) -> NoReturn:
     """In mode `run`, serve the agent on the socket `descriptor`. In mode `validate`, write the problems of a configuration to it."""
     use_single_arena()
     threading.stack_size(THREAD_STACK_BYTES)
@@ -56,7 +56,7 @@ def work(mode: str, descriptor: int, pulse: Pulse) -> NoReturn:
             _validate(descriptor)
         else:
             with masked_output():  # the agent logs this output, but does not know the secrets that only the worker has read
-                _serve(descriptor, pulse)
+                _serve(descriptor, activity)
     except BaseException:  # noqa: BLE001 - includes sys.exit() in a plugin
         sys.stderr.write(mask(traceback.format_exc()))
         os._exit(1)  # a normal exit would run other checks' code and wait for their threads
@@ -76,7 +76,7 @@ def _validate(output: int) -> None:
         json.dump(problems[:50], file)
 
 
-def _serve(channel: int, pulse: Pulse) -> None:
+def _serve(channel: int, activity: Activity) -> None:
     remember("environment", secrets_in_variables(os.environ))
     sys.setswitchinterval(0.001)
     loop = asyncio.new_event_loop()
@@ -85,7 +85,7 @@ def _serve(channel: int, pulse: Pulse) -> None:
     reader, writer = loop.run_until_complete(asyncio.open_unix_connection(sock=socket.socket(fileno=channel)))
     gc.freeze()
     gc.set_threshold(GC_AFTER_OBJECTS)
-    loop.run_until_complete(_Worker(pulse, writer).serve(reader))
+    loop.run_until_complete(_Worker(activity, writer).serve(reader))
 
 
 @dataclass(slots=True)
@@ -96,11 +96,11 @@ class _Entry:
 
 
 class _Worker:
-    def __init__(self, pulse: Pulse, writer: asyncio.StreamWriter) -> None:
+    def __init__(self, activity: Activity, writer: asyncio.StreamWriter) -> None:
         self._writer = writer
         self._replies: list[bytes] = []
         self._last_batched: asyncio.Task[None] | None = None
-        self._pulse = pulse
+        self._activity = activity
         self._may_block_s = BLOCKED_S
         self._clock = SystemClock()
         self._entries: dict[int, _Entry] = {}
@@ -147,7 +147,7 @@ class _Worker:
         self._beat()
 
     def _beat(self) -> None:
-        self._pulse.beat(self._may_block_s, is_busy=bool(self._tasks))
+        self._activity.beat(self._may_block_s, is_busy=bool(self._tasks))
 
     def _keep_beating(self) -> None:
         self._beat()
@@ -203,7 +203,7 @@ class _Worker:
     async def _run(self, entry: _Entry, request: Run) -> Reply:
         self._may_block_s = max(self._may_block_s, request.may_block_s)
         if entry.prober is None:
-            self._pulse.beat(LOAD_TIMEOUT_S, is_busy=True, is_loading=True)
+            self._activity.beat(LOAD_TIMEOUT_S, is_busy=True, is_loading=True)
             entry.prober = Prober(pickle.loads(entry.factory)())  # noqa: S301 - from the agent
             self._beat()
             await asyncio.sleep(0)  # other new checks load before this one's timeout starts

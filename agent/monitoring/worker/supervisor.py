@@ -70,7 +70,7 @@ class Failure(NamedTuple):
 _OUT_OF_MEMORY = Failure("ran out of memory", f"exceeded the memory limit of its worker process ({MAX_RESIDENT_BYTES >> 20} MiB)")
 
 
-class Pulse:
+class Activity:
     """Shared memory in which the worker shows its supervisor that it is not blocked."""
 
     def __init__(self) -> None:
@@ -100,7 +100,7 @@ def child_environment() -> dict[str, str]:
     return {**inherited, "QUORATE_WORKER_PATH": json.dumps([str(entry) for entry in sys.path])}
 
 
-def fork_worker(agent_pid: int, descriptor: int) -> Pulse:
+def fork_worker(agent_pid: int, descriptor: int) -> Activity:
     """Fork, and return only in the new worker, which keeps `descriptor`.
 
     This process supervises it until it ends or SIGTERM arrives, and then prints a `Failure` as JSON and exits.
@@ -110,19 +110,19 @@ def fork_worker(agent_pid: int, descriptor: int) -> Pulse:
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     _end_with_parent(agent_pid, signal.SIGTERM)
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(1))  # orphaned commands remain descendants of this process
-    pulse = Pulse()
+    activity = Activity()
     dump = memory_file("quorate-check-stacks")
     supervisor_pid = os.getpid()
     worker = os.fork()
     if worker == 0:
         _prepare_worker(supervisor_pid, dump)
-        return pulse
+        return activity
     os.close(descriptor)
     try:
-        failure = _watch(worker, pulse)
+        failure = _watch(worker, activity)
     finally:
         _kill_descendants()
-    if failure.problem and pulse.read()[3]:
+    if failure.problem and activity.read()[3]:
         failure = failure._replace(problem=f"{failure.problem} while it was being loaded")
     with contextlib.suppress(OSError):  # the agent has died
         os.write(1, json.dumps(failure._replace(stacks=_read_stacks(dump))).encode())
@@ -145,9 +145,9 @@ def _prepare_worker(supervisor_pid: int, dump: int) -> None:
     faulthandler.register(_DUMP_STACKS, dump)
 
 
-def _watch(worker: int, pulse: Pulse) -> Failure:
+def _watch(worker: int, activity: Activity) -> Failure:
     """Return once the worker has ended or has to be killed."""
-    progress = _Progress(worker, pulse)
+    progress = _Progress(worker, activity)
     polls = itertools.count()
     while not _is_terminated_within(POLL_S):
         if (code := dict(_reap()).get(worker)) is not None:
@@ -164,9 +164,9 @@ def _watch(worker: int, pulse: Pulse) -> Failure:
 class _Progress:
     """Detects a worker that is blocked or spinning. Time is counted in polls, and neither a frozen host nor waiting for a CPU counts."""
 
-    def __init__(self, worker: int, pulse: Pulse) -> None:
+    def __init__(self, worker: int, activity: Activity) -> None:
         self._worker = worker
-        self._pulse = pulse
+        self._activity = activity
         self._beats = 0.0
         self._cpu_s = 0.0
         self._blocked_s = 0.0
@@ -177,7 +177,7 @@ class _Progress:
         """Account for one interval of POLL_S. `fields` are the worker's `stat_fields`."""
         used_s = cpu_time_s(fields) - self._cpu_s
         self._cpu_s = cpu_time_s(fields)
-        beats, within_s, is_busy, _ = self._pulse.read()
+        beats, within_s, is_busy, _ = self._activity.read()
         if beats != self._beats:
             self._beats = beats
             self._blocked_s = 0.0

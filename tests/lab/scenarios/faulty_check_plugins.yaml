@@ -15,12 +15,16 @@ steps:
     host: h1
     shell: |
       python - <<'END'
-      import json, os, pathlib, urllib.request
+      import json, os, pathlib, time, urllib.request
       token = pathlib.Path(os.environ["QUORATE_TOKEN_FILE"]).read_text().strip()
       def get(path):
           request = urllib.request.Request(f"http://192.0.2.11:8480{path}", headers={"Authorization": f"Bearer {token}"})
           return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10).read().decode()
-      checks = {check["name"]: check for check in json.loads(get("/api/v1/status"))["checks"]}
+      for _ in range(100):  # on a busy host, a worker takes several seconds to start
+          checks = {check["name"]: check for check in json.loads(get("/api/v1/status"))["checks"]}
+          if len(checks) == 5 and all(check["last_run_wall_s"] for check in checks.values()):
+              break
+          time.sleep(0.2)
       assert checks.pop("port")["status"] == "healthy"
       assert 'quorate_check_failures_total{check="port",kind="tcp",level="liveness"} 0.0' in get("/metrics")
       assert len(checks) == 4, checks

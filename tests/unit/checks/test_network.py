@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from agent.toolkit.connections import abort
 from agent.toolkit.text import clean
 from checks.base import Level, Result, RunLog, Status
 from checks.loading import load_kind
@@ -17,7 +18,6 @@ from checks.network import (
     Progress,
     Reason,
     Resolver,
-    abort,
     explain_os_error,
     parse_host,
     run_probe,

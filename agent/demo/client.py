@@ -13,6 +13,7 @@ from agent.toolkit.errors import QuorateError
 from agent.toolkit.http_session import open_session
 
 POLL_S = 0.1
+REQUEST_TIMEOUT_S = 1.0
 
 
 class NotReady(QuorateError):
@@ -23,7 +24,7 @@ async def fetch_status(address: str) -> StatusDocument | None:
     """Return an agent's status document, or None if the agent does not respond or its reply is invalid."""
     with contextlib.suppress(aiohttp.ClientError, TimeoutError, OSError, StatusUnreadable):
         async with (
-            asyncio.timeout(1),
+            asyncio.timeout(REQUEST_TIMEOUT_S),
             open_session() as session,
             session.get(f"http://{address}/api/v1/status") as response,
         ):

@@ -13,8 +13,14 @@ from agent.demo import client
 from agent.demo.client import NotReady, fetch_status, wait_for_group, wait_until_streaming
 from agent.demo.throwaway_postgres import free_port
 from agent.reporting.status import GroupStatus, MemberStatus, Role, StatusDocument
+from tests.polling import WAIT_LIMIT_S
 from tests.unit.agent.reporting.samples import document
 from tests.unit.agent.web.fake_agent import FakeAgent, serving
+
+
+@pytest.fixture(autouse=True)
+def generous_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.demo.client.REQUEST_TIMEOUT_S", WAIT_LIMIT_S)
 
 
 def group(*, leader: str = "pg1", **changes: object) -> GroupStatus:

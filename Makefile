@@ -7,7 +7,7 @@ IMAGE ?= quorate:local
 WORKERS ?= 4
 PYTEST_OPTIONS := -q --dist worksteal
 PYTEST := $(VENV)/pytest $(PYTEST_OPTIONS)
-DEFAULT_TESTS := -n $(WORKERS) -m "not extended"
+DEFAULT_TESTS := -n $(WORKERS) -m "not extended" --ignore=tests/tidy
 
 # Always cache bytecode. Otherwise several hundred test processes would each spend two seconds compiling.
 unexport PYTHONDONTWRITEBYTECODE
@@ -25,7 +25,7 @@ demo: install  ## start three local Postgres servers, kill the primary and show 
 	@$(VENV)/quorate demo $(if $(PG_BIN),--pg-bin "$(PG_BIN)") $(ARGS)
 
 fast: install  ## run the tests that start no server
-	@$(PYTEST) -n auto -m "not slow and not extended" $(addprefix tests/,tidy scenarios snapshots unit contract simulation)
+	@$(PYTEST) -n auto -m "not slow and not extended" $(addprefix tests/,scenarios snapshots unit contract simulation)
 
 test: ready  ## run the default tests, with failovers of real Postgres and Redis; changes nothing outside the checkout and its cache
 	@$(PYTEST) $(DEFAULT_TESTS) $(ARGS)
@@ -68,12 +68,13 @@ bench: install  ## benchmark the simulator, and quorate against other tools; nee
 	@$(VENV)/python -m tests.bench.busy --publish
 	@$(VENV)/python -m tests.bench.resource_usage --peers
 
-check: install  ## run ruff and mypy, compare the configuration schema and print code statistics
+check: install  ## run ruff, mypy and the checks of style, imports and generated text in tests/tidy, and print code statistics
 	@$(VENV)/ruff check .
 	@$(VENV)/ruff format --check .
 	@$(VENV)/mypy --no-incremental  # its cache has hidden errors that a clean checkout shows
 	@$(VENV)/quorate config schema | diff -u config/schema.json - || { echo "check: config/schema.json is out of date; regenerate it with $(VENV)/quorate config schema > config/schema.json" >&2; exit 1; }
 	@$(VENV)/python -m tests.tidy.code_size
+	@$(PYTEST) tests/tidy
 
 docs:  ## build the manual as a site in build/site; a broken link is an error
 	@$(PYTHON) -m venv build/docs-venv

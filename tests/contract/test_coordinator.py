@@ -420,12 +420,8 @@ async def test_wait_wakes_for_another_process(coordinator: Coordinator, start_cl
 # ---------------------------------------------------------------------------------------------------- kill -9
 
 
+@pytest.mark.extended
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "coordinator_factory",
-    ["local", *(pytest.param(name, marks=pytest.mark.extended) for name in ("consul", "consul-with-acl"))],
-    indirect=True,
-)
 async def test_repeatedly_killed_writer_leaves_the_store_consistent_and_writable(
     coordinator: Coordinator, coordinator_factory: CoordinatorFactory, start_client: StartClient
 ) -> None:

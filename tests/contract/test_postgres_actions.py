@@ -154,6 +154,7 @@ async def test_action_completes_and_is_idempotent(servers: Servers, kind: type[P
         assert servers.standby.server.psql("SELECT pg_is_in_recovery()") == "t"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("kind", "step"), CRASH_POINTS)
 async def test_action_completes_when_repeated_after_a_crash_at_any_step(
     servers: Servers, kind: type[PostgresAction[object]], step: str

@@ -36,7 +36,6 @@ DEFAULT_PARTS = (
     "HAProxy",
     "BIND",
     "pgBackRest",
-    "restic",
 )
 """The parts that `make test` obtains. It also uses Consul if that is present. A test that needs any other part is marked `extended`."""
 DEBIAN_TREE = cache_bin().parent / "debian-tree"

@@ -8,6 +8,8 @@ import pytest
 
 from tests.lab.scenario import load
 
+pytestmark = pytest.mark.extended
+
 SCENARIO_FILES = sorted((Path(__file__).parent / "scenarios").rglob("*.yaml"))
 
 

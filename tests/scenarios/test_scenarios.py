@@ -37,7 +37,11 @@ def test_saved_record_replays_to_the_same_decision(path: Path) -> None:
     assert deciding == [replayed.record.rules.index(replayed.record.rule)]  # by position, because rules may be renamed
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+@pytest.mark.parametrize(
+    "path",
+    [pytest.param(path, marks=pytest.mark.extended if number % 5 else ()) for number, path in enumerate(FILES)],
+    ids=lambda path: path.stem,
+)
 def test_record_of_each_scenario_step_replays_to_the_same_decision(path: Path) -> None:
     """A record contains every input of the core, for all situations and rules."""
     scenario = load(path)

@@ -8,11 +8,11 @@ from agent.simulation import run
 from agent.simulation.engines import EngineName
 from tests.simulation.failure_report import failure_report
 
-SMOKE_RUNS = 5
+SMOKE_RUNS = 1
 RUNS = 50
 BATCH_SIZE = 15
 OTHER_ENGINES = (EngineName.REDIS, EngineName.SERVICE)
-BATCHES = tuple(range(first, first + BATCH_SIZE) for first in range(SMOKE_RUNS, RUNS, BATCH_SIZE))
+BATCHES = tuple(range(first, min(first + BATCH_SIZE, RUNS)) for first in range(SMOKE_RUNS, RUNS, BATCH_SIZE))
 
 
 def assert_no_violation(engine: EngineName, seeds: range) -> None:

@@ -20,7 +20,12 @@ from agent.simulation.mutants.mutant import Mutant
 from tests.simulation.caught import CAUGHT_SEEDS_FILE
 
 CAUGHT_SEEDS: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text(encoding="utf-8"))
-SMOKE_MUTANTS = tuple(mutant for mutant in mutants.MUTANTS if CAUGHT_SEEDS.get(mutant.name) == 0)[:4]
+SMOKE_MUTANTS = tuple(mutant for mutant in mutants.MUTANTS if CAUGHT_SEEDS.get(mutant.name) == 0)[1:4]
+SMOKE_SCHEDULES = {
+    *("holder-cut-off", "agent-gone", "frozen-with-its-watchdog", "promised-then-cut", "vote-of-an-older-epoch"),
+    *("forced-out-behind-a-cut", "forced-out-then-replaced", "forced-out-unfenced", "promised-one-lost", "redis-file-stale"),
+}
+"""The schedules of `make test`: the main ways to a split brain or a lost write."""
 
 
 def assert_caught(mutant: Mutant) -> None:
@@ -46,10 +51,14 @@ def test_every_mutant_is_caught(mutant: Mutant) -> None:
     assert_caught(mutant)
 
 
-@pytest.mark.extended
-@pytest.mark.slow
-@pytest.mark.parametrize("votes_early", [False, True], ids=["current votes", "early votes"])
-@pytest.mark.parametrize("schedule", directed.SCHEDULES, ids=lambda schedule: schedule.name)
+@pytest.mark.parametrize("votes_early", [False, pytest.param(True, marks=pytest.mark.extended)], ids=["current votes", "early votes"])
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        pytest.param(schedule, id=name, marks=() if name in SMOKE_SCHEDULES else pytest.mark.extended)
+        for name, schedule in directed.BY_NAME.items()
+    ],
+)
 def test_unmodified_agent_passes_each_directed_schedule(schedule: DirectedSchedule, votes_early: bool) -> None:
     with run.quiet(), mutants.EARLY_VOTES.apply() if votes_early and schedule.name != mutants.EARLY_VOTES.schedule else nullcontext():
         world = directed.build_world(schedule, 0, keeps_trace=True)
@@ -66,5 +75,6 @@ def test_there_are_at_least_thirty_distinct_mutants() -> None:
     assert all(mutant.schedule is None or mutant.schedule in directed.BY_NAME for mutant in mutants.MUTANTS)
 
 
-def test_recorded_seeds_refer_only_to_existing_mutants() -> None:
+def test_recorded_seeds_and_chosen_schedules_refer_only_to_existing_names() -> None:
     assert set(CAUGHT_SEEDS) <= set(mutants.BY_NAME)
+    assert set(directed.BY_NAME) >= SMOKE_SCHEDULES

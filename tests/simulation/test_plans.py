@@ -19,6 +19,7 @@ def test_saved_plans_exist() -> None:
     assert PLAN_FILES
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("file", PLAN_FILES, ids=lambda file: file.stem)
 def test_saved_plan_violates_no_invariant(file: Path) -> None:
     with run.quiet():

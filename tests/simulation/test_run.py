@@ -13,6 +13,8 @@ import pytest
 
 from agent.simulation import run
 
+pytestmark = pytest.mark.extended
+
 SEEDS = (2, 5, 7)
 
 DIGEST_SCRIPT = """
@@ -46,7 +48,6 @@ def digests_in_subprocess(hash_seed: str, seeds: Sequence[int]) -> list[str]:
     return process.stdout.splitlines()
 
 
-@pytest.mark.extended
 @pytest.mark.slow
 def test_seed_produces_the_same_run_in_any_interpreter() -> None:
     digests = digests_in_subprocess("1", SEEDS)
@@ -54,7 +55,6 @@ def test_seed_produces_the_same_run_in_any_interpreter() -> None:
     assert digests_in_subprocess("2", SEEDS[::-1]) == digests[::-1], "a run depends on the order of sets, or on the runs before it"
 
 
-@pytest.mark.extended
 def test_result_does_not_depend_on_the_number_of_processes() -> None:
     command = [sys.executable, "-m", "agent", "simulate", "--runs", "4", "--seed", "20", "--output", "json"]
     reports = []

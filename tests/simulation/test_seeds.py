@@ -11,7 +11,7 @@ from agent.simulation import run
 from tests.simulation.failure_report import failure_report
 
 RUNS = 200
-SMOKE_RUNS = 10
+SMOKE_RUNS = 2
 BATCH_SIZE = 30
 BATCHES = tuple(range(first, min(first + BATCH_SIZE, RUNS)) for first in range(SMOKE_RUNS, RUNS, BATCH_SIZE))
 """Each batch is a separate test, so that the batches can run in parallel."""

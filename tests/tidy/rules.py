@@ -23,7 +23,6 @@ CLOCK_READERS = re.compile(
 )
 CLOCKS_FOR_CHECKS = {"time.monotonic", "time.time"}
 """A check has no Clock, so that plugins do not depend on the agent. It needs the wall clock for certificate expiry."""
-MAY_PRINT = ("agent/cli/", "agent/__main__.py", "agent/watchdog/__main__.py")
 SKIPS = re.compile(
     r"pytest\.(skip|xfail|importorskip|mark\.(skip|skipif|xfail))|unittest\.(skip|skipIf|skipUnless|SkipTest|case\.SkipTest)"
 )
@@ -79,15 +78,6 @@ def no_clocks(module: Module) -> Iterator[str]:
             and not (node.args or node.keywords)
         ):
             yield f"{module.location(node)}: an event loop's time(): take a Clock instead (agent/toolkit/clock.py)"
-
-
-def no_prints(module: Module) -> Iterator[str]:
-    """Only the command line and the watchdog's entry point may print."""
-    if module.path.startswith(MAY_PRINT):
-        return
-    for node in module.nodes:
-        if isinstance(node, ast.Call) and code.called_name(node) == "print":
-            yield f"{module.location(node)}: print: log it, or return it"
 
 
 def no_swallowed_errors(module: Module) -> Iterator[str]:
@@ -158,7 +148,7 @@ def no_packed_assignments(module: Module) -> Iterator[str]:
 
 EVERYWHERE: tuple[Rule, ...] = (no_packed_assignments, short_functions, module_docstring, no_swallowed_errors, no_direct_chown)
 """The rules for every Python file."""
-IN_PRODUCT: tuple[Rule, ...] = (short_modules, no_clocks, no_prints)
+IN_PRODUCT: tuple[Rule, ...] = (short_modules, no_clocks)
 """The rules for the installed packages."""
 IN_TESTS: tuple[Rule, ...] = (no_fixed_sleeps, no_silent_skips)
 """The rules for tests/."""

@@ -8,8 +8,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from agent.toolkit.capabilities import CAP_NET_ADMIN
 from tests.plugins.left_out import left_out
+
+pytestmark = pytest.mark.extended
 
 ROOT = Path(__file__).parents[3]
 NAMESPACE = ("unshare", "--user", "--map-user=1000", "--map-group=1000", "--keep-caps")

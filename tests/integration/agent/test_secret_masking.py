@@ -32,6 +32,8 @@ from tests.polling import eventually_async
 from tests.servers.redis import RedisServer
 from tests.servers.redis_group import NAMES, PASSWORD, RedisGroup, running_redis_group
 
+pytestmark = pytest.mark.extended
+
 MARKER = "Sesame"
 PUBLIC_FILES = {"ca_file", "config_file", "notices_file", "track_file", "traefik_file"}
 """Every other key that ends in `_file` counts as secret."""
@@ -272,7 +274,6 @@ def test_every_secret_key_gets_a_marker(tmp_path: Path) -> None:
     assert expected - set(keys_in_use([configurations, instances])) == set()
 
 
-@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 async def test_no_secret_reaches_an_output_or_a_stored_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

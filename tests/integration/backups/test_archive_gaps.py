@@ -18,6 +18,8 @@ from tests.polling import eventually_async
 from tests.servers.postgres import PostgresServer, make_server_dir, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
+pytestmark = pytest.mark.extended
+
 VERSION = oldest_and_newest()[0]
 READY_FILES_SQL = "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'"
 
@@ -108,7 +110,6 @@ async def test_new_primary_archives_skipped_timeline_histories_and_the_old_prima
         assert await cluster.restored_rows() == "1,2,3,4,5"
 
 
-@pytest.mark.extended
 @pytest.mark.slow
 async def test_wal_that_is_gone_is_reported_until_a_new_backup_is_taken():
     async with archiving() as cluster:
@@ -125,7 +126,6 @@ async def test_wal_that_is_gone_is_reported_until_a_new_backup_is_taken():
         assert await cluster.audit(timeline) == Gaps()
 
 
-@pytest.mark.extended
 @pytest.mark.slow
 async def test_without_restore_command_a_rejected_placeholder_history_file_does_not_block_archiving():
     async with archiving(can_restore=False) as cluster:

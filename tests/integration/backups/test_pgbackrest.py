@@ -82,6 +82,7 @@ async def test_a_backup_is_listed_and_each_failure_names_its_cause(monkeypatch):
             assert "not installed on n1" in (await stanza.info(1)).problem
 
 
+@pytest.mark.extended
 async def test_root_can_set_up_backups_although_peer_authentication_rejects_it(tmp_path):
     if os.geteuid() != 0:
         left_out("only root runs the server as another user", "run the tests as root")
@@ -206,6 +207,7 @@ async def test_archiver_discards_wal_above_its_queue_limit_while_the_agent_relay
                 assert first not in waiting_for_archive(server.data_dir)
 
 
+@pytest.mark.extended
 async def test_repository_host_is_supported_only_from_pgbackrest_2_55(tmp_path):
     with Repositories() as repositories, PostgresServer() as server:
         repositories.options |= {"repo1-cipher-type": "aes-256-cbc", "repo1-cipher-pass": "only on the host"}

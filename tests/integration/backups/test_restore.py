@@ -33,7 +33,7 @@ from tests.servers.seaweedfs import SeaweedFS
 CONFIRMED = ("--yes", "--accept-data-loss")
 ROWS_SQL = "SELECT string_agg(n::text, ',' ORDER BY n) FROM t"
 ENCRYPTION = {"repo1-cipher-type": "aes-256-cbc", "repo1-cipher-pass": "right", "job-retry": "0"}
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 async def run_cli(main: BackedUpGroup, *args: str, code: int = 0) -> str:
@@ -125,7 +125,6 @@ async def test_dropped_table_can_be_read_from_the_staged_restore_and_is_back_aft
             assert main.group.sampler.overlap_s() <= 0
 
 
-@pytest.mark.extended
 async def test_restores_leave_earlier_targets_restorable_and_survive_a_failover_during_staging(postgres_bin: Path) -> None:
     """Only one full backup is retained, and the replication role cannot log in at the first two targets."""
     with Repositories() as repositories:
@@ -157,7 +156,6 @@ async def test_restores_leave_earlier_targets_restorable_and_survive_a_failover_
             await wait_for_rows(main, "1")
 
 
-@pytest.mark.extended
 async def test_restores_across_failovers_survive_a_killed_agent_at_each_step(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         repositories.options["repo1-retention-full"] = "9"
@@ -209,7 +207,6 @@ async def test_restores_across_failovers_survive_a_killed_agent_at_each_step(pos
             assert group.sampler.overlap_s() <= 0
 
 
-@pytest.mark.extended
 async def test_member_absent_during_a_restore_keeps_its_data(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as main:
@@ -262,7 +259,6 @@ def stored_values(main: BackedUpGroup, key: str) -> list[bytes]:
         return [value for (value,) in database.execute("SELECT value FROM entries WHERE key GLOB ?", (key,))]
 
 
-@pytest.mark.extended
 async def test_a_restore_that_cannot_succeed_leaves_the_group_untouched(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         repositories.options |= ENCRYPTION
@@ -319,7 +315,6 @@ async def test_a_restore_that_cannot_succeed_leaves_the_group_untouched(postgres
             assert list(main.group.cluster.directory.glob("pg?/data.before-*")) == []
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("lost", ["hosts and coordinator", "hosts"])
 async def test_a_group_is_created_from_its_s3_backup_after_losing_all_hosts(postgres_bin: Path, lost: str) -> None:
     with SeaweedFS() as s3, Repositories(count=2) as repositories:
@@ -375,7 +370,6 @@ async def test_a_group_is_created_from_its_s3_backup_after_losing_all_hosts(post
             assert not (main.server(empty).data_dir / "backup_manifest").exists()  # only pg_basebackup writes one
 
 
-@pytest.mark.extended
 async def test_the_drill_uses_the_configured_query_and_directory_instead_of_those_in_the_job_record(postgres_bin: Path) -> None:
     configured = {"directory": None, "database": "postgres", "sql": "SELECT count(*) = 0 FROM t"}
     with Repositories() as repositories:
@@ -401,7 +395,6 @@ async def test_the_drill_uses_the_configured_query_and_directory_instead_of_thos
             assert (job["outcome"], {key: job["results"][key] for key in configured}) == ("succeeded", configured), job["sentence"]
 
 
-@pytest.mark.extended
 async def test_the_drill_passes_for_a_good_backup_and_reports_the_cause_of_each_failure(postgres_bin: Path) -> None:
     drills = {"restore": {"sql": "SELECT count(*) = 1 FROM t"}}
     with Repositories() as repositories:

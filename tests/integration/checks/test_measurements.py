@@ -24,6 +24,8 @@ from tests.polling import eventually
 from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster, oldest_and_newest
 from tests.servers.redis import RedisServer
 
+pytestmark = pytest.mark.extended
+
 MIB = 1 << 20
 
 

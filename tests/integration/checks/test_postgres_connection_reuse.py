@@ -16,6 +16,8 @@ from checks.postgres.check import PostgresCheck, PostgresOptions
 from tests.polling import eventually
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster, initdb_with_tls
 
+pytestmark = pytest.mark.extended
+
 TIMEOUT_S = 5.0
 FROM_CHECK_SESSIONS = "FROM pg_stat_activity WHERE usename = 'quorate'"
 

@@ -122,16 +122,16 @@ def is_alive(pid: int) -> bool:
     ("options", "problem"),
     [
         ({"fault": "sleep"}, "blocked its worker"),
-        ({"fault": "gil", "in_thread": True}, "blocked its worker"),
+        pytest.param({"fault": "gil", "in_thread": True}, "blocked its worker", marks=pytest.mark.extended),
         pytest.param({"fault": "spin", "in_thread": True, "every": "5s"}, "kept using the CPU", marks=pytest.mark.extended),
         ({"fault": "abort"}, "SIGABRT"),
         pytest.param({"fault": "segfault", "in_thread": True}, "SIGSEGV", marks=pytest.mark.extended),
         pytest.param({"fault": "exit"}, "exit code 1", marks=pytest.mark.extended),
-        ({"fault": "memory"}, "memory limit"),
+        pytest.param({"fault": "memory"}, "memory limit", marks=pytest.mark.extended),
         pytest.param({"fault": "leak", "timeout": "20s"}, "memory limit", marks=pytest.mark.extended),
         pytest.param({"fault": "threads"}, "more than 256 threads", marks=pytest.mark.extended),
         pytest.param({"fault": "children", "every": "500ms", "timeout": "20s"}, "more than 256 child", marks=pytest.mark.extended),
-        ({"type": "faulty_import"}, "(SIGABRT) while it was being loaded"),
+        pytest.param({"type": "faulty_import"}, "(SIGABRT) while it was being loaded", marks=pytest.mark.extended),
     ],
     ids=lambda value: "-".join(map(str, value.values())) if isinstance(value, dict) else "",
 )
@@ -191,6 +191,7 @@ async def test_plugin_may_block_within_its_timeout_and_the_timeouts_that_it_caus
     assert node.statuses("good") == node.statuses("slow") == {Status.HEALTHY}
 
 
+@pytest.mark.extended
 async def test_hung_threads_are_a_timeout_and_do_not_starve_other_checks(tmp_path: Path) -> None:
     hung = {"type": "faulty", "fault": "sleep", "in_thread": True, "timeout": "10ms"}
     good = {**HEALTHY_CHECK, "type": "faulty", "in_thread": True}
@@ -216,6 +217,7 @@ async def test_a_plugin_does_not_share_the_worker_of_a_health_check(tmp_path: Pa
     assert len(node.logged("check_worker.started", worker="type faulty2, health")) == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGSTOP])
 async def test_worker_killed_or_stopped_externally_does_not_fail_its_checks(signal_number: signal.Signals, tmp_path: Path) -> None:
     async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
@@ -226,6 +228,7 @@ async def test_worker_killed_or_stopped_externally_does_not_fail_its_checks(sign
     assert node.statuses("good") == {Status.HEALTHY}
 
 
+@pytest.mark.extended
 async def test_a_worker_that_cannot_start_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pool_module, "MAX_RESTART_DELAY_S", 0.05)
     async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
@@ -236,6 +239,7 @@ async def test_a_worker_that_cannot_start_is_reported(tmp_path: Path, monkeypatc
     assert not node.logged("check.isolated")
 
 
+@pytest.mark.extended
 async def test_the_commands_of_a_dead_worker_are_killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FAULTY_CHILD_FILE", str(tmp_path / "child"))
     async with running_node(tmp_path, {"bad": {"type": "faulty", "fault": "abort_with_a_child", "every": "1h"}}) as node:
@@ -244,6 +248,7 @@ async def test_the_commands_of_a_dead_worker_are_killed(tmp_path: Path, monkeypa
         await eventually_async(lambda: not is_alive(child))
 
 
+@pytest.mark.extended
 async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) -> None:
     checks = {"bug": {"type": "faulty", "fault": "raise"}, "loud": {"type": "faulty", "fault": "print"}, "typo": {"type": "faulty", "x": 1}}
     checks["absent"] = {"type": "missing"}
@@ -259,6 +264,7 @@ async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) ->
     assert node.results["absent"][0].sentence.endswith("type 'missing' cannot be used: the Python package missing is not installed")
 
 
+@pytest.mark.extended
 async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> None:
     async with running_node(tmp_path, {"good": HEALTHY_CHECK}) as node:
         pid = await node.pid_of("good")
@@ -283,6 +289,7 @@ async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> N
             await eventually_async(lambda: not is_alive(pid))
 
 
+@pytest.mark.extended
 async def test_the_worker_of_a_real_agent_is_confined_and_dies_with_it(tmp_path: Path) -> None:
     limit = {"type": "exec", "command": ["/bin/sh", "-c", f"cd {tmp_path}; ulimit -d > limit; sleep 600 & echo $PPID $! > pids; wait"]}
     path = write_configuration(tmp_path, {"limit": limit})

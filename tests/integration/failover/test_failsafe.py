@@ -135,6 +135,7 @@ async def test_failsafe_extends_the_lease_until_the_coordinator_returns(leading:
     assert leading.fence_count() == 0
 
 
+@pytest.mark.extended
 async def test_failsafe_needs_at_least_one_of_two_witnesses(leading: Cluster) -> None:
     await leading.voters["edge1"].serving.close()
     leading.disconnect_coordinator()
@@ -155,6 +156,7 @@ async def test_voters_that_voted_against_the_leader_refuse_failsafe_requests(lea
     assert any(refusal in f.sentence for f in requests), "the last request may be too late to reach any voter"
 
 
+@pytest.mark.extended
 async def test_hanging_coordinator_does_not_cause_an_outage(leading: Cluster) -> None:
     """The coordinator accepts connections but never responds. Each renewal times out, while the voters are asked in parallel."""
 
@@ -192,6 +194,7 @@ async def restarted() -> AsyncIterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.extended
 async def test_restarted_agent_enters_failsafe_at_once_without_its_coordinator(restarted: Cluster) -> None:
     await restarted.group.loop.start()
     await eventually_async(lambda: restarted.group.node.watchdog.deadlines or restarted.fence_count())
@@ -203,6 +206,7 @@ def refusals(cluster: Cluster) -> Iterator[str]:
     yield from (f.sentence for f in cluster.group.finished if not f.ok)
 
 
+@pytest.mark.extended
 async def test_restarted_agent_with_an_expired_deadline_fences_without_failsafe(restarted: Cluster) -> None:
     stage = restarted.group.node
     stage.watchdog.armed = Armed(1, stage.clock.now().after(-0.1), "n")

@@ -18,6 +18,8 @@ from agent.watchdog.protocol import Adopt, GroupReport, HandOver, Register, Requ
 from tests.polling import limit_s
 from tests.servers.watchdog_process import BUDGET_S, OBSERVATION_MARGIN_S, UID, WatchdogProcess, mark_as_primary, sleeper
 
+pytestmark = pytest.mark.extended
+
 MAX_MESSAGES = 1000
 INVALID_VALUES = (
     0,

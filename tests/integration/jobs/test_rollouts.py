@@ -14,10 +14,9 @@ from tests.servers.prometheus import Prometheus
 from tests.servers.traffic import BLUE, GREEN, ROLLOUT, shop_behind
 from tests.servers.weighted_proxies import browser, fetch
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["traefik", "haproxy", "nginx"])
 async def test_good_version_is_rolled_out_without_a_failed_request(kind, tmp_path):
     drain = "5m" if kind == "haproxy" else "20s"  # HAProxy reports when the old side is idle
@@ -71,7 +70,6 @@ async def test_a_bad_version_is_rolled_back_although_its_checks_pass(kind, fault
         assert (code, job["identity"] in error) == (1, True)
 
 
-@pytest.mark.extended
 async def test_with_traefik_a_slow_version_is_rolled_back(tmp_path):
     async with shop_behind("traefik", tmp_path, rollout=ROLLOUT | {"hold": "5m"}) as shop:
         shop.sides["green"].fault = "slow"
@@ -82,7 +80,6 @@ async def test_with_traefik_a_slow_version_is_rolled_back(tmp_path):
         await shop.until_weights(BLUE)
 
 
-@pytest.mark.extended
 async def test_rollout_with_one_error_in_only_ten_requests_ends_undecided(tmp_path):
     async with shop_behind("haproxy", tmp_path, rollout={"steps": [50, 100], "hold": "1s", "patience": "25s"}) as shop:
         green = shop.sides["green"]
@@ -106,7 +103,6 @@ async def test_rollout_with_one_error_in_only_ten_requests_ends_undecided(tmp_pa
         assert "268 more requests" in job["sentence"]
 
 
-@pytest.mark.extended
 async def test_single_step_rollout_measures_the_old_side_first_in_both_directions(tmp_path):
     async with shop_behind("haproxy", tmp_path) as shop:
         shop.send_traffic()
@@ -119,7 +115,6 @@ async def test_single_step_rollout_measures_the_old_side_first_in_both_direction
         assert (await shop.run("rollout", "shop", "--to", "blue"))[0] == 1
 
 
-@pytest.mark.extended
 async def test_with_prometheus_as_counter_source_a_rollout_needs_no_proxy_counters(tmp_path):
     """The queries read Traefik's counters, as they would read those of an application behind nginx."""
     with Prometheus(require_part("Prometheus")) as prometheus:

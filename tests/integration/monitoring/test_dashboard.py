@@ -16,6 +16,8 @@ from checks.measuring import HEADROOM, describe
 from tests.plugins.left_out import require_part
 from tests.servers.prometheus import Prometheus
 
+pytestmark = pytest.mark.extended
+
 DASHBOARD = Path(__file__).parents[3] / "grafana/dashboards/quorate-checks.json"
 NOW_S = 1_700_000_600
 

@@ -26,7 +26,7 @@ from tests.polling import eventually_async, holds_async
 from tests.servers.alertmanager import Alertmanager
 from tests.servers.network_namespace import own_loopback
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(400)]
 FAILURES = ("NXDOMAIN", "SERVFAIL", "silent")
 API = {"n1": "127.0.0.1:8481", "n2": "127.0.0.1:8482", "n3": "127.0.0.1:8483"}
 
@@ -151,7 +151,6 @@ async def has_not_failed_over() -> bool:
     return await eventually_async(leaders) == {("n1", 1)}
 
 
-@pytest.mark.extended
 async def test_unresolvable_name_alerts_but_only_a_dead_service_fails_over(tmp_path: Path) -> None:
     binary = require_part("Alertmanager")
     supervisor = Supervisor()

@@ -29,7 +29,7 @@ from tests.servers.postgres_member import Member, member, new_server, shorten_de
 from tests.servers.redis_member import RedisMember
 from tests.unit.agent.reporting.samples import NOW, leading_view
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 POLICY = Path(__file__).parents[3] / "config" / "consul" / "policy.hcl"
 
 

@@ -6,12 +6,16 @@ import asyncio
 import os
 import signal
 
+import pytest
+
 from actions.postgres.lifecycle import Start
 from agent.decision.view import ServiceState
 from agent.engines.postgres.reader import PostgresReader
 from tests.polling import eventually_async
 from tests.servers.postgres import oldest_and_newest
 from tests.servers.postgres_member import instance_of, member, new_server
+
+pytestmark = pytest.mark.extended
 
 ENDLESS_QUERY = "SELECT count(*) FROM (SELECT generate_series(1, 1e12::bigint)) AS endless"
 

@@ -19,7 +19,7 @@ from tests.servers.freezing import freeze
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 from tests.servers.postgres import PASSWORDS
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 WAIT_S = 30
 
 

@@ -21,7 +21,7 @@ from tests.polling import eventually_async
 from tests.servers.postgres import PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 VERSIONS = oldest_and_newest()
 
 

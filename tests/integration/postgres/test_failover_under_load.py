@@ -26,7 +26,7 @@ VERSIONS = oldest_and_newest()
 SETTINGS = {**SMALL_WAL, "max_slot_wal_keep_size": "1GB"}
 GUARD = Guard()
 WAITING_COMMITS = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @dataclass

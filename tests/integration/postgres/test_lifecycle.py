@@ -104,6 +104,7 @@ async def test_start_ignores_a_leftover_recovery_target(version: str) -> None:
         await eventually_async(lambda: restored.server.psql("SELECT count(*) FROM t") == "2")
 
 
+@pytest.mark.extended
 async def test_standby_started_manually_with_a_recovery_target_is_stopped() -> None:
     async with standby_with_recovery_target(VERSIONS[0]) as (restored, upstream):
         changes: list[PostgresAction[Any]] = [

@@ -27,7 +27,7 @@ from tests.servers.postgres_member import Crash, Member, crash_at, member, new_s
 VERSIONS = oldest_and_newest()
 GUARD = Guard()
 ROWS_SQL = "SELECT string_agg(i::text, ',' ORDER BY i) FROM t"
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @dataclass
@@ -144,7 +144,6 @@ async def test_a_diverged_primary_keeps_its_rows_until_it_is_rewound(pair: Pair,
     assert str(pair.archive) in old.psql("SHOW restore_command")
 
 
-@pytest.mark.extended
 async def test_isolated_standby_ignores_the_archive_and_can_follow_later(pair: Pair) -> None:
     service = pair.service(pair.b)
     pair.b.server.kill()
@@ -156,7 +155,6 @@ async def test_isolated_standby_ignores_the_archive_and_can_follow_later(pair: P
     await eventually_async(lambda: pair.b.server.psql(ROWS_SQL) == "1,2")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("pair", VERSIONS, indirect=True)
 async def test_standby_waiting_for_wal_starts_only_by_finishing_recovery(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.engines.postgres.adapter.STUCK_S", 1.0)
@@ -252,7 +250,6 @@ async def test_an_unfinished_restore_is_refused_and_left_as_it_is(pair: Pair) ->
 # ------------------------------------------------------------------ reinit
 
 
-@pytest.mark.extended
 async def test_running_corrupt_empty_or_stuck_member_can_be_reinitialised(pair: Pair) -> None:
     b = pair.b.server
     service = pair.service(pair.b)

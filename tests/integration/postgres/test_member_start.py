@@ -19,6 +19,8 @@ from tests.polling import eventually_async
 from tests.servers.postgres import make_server_dir, oldest_and_newest
 from tests.servers.postgres_member import member, new_server, standby_of
 
+pytestmark = pytest.mark.extended
+
 VERSION = oldest_and_newest()[0]
 FLUSH_LSN_SQL = "SELECT pg_current_wal_flush_lsn()"
 
@@ -88,7 +90,6 @@ async def test_member_does_not_follow_a_timeline_archived_by_a_test_restore():
         shutil.rmtree(archive)
 
 
-@pytest.mark.extended
 @pytest.mark.slow
 async def test_standby_follows_even_if_restore_command_outlasts_the_retry_interval(pair):
     n1, n2 = pair

@@ -28,6 +28,8 @@ from tests.polling import eventually_async
 from tests.servers.postgres import PASSWORDS, chown_to_os_user, free_port, make_server_dir, oldest_and_newest
 from tests.servers.postgres_member import Crash, Member, crash_at, instance_of, member, new_server, standby_of
 
+pytestmark = pytest.mark.extended
+
 VERSIONS = oldest_and_newest()
 RejoinFactory = Callable[..., Rewind | Copy]
 
@@ -111,7 +113,6 @@ async def test_killed_primary_with_diverged_rows_is_rewound(diverged: DivergedPa
     assert await diverged.old.is_done(rewind(diverged))
 
 
-@pytest.mark.extended
 async def test_replay_before_a_rewind_may_take_longer_than_the_timeouts_while_it_advances() -> None:
     async with AsyncExitStack() as stack:
         diverged = await make_diverged_pair(stack, VERSIONS[-1], segments=20)
@@ -123,7 +124,6 @@ async def test_replay_before_a_rewind_may_take_longer_than_the_timeouts_while_it
         await assert_rejoined(diverged)
 
 
-@pytest.mark.extended
 async def test_rewind_keeps_local_configuration_files_in_the_data_directory() -> None:
     async with AsyncExitStack() as stack:
         diverged = await make_diverged_pair(stack, VERSIONS[0], config_inside=True)
@@ -152,13 +152,11 @@ async def test_standby_that_was_ahead_of_the_timeline_switch_is_rewound() -> Non
         await assert_rejoined(diverged)
 
 
-@pytest.mark.extended
 async def test_clean_stop_before_a_rewind_is_not_limited_by_stop_timeout(oldest_diverged: DivergedPair) -> None:
     await rewind(oldest_diverged, stop_timeout_s=0.0).apply(oldest_diverged.old.guard)
     await assert_rejoined(oldest_diverged)
 
 
-@pytest.mark.extended
 async def test_rewind_that_fails_before_writing_leaves_the_data_unchanged(oldest_diverged: DivergedPair) -> None:
     wrong_password = Login("quorate_rewind", "wrong")
     with pytest.raises(ActionError, match=r"cannot connect to .* as quorate_rewind: .*password authentication failed"):
@@ -200,7 +198,6 @@ async def test_member_is_not_rewound_to_a_server_demoted_during_crash_recovery(o
     assert old.server.psql("SELECT count(*) FROM t") == "5100"
 
 
-@pytest.mark.extended
 async def test_rewind_with_missing_wal_requires_a_base_backup(oldest_diverged: DivergedPair) -> None:
     """Regression: the start after the rewind waited forever. Before Postgres 18, pg_rewind removes WAL that the source lacks."""
     new = oldest_diverged.new.server
@@ -217,7 +214,6 @@ async def test_rewind_with_missing_wal_requires_a_base_backup(oldest_diverged: D
     await assert_rejoined(oldest_diverged)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("step", ["recover", "start", "stop_receiving", "stop", "rewind", "settings", "follow"])
 async def test_rewind_interrupted_at_any_step_is_repaired_by_the_next_agent(oldest_diverged: DivergedPair, step: str) -> None:
     guard, steps = crash_at(step)
@@ -256,7 +252,6 @@ async def test_base_backup_replaces_the_data_directory_and_keeps_its_permissions
     assert leftovers == [diverged.old.instance.passfile], "no staging files may remain"
 
 
-@pytest.mark.extended
 async def test_first_start_after_a_base_backup_is_not_limited_by_start_timeout(oldest_diverged: DivergedPair) -> None:
     short_timeout = replace(oldest_diverged.old.instance, start_timeout_s=0.01)
     await Copy(short_timeout, oldest_diverged.old.session, oldest_diverged.new.upstream).apply(oldest_diverged.old.guard)
@@ -276,7 +271,6 @@ async def test_base_backup_does_not_stream_under_the_node_name(oldest_diverged: 
     assert old.instance.node not in names
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("step", ["stop", "fetch", "swap", "start", "follow"])
 async def test_base_backup_interrupted_at_any_step_is_finished_by_the_next_agent(oldest_diverged: DivergedPair, step: str) -> None:
     guard, steps = crash_at(step)
@@ -288,7 +282,6 @@ async def test_base_backup_interrupted_at_any_step_is_finished_by_the_next_agent
     await assert_rejoined(oldest_diverged)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("inside", [False, True])
 async def test_interrupted_directory_swap_prevents_a_start_and_is_resumed(
     oldest_diverged: DivergedPair, monkeypatch: pytest.MonkeyPatch, inside: bool
@@ -384,7 +377,6 @@ async def test_unreachable_upstream_leaves_the_old_data_intact(oldest_diverged: 
     assert sorted(path.name for path in oldest_diverged.old.server.data_dir.iterdir() if "postmaster" not in path.name) == before
 
 
-@pytest.mark.extended
 async def test_leftover_pg_basebackup_is_killed_before_a_new_one_starts(oldest_diverged: DivergedPair) -> None:
     """pg_basebackup outlives a killed agent, and two of them in one directory would corrupt the copy."""
     old = oldest_diverged.old
@@ -414,7 +406,6 @@ def leave_space_for_one_copy(monkeypatch: pytest.MonkeyPatch, data_dir: Path) ->
     monkeypatch.setattr(rejoin.shutil, "disk_usage", lambda _: SimpleNamespace(free=size_bytes - rejoin.tables_bytes(data_dir)))
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("local_data", ["redundant", "the only other copy", "diverged", "delayed"])
 async def test_old_data_is_deleted_to_make_space_for_a_base_backup_only_if_it_is_redundant(
     local_data: str, monkeypatch: pytest.MonkeyPatch

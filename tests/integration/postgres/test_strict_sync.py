@@ -8,12 +8,15 @@ import signal
 from pathlib import Path
 
 import aiohttp
+import pytest
 
 from agent.demo.cluster import GROUP
 from agent.reporting.status import GroupStatus
 from tests.polling import eventually_async
 from tests.servers.freezing import freeze
 from tests.servers.group import ClusterOptions, TestGroup, running_group
+
+pytestmark = pytest.mark.extended
 
 SHOW_SYNC_NAMES = "SHOW synchronous_standby_names"
 

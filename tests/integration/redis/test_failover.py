@@ -114,6 +114,7 @@ async def test_leader_restarted_empty_yields_to_a_replica_with_the_data(tmp_path
         assert "one" in group.raw_reply(first, "GET", "a")
 
 
+@pytest.mark.extended
 async def test_switchover_loses_no_data_and_needs_no_full_resync(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
         first = await group.wait_healthy()

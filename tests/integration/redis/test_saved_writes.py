@@ -31,6 +31,7 @@ async def write_unreplicated(group: RedisGroup, leader: str, keys: int) -> None:
     await group.ask(leader, "EVAL", FILL_SCRIPT, 0, keys)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("settings", "last_command"),
     [

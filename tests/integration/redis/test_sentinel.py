@@ -177,6 +177,7 @@ async def test_vip_moves_to_the_new_master_after_a_crash(server_binary: Path, tm
         assert env.logged(EventKind.LEADER_FOLLOWED)[-1].endswith("s after +switch-master") or env.leader == "n0"
 
 
+@pytest.mark.extended
 async def test_members_configured_by_host_name_match_sentinels_ip_addresses(server_binary: Path, tmp_path: Path) -> None:
     config = CONFIG.replace("{{port:", "{{address: localhost, port:")
     async with running_environment(server_binary, tmp_path, config=config) as env:
@@ -184,6 +185,7 @@ async def test_members_configured_by_host_name_match_sentinels_ip_addresses(serv
         assert sorted(env.loops["n0"].explain().heirs) == ["n1", "n2"]
 
 
+@pytest.mark.extended
 async def test_switchover_is_delegated_to_sentinel_and_runs_the_hooks(server_binary: Path, tmp_path: Path) -> None:
     hook_log = tmp_path / "said"
     script = tmp_path / "hook"
@@ -209,6 +211,7 @@ async def test_switchover_is_delegated_to_sentinel_and_runs_the_hooks(server_bin
         await eventually_async(lambda: set(hook_log.read_text().splitlines()) == expected, 10, "each node's hooks report its new role")
 
 
+@pytest.mark.extended
 async def test_stopped_sentinels_keep_the_vip_in_place_but_prevent_a_switchover(server_binary: Path, tmp_path: Path) -> None:
     """Their hosts refuse connections, so there is no partition behind which they could have elected another master."""
     async with running_environment(server_binary, tmp_path) as env:
@@ -227,6 +230,7 @@ async def test_stopped_sentinels_keep_the_vip_in_place_but_prevent_a_switchover(
         await env.wait_for_situation(SentinelSituation.AGREED, "eye")
 
 
+@pytest.mark.extended
 async def test_vip_expires_when_unreachable_sentinels_could_hide_a_failover(
     server_binary: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -245,6 +249,7 @@ async def test_vip_expires_when_unreachable_sentinels_could_hide_a_failover(
         assert len(env.logged(EventKind.LEADER_CHANGED)) == len(env.loops), "each node logged the unchanged master once"
 
 
+@pytest.mark.extended
 async def test_sentinel_that_names_another_master_is_reported_and_outvoted(server_binary: Path, tmp_path: Path) -> None:
     async with running_environment(server_binary, tmp_path) as env:
         await env.wait_for_situation(SentinelSituation.AGREED, "eye")
@@ -259,6 +264,7 @@ async def test_sentinel_that_names_another_master_is_reported_and_outvoted(serve
             assert disagreeing.master == f"127.0.0.1:{other_master.port}"
 
 
+@pytest.mark.extended
 async def test_even_number_of_sentinels_is_reported(server_binary: Path, tmp_path: Path) -> None:
     async with running_environment(server_binary, tmp_path, sentinels=2) as env:
         await env.wait_for_situation(SentinelSituation.EVEN, "eye")

@@ -24,7 +24,7 @@ from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.sentinel import MASTER
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 MANUAL = Path(__file__).parents[3] / "docs" / "redis.md"
 
@@ -83,7 +83,6 @@ async def test_switchover_loses_no_acknowledged_write(env: Environment, nodes: l
     assert f"replicaof 127.0.0.1 {env.redis.master.port}" in (env.redis.servers[0].directory / "redis.conf").read_text()
 
 
-@pytest.mark.extended
 async def test_a_refused_switchover_leaves_the_master_writable(env: Environment) -> None:
     master, replica, _ = env.redis.servers
     replica.do("CONFIG", "SET", "masterauth", "wrong")
@@ -101,7 +100,6 @@ async def test_a_refused_switchover_leaves_the_master_writable(env: Environment)
     assert (master.raw_reply("SET", "a", "2"), env.leader) == ("+OK\r\n", "n0")
 
 
-@pytest.mark.extended
 async def test_client_pause_expires_if_the_agent_dies(env: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
     async def die(*_: object) -> None:
         raise asyncio.CancelledError
@@ -114,7 +112,6 @@ async def test_client_pause_expires_if_the_agent_dies(env: Environment, monkeypa
     assert re.findall(r"cmdstat_client\|(\w*pause):calls=1", master.do("INFO", "commandstats")) == ["pause"]
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("fault", "cause"), [("unpaused", "may be lost"), ("unwritable", "NOREPLICAS"), ("ignored", "still")])
 async def test_a_switchover_that_fails_or_may_lose_writes_is_not_reported_as_done(
     env: Environment, monkeypatch: pytest.MonkeyPatch, fault: str, cause: str
@@ -140,7 +137,6 @@ async def test_a_switchover_that_fails_or_may_lose_writes_is_not_reported_as_don
     assert (intent.outcome, cause in intent.sentence) == (IntentOutcome.EXPIRED, True), intent
 
 
-@pytest.mark.extended
 async def test_missing_permissions_warn_of_write_loss_before_and_after_a_switchover(env: Environment) -> None:
     loop = env.loops["eye"]
     loop._tasks[-1].cancel()  # stop the periodic survey, so that the switchover finds the problem first
@@ -154,7 +150,6 @@ async def test_missing_permissions_warn_of_write_loss_before_and_after_a_switcho
         assert re.search(r"los[et].*REPLICAOF.*sentinel\.redis", message)
 
 
-@pytest.mark.extended
 async def test_status_reports_an_acl_user_that_a_replica_lacks(env: Environment) -> None:
     for server in env.redis.servers[:2]:
         server.do("ACL", "SETUSER", "shop", "on", ">hunter2")

@@ -8,9 +8,12 @@ from itertools import permutations
 from pathlib import Path
 
 import psycopg
+import pytest
 
 from tests.servers.misbehaving import blackhole
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
+
+pytestmark = pytest.mark.extended
 
 MANUAL = Path(__file__).parents[3] / "docs" / "applications.md"
 

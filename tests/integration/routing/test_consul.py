@@ -17,6 +17,8 @@ from tests.guards import GUARD
 from tests.lab.servers.consul.consul import Acl, ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
 
+pytestmark = pytest.mark.extended
+
 POLICY = Path(__file__).parents[3] / "config" / "consul" / "signposts.hcl"
 KINDS = pytest.mark.parametrize("kind", ["consul_service", "traefik_consul"])
 

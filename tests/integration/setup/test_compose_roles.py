@@ -10,6 +10,8 @@ from agent.setup.compose.adoption import AdoptionRefused, create_roles
 from agent.setup.compose.group import ROLES
 from tests.servers.postgres import PostgresServer
 
+pytestmark = pytest.mark.extended
+
 PASSWORDS = {key: f"{key}-secret" for key in ROLES}
 
 

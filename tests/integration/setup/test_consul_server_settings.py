@@ -13,7 +13,7 @@ from agent.setup.consul_server import consul_configuration
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan, free_loopback_addresses
 from tests.plugins.left_out import require_part
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 CONFIG = Path(__file__).parents[3] / "config"
 YEAR_S = 365 * 86400

@@ -22,7 +22,7 @@ from tests.servers.postgres_member import new_server, standby_of
 from tests.servers.redis import RedisServer, replica_of
 from tests.servers.sentinel import SentinelServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 def init(file: Path, *args: object) -> Callable[..., None]:

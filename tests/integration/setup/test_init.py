@@ -152,6 +152,7 @@ def drop_roles(primary: PostgresServer, directory: Path) -> tuple[object, ...]:
     return ("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", directory / "quorate.yaml")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [("--apply",), ()])
 def test_no_password_reaches_the_server_log(primary: PostgresServer, tmp_path: Path, options: tuple[str, ...]) -> None:
     primary.psql("ALTER ROLE postgres SET log_min_duration_statement = 0")
@@ -170,6 +171,7 @@ def test_no_password_reaches_the_server_log(primary: PostgresServer, tmp_path: P
         assert connection.pgconn.used_password
 
 
+@pytest.mark.extended
 def test_apply_fails_until_the_roles_can_log_in(primary: PostgresServer, tmp_path: Path) -> None:
     arguments = drop_roles(primary, tmp_path)
     primary.psql("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")

@@ -39,6 +39,7 @@ def test_example_of_every_kind_has_every_option(package: Package, kind: str) -> 
     assert options.keys() == set(keys_to_show(kind_class.options_model))
 
 
+@pytest.mark.extended
 def test_loading_all_kinds_imports_no_client_library() -> None:
     """Listing their names must not import the kinds themselves either."""
     script = (

@@ -54,6 +54,7 @@ def test_arbitrary_text_is_parsed_without_error(text: str) -> None:
     assert all(math.isfinite(measure.value) for measure in parse_performance_data(text))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("unit", ["a", "'", "a''", "a'''", "' ", "=", "1", "a=", '{"id":1},'])
 def test_a_mebibyte_without_measures_is_parsed_in_linear_time(unit: str) -> None:
     """A quadratic search needs hours for these, so the test runner's timeout ends it."""

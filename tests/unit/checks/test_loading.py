@@ -38,6 +38,7 @@ def test_unknown_kind_error_suggests_the_nearest_name() -> None:
         load_kind("postgress")
 
 
+@pytest.mark.extended
 def test_listing_and_loading_kinds_imports_only_the_needed_libraries() -> None:
     script = (
         "import sys; from checks.loading import known_kinds, load_kind; known_kinds();"

@@ -22,6 +22,7 @@ def test_agent_command_passes_config_path_and_node_name(quorate: Run, monkeypatc
     assert received == [(Path("/x.yaml"), "pg1")]
 
 
+@pytest.mark.extended
 def test_agent_with_missing_config_prints_one_error_line_and_imports_no_client_library(tmp_path: Path) -> None:
     program = [sys.executable, "-X", "importtime", "-m", "quorate", "agent", "--config", str(tmp_path / "nowhere.yaml")]
     process = subprocess.run(program, capture_output=True, text=True, timeout=240, check=False)

@@ -145,6 +145,7 @@ def test_real_process_exits_0_on_success_64_on_bad_usage_and_78_on_bad_config(tm
 UNFLUSHED = "import sys; from agent.cli import main; main._app = lambda _: lambda *_, **__: print('x'); sys.exit(main.run([]))"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "argv", [["-m", "agent", "config", "schema"], ["-m", "agent", "--help"], ["-c", UNFLUSHED]], ids=["long", "help", "unflushed"]
 )

@@ -56,6 +56,7 @@ def test_search_without_violations_exits_0_with_a_report(quorate: Run) -> None:
         assert text in result.out
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("short_runs")
 def test_json_is_one_object_on_one_line(quorate: Run) -> None:
     result = quorate("simulate", "--runs", "3", "--seed", "5", "--output", "json")
@@ -117,6 +118,7 @@ def test_trace_prints_a_legend_and_one_line_per_event(quorate: Run) -> None:
     assert "\x1b[" not in result.out, "no colours in a pipe"
 
 
+@pytest.mark.extended
 def test_every_simulator_engine_can_be_selected(quorate: Run) -> None:
     assert [engine.value for engine in simulation_commands.Engine] == [engine.value for engine in EngineName]
     result = quorate("simulate", "--seed", "2", "--trace", "--engine", "redis")
@@ -219,6 +221,7 @@ sys.exit(main())
 """A shell's background job and its children start with SIGINT ignored, and these tests may run in one."""
 
 
+@pytest.mark.extended
 def test_a_real_interrupt_leaves_no_process_behind() -> None:
     command = [sys.executable, "-c", MAIN_WITH_SIGINT_ENABLED, "simulate", "--runs", "100000", "--jobs", "2", "--output", "json"]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True)

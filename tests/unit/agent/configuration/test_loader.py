@@ -98,6 +98,7 @@ def test_oversized_file_gives_one_error(tmp_path: Path) -> None:
     assert single_error(file).startswith(f"{file} is larger than 1 MiB")
 
 
+@pytest.mark.extended
 def test_size_limit_allows_about_3300_checks(tmp_path: Path, base: str) -> None:
     def with_checks(count: int) -> Path:
         file = tmp_path / "many.yaml"

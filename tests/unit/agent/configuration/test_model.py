@@ -100,11 +100,14 @@ def test_key_paths_cover_the_whole_model() -> None:
     assert known_keys(Configuration, ("api", "tls")) == ("cert", "client_ca", "key")
 
 
-@pytest.mark.parametrize("path", paths(Configuration), ids=".".join)
-def test_every_key_is_in_the_annotated_file(path: tuple[str, ...]) -> None:
+def is_in_the_annotated_file(path: tuple[str, ...]) -> bool:
     pattern = [re.compile("[^ ]+" if step == "*" else re.escape(step)) for step in path]
     candidates = [key_path for key_path in uncommented().locations if len(key_path) == len(path)]
-    assert any(all(step.fullmatch(str(part)) for step, part in zip(pattern, key_path, strict=True)) for key_path in candidates)
+    return any(all(step.fullmatch(str(part)) for step, part in zip(pattern, key_path, strict=True)) for key_path in candidates)
+
+
+def test_every_key_is_in_the_annotated_file() -> None:
+    assert [".".join(path) for path in paths(Configuration) if not is_in_the_annotated_file(path)] == []
 
 
 @pytest.mark.parametrize("kind", known_kinds())

@@ -56,6 +56,7 @@ def test_known_keys_include_the_options_of_each_routing_type() -> None:
     assert OptionsOf(Package.PROXIES, "haproxy").models() == (HAProxyOptions,)
 
 
+@pytest.mark.extended
 def test_only_routing_types_named_in_the_file_are_imported() -> None:
     script = (
         "import sys; from agent.configuration.model import FollowsLeaderEntry\n"

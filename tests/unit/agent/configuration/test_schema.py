@@ -1,6 +1,7 @@
 import json
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,8 @@ from agent.configuration.schema import schema
 from checks.loading import known_kinds, load_kind
 
 COMMITTED = Path(__file__).parents[4] / "config/schema.json"
+
+cached_schema = cache(schema)
 
 
 def walk(value: Any) -> Iterator[dict[str, Any]]:
@@ -23,17 +26,17 @@ def walk(value: Any) -> Iterator[dict[str, Any]]:
 
 
 def test_the_committed_schema_is_the_generated_one() -> None:
-    assert json.loads(COMMITTED.read_text(encoding="utf-8")) == schema(), "regenerate it: quorate config schema > config/schema.json"
+    assert json.loads(COMMITTED.read_text(encoding="utf-8")) == cached_schema(), "regenerate it: quorate config schema > config/schema.json"
 
 
 def test_every_schema_reference_has_a_definition() -> None:
-    document = schema()
+    document = cached_schema()
     used = {part["$ref"].removeprefix("#/$defs/") for part in walk(document) if "$ref" in part}
     assert used <= set(document["$defs"])
 
 
 def test_schema_lists_every_model_key_and_forbids_others() -> None:
-    document = schema()
+    document = cached_schema()
     assert set(document["properties"]) == set(Configuration.model_fields)
     for engine, model in INSTANCES.items():
         assert set(model.model_fields) <= set(document["$defs"]["Member"]["properties"])
@@ -42,7 +45,7 @@ def test_schema_lists_every_model_key_and_forbids_others() -> None:
 
 
 def test_schema_selects_check_options_by_type() -> None:
-    document = schema()
+    document = cached_schema()
     entry = document["$defs"]["CheckEntry"]
     assert entry["properties"]["type"]["enum"] == list(known_kinds())
     for kind, branch in zip(known_kinds(), entry["allOf"], strict=True):
@@ -59,7 +62,7 @@ def test_schema_selects_check_options_by_type() -> None:
 
 
 def test_schema_describes_durations_sizes_and_their_defaults_as_strings_with_units() -> None:
-    document = schema()
+    document = cached_schema()
     lease = document["$defs"]["Lease"]["properties"]
     assert lease["ttl"]["type"] == "string"
     assert lease["ttl"]["default"] == "5s"
@@ -71,4 +74,4 @@ def test_schema_describes_durations_sizes_and_their_defaults_as_strings_with_uni
 
 
 def test_schema_contains_no_null() -> None:
-    assert "null" not in json.dumps(schema()).lower()
+    assert "null" not in json.dumps(cached_schema()).lower()

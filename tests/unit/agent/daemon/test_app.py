@@ -199,6 +199,7 @@ def config(work_dir: Path) -> Path:
     return file
 
 
+@pytest.mark.extended
 async def test_agent_reloads_valid_files_refuses_invalid_ones_and_exits_on_sigterm(config: Path) -> None:
     text = config.read_text()
     async with running_agent(config, "--node", "pg1") as agent:
@@ -233,6 +234,7 @@ async def status_page(text: str) -> str:
         return await response.text()
 
 
+@pytest.mark.extended
 async def test_token_removed_from_its_file_is_no_longer_accepted(config: Path) -> None:
     file = config.parent / "tokens.yaml"
     file.write_text("tokens: [{name: anna, roles: [operator], token: annas-long-token}]\n")
@@ -254,6 +256,7 @@ async def test_token_removed_from_its_file_is_no_longer_accepted(config: Path) -
         await agent.wait_for_line("previous contents remain in use")
 
 
+@pytest.mark.extended
 async def test_missing_user_or_file_is_reported_before_the_agent_starts(config: Path) -> None:
     text = config.read_text()
     group = "\n  g: {engine: postgres, members: {pg1: {data_dir: /d, socket_dir: /s, os_user: postgrs}}}\n"
@@ -267,6 +270,7 @@ async def test_missing_user_or_file_is_reported_before_the_agent_starts(config: 
         assert second.lines() == ["cannot read /none/tokens.yaml: No such file or directory"]
 
 
+@pytest.mark.extended
 async def test_startup_error_gives_one_line_and_an_exit_code(config: Path) -> None:
     with socket.socket() as listener:
         port = parse(config.read_text(), "f", {}).nodes["pg2"].api.partition(":")[2]

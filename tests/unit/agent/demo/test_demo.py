@@ -55,6 +55,7 @@ def test_postgres_from_pypi_is_preferred_to_the_system_installation(
         bin_dir_for(None)
 
 
+@pytest.mark.extended
 def test_invalid_pg_bin_exits_with_64_and_one_error_line(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "agent", "demo", "--pg-bin", str(tmp_path)]
     process = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False, cwd=ROOT)
@@ -183,6 +184,7 @@ sys.exit(run(["demo"]))
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM])
 def test_signal_cleans_up_and_exits_with_130(signal_number: signal.Signals) -> None:
     command = [sys.executable, "-c", INTERRUPT_SCRIPT, str(int(signal_number))]

@@ -261,6 +261,7 @@ def has_segment(segment_id: int) -> bool:
     return any(row.split()[1] == str(segment_id) for row in Path("/proc/sysvipc/shm").read_text().splitlines()[1:])
 
 
+@pytest.mark.extended
 def test_shared_memory_files_of_a_real_server_are_removed_on_close(postgres_bin: Path) -> None:
     with PostgresServer(bin_dir=postgres_bin) as real_server:
         real_server.initdb()

@@ -41,6 +41,7 @@ def test_components_of_every_engine_can_be_loaded() -> None:
     assert all(load_parts() for load_parts in ENGINES.values())
 
 
+@pytest.mark.extended
 def test_database_clients_are_not_imported_until_needed() -> None:
     script = "import sys, agent.engines.parts; print([n for n in ('psycopg', 'checks.postgres', 'checks.redis') if n in sys.modules])"
     process = subprocess.run(

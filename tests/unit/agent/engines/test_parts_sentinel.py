@@ -39,6 +39,7 @@ def test_witness_gets_no_hooks_and_no_vips(state_dir: StateDirectory) -> None:
     assert (witness.follower._hooks, witness.follower.vips) == ((), None)
 
 
+@pytest.mark.extended
 def test_sentinel_modules_are_not_imported_until_needed() -> None:
     script = "import sys, agent.daemon.app; print([name for name in ('redis', 'agent.engines.sentinel.loop') if name in sys.modules])"
     process = subprocess.run(

@@ -149,7 +149,7 @@ class Node:
     version: int = 0
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", [*range(10), *(pytest.param(seed, marks=pytest.mark.extended) for seed in range(10, 60))])
 def test_each_problem_is_notified_and_resolved_once_despite_delays_and_node_failures(seed: int) -> None:
     """Nodes see the condition late or not at all, one may always see it as healthy, and one may die.
 

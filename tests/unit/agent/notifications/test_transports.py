@@ -172,6 +172,7 @@ def _command_line(pid: str) -> str:
         return ""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_trusted", [False, True])
 async def test_apprise_trusts_the_systems_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_trusted: bool) -> None:
     ca = trustme.CA()
@@ -183,6 +184,7 @@ async def test_apprise_trusts_the_systems_certificates(tmp_path: Path, monkeypat
     assert [(result.is_delivered, "certificate" in result.sentence) for result in results] == [(is_trusted, not is_trusted)] * 2
 
 
+@pytest.mark.extended
 async def test_both_transports_use_the_channels_proxy(tmp_path: Path) -> None:
     async with receiving() as proxy:
         with refused() as port:

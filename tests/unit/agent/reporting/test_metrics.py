@@ -232,7 +232,7 @@ def test_promtool_accepts_the_measurements_of_every_check_type(metrics: Metrics)
 
 def run_promtool(*arguments: str | Path) -> str:
     """Run promtool, assert that it succeeds, and return its output."""
-    process = subprocess.run([require_part("promtool"), *arguments], capture_output=True, text=True, timeout=240, check=False)
+    process = subprocess.run([require_part("promtool"), *arguments], capture_output=True, text=True, check=False)
     assert process.returncode == 0, process.stdout + process.stderr
     return process.stdout
 
@@ -242,18 +242,17 @@ def alert_names() -> list[str]:
     return [rule["alert"] for group in rules["groups"] for rule in group["rules"] if "alert" in rule]
 
 
+@pytest.mark.extended
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "path",
-    [
-        pytest.param(path, marks=pytest.mark.extended if path.name == "slow.test.yml" else ())
-        for path in sorted((ALERTS / "tests").glob("*.test.yml"))
-    ],
-    ids=lambda path: path.name,
-)
-def test_alert_rules_are_valid_and_pass_their_tests(path: Path) -> None:
-    run_promtool("check", "rules", ALERTS / "quorate.rules.yml")
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("path", sorted((ALERTS / "tests").glob("*.test.yml")), ids=lambda path: path.name)
+def test_alert_rules_pass_their_tests(path: Path) -> None:
     run_promtool("test", "rules", path)
+
+
+@pytest.mark.slow
+def test_alert_rules_are_valid() -> None:
+    run_promtool("check", "rules", ALERTS / "quorate.rules.yml")
 
 
 def test_every_alert_has_a_runbook_heading_and_a_test() -> None:

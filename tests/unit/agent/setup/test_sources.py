@@ -44,6 +44,7 @@ def outcome(result: Imported) -> object:
     return result.keys, passwords, {setting.lower() for setting in result.warnings}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", SAMPLES)
 def test_reformatted_file_imports_identically_and_an_unsupported_encoding_is_reported(tmp_path: Path, name: str) -> None:
     expected = outcome(imported(tmp_path, SAMPLES[name]))

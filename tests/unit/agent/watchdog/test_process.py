@@ -290,6 +290,7 @@ def test_title_start_time_and_age_are_read_from_proc(start: Start) -> None:
     assert title_of(1 << 22) == ""
 
 
+@pytest.mark.extended
 def test_scan_of_300_processes_is_fast(start: Start, tmp_path: Path) -> None:
     for _ in range(300):
         start("sleep", "60", cwd=Path("/"))

@@ -62,7 +62,7 @@ any_command = st.sampled_from(COMMANDS).flatmap(st.from_type)
 
 
 @pytest.mark.parametrize("kind", COMMANDS, ids=lambda kind: kind.__name__)
-@settings(max_examples=15, suppress_health_check=[HealthCheck.too_slow, HealthCheck.differing_executors])
+@settings(max_examples=settings().max_examples // 5, suppress_health_check=[HealthCheck.too_slow, HealthCheck.differing_executors])
 @given(data=st.data())
 def test_every_command_survives_encoding_and_decoding(kind: type[Command], data: st.DataObject) -> None:
     value = data.draw(st.from_type(kind))
@@ -71,6 +71,7 @@ def test_every_command_survives_encoding_and_decoding(kind: type[Command], data:
     assert type(decoded) is kind
 
 
+@pytest.mark.extended
 @settings(max_examples=15, suppress_health_check=list(HealthCheck))
 @given(st.from_type(View), st.from_type(Memory), st.lists(any_command, max_size=3).map(tuple))
 def test_any_view_and_memory_survive_encoding_and_decoding(view: View, memory: Memory, commands: tuple[Command, ...]) -> None:

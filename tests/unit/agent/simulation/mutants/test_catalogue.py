@@ -37,6 +37,7 @@ def test_every_mutant_names_an_existing_invariant() -> None:
     assert {mutant.invariant for mutant in mutants.MUTANTS} <= {*INVARIANT_NAMES, run.NO_ERROR}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("mutant", mutants.MUTANTS, ids=lambda mutant: mutant.name)
 def test_every_mutant_can_be_applied_and_reverted(mutant: Mutant) -> None:
     """The second application finds its target only if the first one was reverted."""

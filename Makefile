@@ -100,9 +100,9 @@ ready:
 servers: python
 	@$(PYTHON) -m tests.install.needs --default
 
-# One process fills the bytecode caches. Otherwise every worker would compile the same 4,000 files. The test run reports any error.
+# One process fills the bytecode caches. Otherwise every worker would compile the same files. The test run reports any error.
 bytecode: install
-	@test -d tests/unit/checks/__pycache__ || $(VENV)/pytest --collect-only >/dev/null || true
+	@test -f .venv/compiled || { $(VENV)/pytest --collect-only --ignore=tests/tidy >/dev/null; touch .venv/compiled; }
 
 python:
 	@command -v $(PYTHON) >/dev/null || { echo "install: $(PYTHON) not found. quorate needs Python 3.11 or newer; run make PYTHON=/path/to/python3.11 ..." >&2; exit 1; }

@@ -102,6 +102,7 @@ def _apt() -> Iterator[tuple[str, ...]]:
             "Dir::State::Lists": state / "lists",
             "Dir::State::extended_states": state / "extended_states",
             "Dir::Cache": state,
+            "Dir::Cache::pkgcache": "pkgcache.bin",  # container images turn it off, which costs seconds for each call
             "Dir::Log": state,
             "Debug::NoLocking": "true",
             "APT::Sandbox::User": "",

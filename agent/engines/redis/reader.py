@@ -28,6 +28,7 @@ from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.redis_client import load_redis
 from agent.toolkit.resolver import UnresolvedName, is_address
 from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
 from checks.network import INCONCLUSIVE, LAST_KNOWN, ProbeFailed, Reason
@@ -86,6 +87,7 @@ class RedisReader:
 
     async def read(self, timeout_s: float) -> ServiceView:
         """Return the current status of the server."""
+        await load_redis()  # even if the server is down, so that its start and promotion do not wait for the import
         view = await self._read(timeout_s)
         if self._is_append_only is None or view.state is ServiceState.DOWN:
             self._is_append_only = await asyncio.to_thread(self._is_configured_append_only)

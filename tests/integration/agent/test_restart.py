@@ -11,8 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, running_group
+from tests.servers.redis_group import running_redis_group
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
@@ -48,3 +50,20 @@ async def test_restarted_leader_renews_its_lease_before_importing_other_modules_
         pid = supervisor.programs[name].pid or 0
         test_priority = os.getpriority(os.PRIO_PROCESS, 0)
         assert os.getpriority(os.PRIO_PROCESS, pid) == test_priority, "the raised priority ends with the start"
+
+
+@pytest.mark.extended
+async def test_restarted_redis_leader_imports_its_client_in_a_thread_and_renews_first(tmp_path: Path) -> None:
+    lease = {"ttl": "30s", "renew": "400ms"}
+    async with running_redis_group(require_part("Redis"), tmp_path, keys={"lease": lease}) as group:
+        leader = await group.wait_healthy()
+        log = tmp_path / "restarted.log"
+        program = group.supervisor.programs[f"agent {leader}"]
+        await group.supervisor.stop(program.name, signal.SIGKILL)
+        group.supervisor.start(replace(program, command=[sys.executable, str(AGENT), *program.command[3:]], log=log, should_run=True))
+        await eventually_async(lambda: log.exists() and "lease.first_renewal" in log.read_text(), WAIT_LIMIT_S, "the lease is renewed")
+        before = log.read_text().partition("lease.first_renewal")[0]
+        assert "redis.asyncio.connection" in imports_in(before, "other")
+        assert not {name for name in imports_in(before, "main") if name.partition(".")[0] == "redis"}
+        assert not imports_in(before) & set(DEFERRED_MODULES)
+        assert await group.wait_healthy() == leader

@@ -37,6 +37,7 @@ from agent.routing.hooks import HookRunStore, HookSpec
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.instant import Instant, holder_elapsed_s
+from agent.toolkit.redis_client import load_redis
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import wait_for_event
 from checks.sentinel.facts import address_of
@@ -102,6 +103,7 @@ class SentinelLoop:
 
     async def start(self) -> None:
         """Start to watch the Sentinels and to manage client routing. Unreachable Sentinels do not delay this."""
+        await load_redis()  # before the rest of the agent, whose imports would slow this one down while a VIP expires
         loops = [*((watch.run, watch.view.name) for watch in self._watches), (self.follower.run, "follower")]
         self._tasks = [asyncio.create_task(run(), name=f"{self._group} {name}") for run, name in loops]
         self._tasks.append(start_loop(self.servers.run, f"{self._group} survey"))

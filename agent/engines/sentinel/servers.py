@@ -17,7 +17,6 @@ from agent.configuration.secrets import read_login
 from agent.decision.view import RedisAccess
 from agent.engines.redis.inventory import read_access
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.redis_client import load_redis
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import TlsError
@@ -42,7 +41,6 @@ class RedisServers:
     @asynccontextmanager
     async def session(self, address: str) -> AsyncIterator[RedisSession]:
         """Open a new connection, because a failover closes the existing ones. Raises ActionError, also after TIMEOUT_S."""
-        await load_redis()
         try:
             async with asyncio.timeout(TIMEOUT_S), connected(await in_thread(lambda: self._target(address))) as session:
                 yield session

@@ -20,7 +20,6 @@ from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
-from agent.toolkit.redis_client import load_redis
 from agent.toolkit.tls_options import TlsOptions
 from agent.toolkit.waiting import wait_for_event
 from checks.base import RunLog
@@ -77,7 +76,6 @@ class SentinelWatch:
 
     async def run(self) -> None:
         """Poll the Sentinel, and reconnect after each failure, until cancelled."""
-        await load_redis()
         while True:
             try:
                 await self._poll_connection()

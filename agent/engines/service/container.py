@@ -15,7 +15,8 @@ from actions.base import ActionError
 from actions.docker_engine import DockerEngine
 from agent.configuration.instances import Service as Section
 from agent.engines.service.processes import MOUNTS, cgroup_root, kill_during, slice_directory
-from agent.toolkit.docker_client import Container, ContainerState
+from agent.toolkit.background_import import import_in_thread
+from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.targets import can_kill, pids_of
 
@@ -103,6 +104,7 @@ class ServiceContainer:
 
     async def poll(self) -> None:
         """Start a refresh in the background, and wait briefly for it."""
+        await import_in_thread(SDK_MODULE)  # the first poll precedes every decision, so no fence waits for this
         if self._refresh_task is None or self._refresh_task.done():
             self._refresh_task = asyncio.create_task(self._try_refresh())
         await asyncio.wait({self._refresh_task}, timeout=POLL_WAIT_S)

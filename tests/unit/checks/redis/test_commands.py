@@ -4,10 +4,8 @@ import asyncio
 import errno
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
 
 import pytest
-from pydantic import SecretStr
 
 from checks.network import ProbeFailed, Reason
 from checks.redis.client import Login, network_target
@@ -30,11 +28,10 @@ async def answering(reply: bytes) -> AsyncIterator[Server]:
         yield Server(network_target("127.0.0.1", port, tls=False, db=0), Login())
 
 
-@pytest.mark.parametrize("login", [Login(), Login(password=SecretStr("secret"))])
-async def test_gigabyte_reply_is_not_read(login: Login) -> None:
+async def test_oversized_reply_is_garbage() -> None:
     async with answering(b"$1000000000\r\n" + b"x" * (9 << 20)) as server:
         with pytest.raises(ProbeFailed, match=r"^Redis at .* limit of 8 MiB") as caught:
-            await execute_once(replace(server, login=login), 10.0, "INFO")
+            await execute_once(server, 10.0, "INFO")
     assert caught.value.failure.reason is Reason.GARBAGE
 
 

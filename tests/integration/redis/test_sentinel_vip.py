@@ -167,6 +167,7 @@ def test_vip_follows_the_master_after_crash_and_switchover() -> None:
         assert lab.master == "r1"
         assert lab.fail_over() < limit_s(MAX_DELAY_S)
         route = lab.network.directory / "route.yaml"
+        eventually(route.exists, 60, "an agent has finished starting and has written the route")
         eventually(lambda: lab.hosts[lab.master].address in route.read_text(), 15, "the Traefik route follows too")
         host = lab.hosts["r1"]
         command = ["env", f"PYTHONPATH={ROOT}", *lab.agent_command("r1", "switchover", "cache", "--yes", "--reason", "a test")]

@@ -299,7 +299,8 @@ def _call_sdk(task: str, call: Callable[[Client], T], url: SplitResult, relay: R
         with Client(url, relay, version) as api:
             return call(api)
     except APIError as error:
-        status, text = error.status_code or 0, error.explanation or ""
+        status = error.status_code or 0
+        text = error.explanation or ""
         raise DockerError(f"Docker failed to {task} (HTTP {status}){as_suffix(text)}", status=status, explanation=text) from None
     except DockerException as error:  # the Engine is too old, or Docker's config.json is invalid
         raise DockerError(f"cannot {task}{as_suffix(str(error))}") from None

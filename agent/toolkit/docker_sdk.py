@@ -74,14 +74,16 @@ def find_engine(context_name: str | None) -> tuple[str, Tls | None]:
     """
     if context_name is None and os.environ.get("DOCKER_HOST"):
         settings = kwargs_from_env()
-        host, tls = settings["base_url"], settings.get("tls")
+        host = settings["base_url"]
+        tls = settings.get("tls")
     else:
         name = context_name or os.environ.get("DOCKER_CONTEXT")
         is_findable = name in (None, "", "default") or find_config_file() is not None  # the SDK looks beside that file
         context = docker.ContextAPI.get_context(name) if is_findable else None
         if context is None or not context.Host:
             raise ValueError(f"the context {name or 'in use'} was not found beside Docker's config.json")
-        host, tls = context.Host, context.TLSConfig
+        host = context.Host
+        tls = context.TLSConfig
     url = str(parse_host(host, tls=tls is not None)).removeprefix("http+")
     if not url.startswith(("unix:", "http:", "https:")):
         raise ValueError("only unix:// and tcp:// addresses are supported")

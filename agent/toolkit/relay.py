@@ -14,6 +14,7 @@ import struct
 from collections.abc import Callable
 from typing import Self
 
+from agent.toolkit.clock import SystemClock
 from agent.toolkit.connections import Streams, abort
 
 CHUNK_BYTES = 64 << 10
@@ -31,7 +32,7 @@ class Relay:
     """Joins the first connection to `path` with `server`. Leaving the context aborts both, so nothing more reaches the server."""
 
     def __init__(self, server: Streams, limit_bytes: int) -> None:
-        self.path = f"\0quorate-{os.urandom(16).hex()}"
+        self.path = f"\0quorate-{SystemClock().nonce()}"
         self.received_bytes = 0
         """The amount that counts towards the limit. The caller may reset it for each reply."""
         self.error: Exception | None = None

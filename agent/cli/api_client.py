@@ -6,6 +6,7 @@ the same node. A write that got no response may have been carried out, so it is 
 
 from __future__ import annotations
 
+import functools
 import http.client
 import json
 import os
@@ -16,7 +17,7 @@ import threading
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from agent.cli.defaults import TOKEN_VARIABLE
 from agent.cli.errors import NoAgentReachable, Refused
@@ -31,9 +32,19 @@ RESPONSE_TIMEOUT_S = 8.0
 MAX_RESPONSE_BYTES = 8 << 20
 
 if TYPE_CHECKING:
+    from pydantic import TypeAdapter
+
     from agent.configuration.model import ApiTls, Configuration
 
 T = TypeVar("T")
+
+
+@functools.cache
+def _adapter(kind: Any) -> TypeAdapter[Any]:
+    """Return the parser of a type. Building one costs far more than using it, and commands that wait poll many times."""
+    from pydantic import TypeAdapter  # noqa: PLC0415 - slow; only when a command runs
+
+    return TypeAdapter(kind)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +66,10 @@ class ApiResponse:
 
     def parsed(self, kind: type[T]) -> T:
         """Parse the body as `kind`. Raises NoAgentReachable if it comes from an incompatible version, or not from an agent at all."""
-        from pydantic import TypeAdapter, ValidationError  # noqa: PLC0415 - slow; only when a command runs
+        from pydantic import ValidationError  # noqa: PLC0415 - slow; only when a command runs
 
         try:
-            return TypeAdapter(kind).validate_json(self.body)
+            return cast("T", _adapter(kind).validate_json(self.body))
         except ValidationError:
             raise NoAgentReachable(f"this version cannot read the response from {self.node}") from None
 

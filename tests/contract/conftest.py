@@ -59,14 +59,14 @@ def _consul_factory(cluster: ConsulCluster, prefix: str, token: str | None) -> C
     return CoordinatorFactory(f"consul:{json.dumps(config)}", kill_session=False, rounds=5)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def consul() -> Iterator[Callable[[], CoordinatorFactory]]:
-    """Three Consul servers, shared by all tests of this worker. Each test gets its own key prefix."""
+    """Three Consul servers, shared by the tests of a module, because idle servers use CPU too. Each test gets its own key prefix."""
     with loopback_cluster(require_part("Consul"), raft_multiplier=RAFT_MULTIPLIER) as cluster:
         yield lambda: _consul_factory(cluster, f"test-{secrets.token_hex(6)}", None)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def consul_with_acl() -> Iterator[Callable[[], CoordinatorFactory]]:
     """Like `consul`, but with ACLs. Each test gets a token with exactly the privileges that config/consul grants to quorate."""
     with loopback_cluster(require_part("Consul"), acl=Acl(), raft_multiplier=RAFT_MULTIPLIER) as cluster:

@@ -30,6 +30,8 @@ from tests.lab.servers.consul.consul import Tls, free_loopback_addresses, loopba
 from tests.plugins.left_out import require_part
 from tests.servers.misbehaving import refused
 
+pytestmark = pytest.mark.extended
+
 NAME = "server.dc1.consul"
 
 

@@ -145,6 +145,7 @@ def test_config_sections_and_deprecated_options_are_parsed_as_pgbackrest_parses_
         assert (len(logged), read_config(config, "main").options("backup")) == (9, logged), result.stdout
 
 
+@pytest.mark.extended
 async def test_archiver_waits_while_the_agent_pushes_a_wal_file_to_a_single_repository():
     with Repositories(count=2) as repositories, PostgresServer() as server:
         repositories.options |= {"archive-timeout": "2"}
@@ -183,6 +184,7 @@ async def test_archiver_waits_while_the_agent_pushes_a_wal_file_to_a_single_repo
             assert [len(repositories.archived(name, number)) for number in (1, 2)] == [1, 1]
 
 
+@pytest.mark.extended
 async def test_archiver_discards_wal_above_its_queue_limit_while_the_agent_relays_wal():
     with Repositories(count=2) as repositories, PostgresServer() as server:
         config = repositories.configure(server)

@@ -84,6 +84,7 @@ async def test_unexpected_peer_count_and_slow_read_are_degraded(single_server: C
     assert (slow.status, "a consistent read took" in slow.sentence) == (Status.DEGRADED, True)
 
 
+@pytest.mark.extended
 async def test_default_raft_multiplier_is_degraded_unless_allowed(consul_binary: Path, tmp_path: Path) -> None:
     [address] = free_loopback_addresses(1)
     server = ConsulServer(ServerPlan("slow", tmp_path, consul_binary, address, raft_multiplier=5))
@@ -99,6 +100,7 @@ async def test_default_raft_multiplier_is_degraded_unless_allowed(consul_binary:
     assert allowed.status is Status.HEALTHY
 
 
+@pytest.mark.extended
 async def test_one_dead_server_is_degraded_and_lost_quorum_is_unhealthy(consul_binary: Path) -> None:
     with loopback_cluster(consul_binary) as cluster:
         leader = cluster.wait_leader()
@@ -117,6 +119,7 @@ async def test_one_dead_server_is_degraded_and_lost_quorum_is_unhealthy(consul_b
     assert (alive.status, alive.sentence.endswith("is responding, but has no leader")) == (Status.HEALTHY, True)
 
 
+@pytest.mark.extended
 async def test_token_without_permission_is_unknown_rather_than_unhealthy(consul_binary: Path, tmp_path: Path) -> None:
     with loopback_cluster(consul_binary, servers=1, acl=Acl()) as cluster:
         [url] = cluster.urls
@@ -134,6 +137,7 @@ async def test_token_without_permission_is_unknown_rather_than_unhealthy(consul_
         assert (result.status, "denied access" in result.sentence) == (Status.UNKNOWN, True), result
 
 
+@pytest.mark.extended
 async def test_tls_requires_a_trusted_ca_and_a_client_certificate(consul_binary: Path, tmp_path: Path) -> None:
     ca = trustme.CA()
     [address] = free_loopback_addresses(1)
@@ -158,6 +162,7 @@ async def test_tls_requires_a_trusted_ca_and_a_client_certificate(consul_binary:
     assert without_cert.status in {Status.UNKNOWN, Status.UNHEALTHY}
 
 
+@pytest.mark.extended
 async def test_frozen_server_is_unhealthy_at_the_deadline(consul_binary: Path) -> None:
     with loopback_cluster(consul_binary, servers=1) as cluster:
         cluster.servers[0].freeze()

@@ -144,6 +144,7 @@ async def test_reading_the_server_state_takes_one_round_trip(pair: tuple[Postgre
     assert sent == ["Query"]
 
 
+@pytest.mark.extended
 async def test_new_timeline_is_seen_before_the_control_file_is_updated(make_postgres: ServerFactory) -> None:
     primary = make_postgres()
     standby = make_postgres()
@@ -159,6 +160,7 @@ async def test_new_timeline_is_seen_before_the_control_file_is_updated(make_post
     assert (promoted.in_recovery, promoted.timeline) == (False, 2)
 
 
+@pytest.mark.extended
 async def test_standby_restarted_without_upstream_reports_its_full_position(make_postgres: ServerFactory) -> None:
     primary = make_postgres()
     standby = make_postgres()
@@ -206,6 +208,7 @@ async def test_unprivileged_role_suffices_except_at_the_deep_level(pair: tuple[P
     assert "pg_monitor" in deep.sentence
 
 
+@pytest.mark.extended
 async def test_read_only_primary_is_not_ready(postgres: PostgresServer) -> None:
     postgres.psql("ALTER SYSTEM SET default_transaction_read_only = on")
     postgres.psql("SELECT pg_reload_conf()")
@@ -247,6 +250,7 @@ async def test_replication_lag_is_reported_on_standby_and_primary(pair: tuple[Po
         standby.psql("SELECT pg_wal_replay_resume()")
 
 
+@pytest.mark.extended
 async def test_standby_that_is_not_streaming_is_degraded_even_without_lag(make_postgres: ServerFactory) -> None:
     primary = make_postgres()
     standby = make_postgres()
@@ -264,6 +268,7 @@ async def test_standby_that_is_not_streaming_is_degraded_even_without_lag(make_p
     await eventually_async(is_reported)
 
 
+@pytest.mark.extended
 async def test_few_free_connections_is_degraded_and_none_is_unhealthy(
     postgres_bin: Path,
 ) -> None:
@@ -315,6 +320,7 @@ async def test_query_on_an_open_connection_to_a_frozen_server_times_out(postgres
             await read_facts(connection, 0.3)
 
 
+@pytest.mark.extended
 async def test_primary_waiting_for_its_wal_disk_is_detected(postgres: PostgresServer) -> None:
     """One backend is frozen during a WAL write, which looks like a hanging disk to all others."""
     loop = "DO $$ BEGIN LOOP PERFORM pg_logical_emit_message(true, 'test', repeat('x', 9999)); COMMIT; END LOOP; END $$"
@@ -404,6 +410,7 @@ async def test_server_that_is_shutting_down_is_not_writable(postgres: PostgresSe
     assert (await probe(postgres)).status is Status.UNHEALTHY
 
 
+@pytest.mark.extended
 async def test_standby_that_is_not_consistent_yet_is_reported_as_starting(make_postgres: ServerFactory) -> None:
     primary = make_postgres()
     standby = make_postgres()
@@ -503,6 +510,7 @@ async def test_no_session_is_left_behind(pair: tuple[PostgresServer, PostgresSer
     eventually(lambda: pair[0].psql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'quorate'") == "0")
 
 
+@pytest.mark.extended
 def test_closing_a_killed_test_server_removes_shared_memory_and_files(postgres_bin: Path) -> None:
     server = PostgresServer(bin_dir=postgres_bin)
     try:

@@ -54,6 +54,7 @@ def session_pids(server: PostgresServer) -> list[str]:
     return server.psql("SELECT pid FROM pg_stat_activity WHERE usename = 'quorate'").split()
 
 
+@pytest.mark.extended
 async def test_probes_share_one_session_and_leave_no_entry_in_the_server_log(server: PostgresServer, probe: WriteProbe) -> None:
     (pid,) = session_pids(server)
     log = server.log()
@@ -64,6 +65,7 @@ async def test_probes_share_one_session_and_leave_no_entry_in_the_server_log(ser
     eventually(lambda: not session_pids(server))
 
 
+@pytest.mark.extended
 async def test_periodic_login_replaces_the_session(server: PostgresServer, probe: WriteProbe) -> None:
     (first_pid,) = session_pids(server)
     for _ in range(RENEW_AFTER_RUNS + 1):
@@ -77,6 +79,7 @@ async def test_frozen_postmaster_is_detected_although_the_session_still_works(se
     assert await run(probe, server, 0.5) == (False, Reason.TIMEOUT)
 
 
+@pytest.mark.extended
 async def test_logins_that_hang_after_the_fork_are_detected(server: PostgresServer, probe: WriteProbe) -> None:
     with psycopg.connect(server.socket_dsn()) as blocker:
         blocker.execute("LOCK pg_authid")
@@ -92,6 +95,7 @@ async def test_server_without_a_free_connection_is_unknown(server: PostgresServe
         assert await run(probe, server) == (None, Reason.FULL)
 
 
+@pytest.mark.extended
 async def test_terminated_session_is_not_a_failure_but_a_restart_as_a_standby_is(server: PostgresServer, probe: WriteProbe) -> None:
     (pid,) = session_pids(server)
     os.kill(int(pid), signal.SIGTERM)

@@ -210,6 +210,7 @@ async def test_batch_does_not_wait_for_a_hanging_check(tmp_path: Path) -> None:
     assert {name: node.statuses(name) for name in checks} == {name: {Status.HEALTHY} for name in checks}
 
 
+@pytest.mark.extended
 async def test_a_plugin_does_not_share_the_worker_of_a_health_check(tmp_path: Path) -> None:
     async with running_node(tmp_path, {"bad": {**HEALTHY_CHECK, "fault": "abort"}, "health": HEALTHY_CHECK}, ("health",)) as node:
         await node.next_result("bad", Status.UNKNOWN)

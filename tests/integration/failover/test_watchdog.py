@@ -176,6 +176,7 @@ async def test_manually_started_primary_is_killed_and_a_sealed_one_is_not(client
     assert server.processes() == ()
 
 
+@pytest.mark.extended
 async def test_standby_without_a_deadline_is_never_killed_during_a_start(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     primary = make_postgres()
     standby = make_postgres()
@@ -190,6 +191,7 @@ async def test_standby_without_a_deadline_is_never_killed_during_a_start(client:
     assert [report.fences for report in await reports_of(client)] == [0]
 
 
+@pytest.mark.extended
 async def test_sealed_crashed_primary_is_never_killed_during_a_start(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     server = make_postgres()
     await asyncio.to_thread(copy_new_cluster, server)
@@ -205,6 +207,7 @@ async def test_sealed_crashed_primary_is_never_killed_during_a_start(client: Wat
     assert [report.fences for report in await reports_of(client)] == [0]
 
 
+@pytest.mark.extended
 async def test_writable_primary_cannot_be_armed_for_a_new_epoch(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     server = make_postgres()
     await asyncio.to_thread(copy_new_cluster, server)
@@ -220,6 +223,7 @@ async def test_writable_primary_cannot_be_armed_for_a_new_epoch(client: Watchdog
     await arm(client, epoch=2, ahead_s=6.0)
 
 
+@pytest.mark.extended
 async def test_single_user_mode_is_killed_too(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     server = make_postgres()
     await asyncio.to_thread(copy_new_cluster, server)
@@ -228,6 +232,7 @@ async def test_single_user_mode_is_killed_too(client: WatchdogClient, make_postg
         await asyncio.to_thread(server.single_user, "SELECT pg_sleep(20)")
 
 
+@pytest.mark.extended
 async def test_deadline_is_enforced_after_the_agent_is_killed(state_dir: Path, make_postgres: MakePostgres) -> None:
     server = make_postgres()
     await asyncio.to_thread(copy_new_cluster, server)
@@ -253,6 +258,7 @@ asyncio.run(main())
     await wait_for(lambda: not server.processes(), "fenced")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_deadline_lost", [False, True])
 async def test_successor_of_a_killed_watchdog_fences_the_primary_only_if_the_deadline_is_lost(
     client: WatchdogClient, state_dir: Path, make_postgres: MakePostgres, is_deadline_lost: bool
@@ -280,6 +286,7 @@ async def test_successor_of_a_killed_watchdog_fences_the_primary_only_if_the_dea
         assert server.psql("SELECT pg_is_in_recovery()") == "f"
 
 
+@pytest.mark.extended
 async def test_watchdog_running_as_root_fences_another_users_service(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     if OS_USER is None:
         left_out("no root: guarding another user's Postgres", "run the tests as root")

@@ -97,6 +97,7 @@ async def standby_with_recovery_target(version: str) -> AsyncIterator[tuple[Memb
                 yield restored, Upstream("n1", primary.host, primary.port)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_start_ignores_a_leftover_recovery_target(version: str) -> None:
     async with standby_with_recovery_target(version) as (restored, upstream):
@@ -119,24 +120,28 @@ async def test_standby_started_manually_with_a_recovery_target_is_stopped() -> N
             await eventually_async(lambda: not processes_of(restored.server.data_dir))
 
 
+@pytest.mark.extended
 async def test_server_starts_in_its_own_session_and_process_group(oldest: Member) -> None:
     postmaster = await oldest.do(Start(oldest.instance, oldest.session))
     assert os.getsid(postmaster.pid) != os.getsid(0)
     assert os.getpgid(postmaster.pid) != os.getpgid(0)
 
 
+@pytest.mark.extended
 async def test_second_start_changes_nothing(oldest: Member) -> None:
     first = await oldest.do(Start(oldest.instance, oldest.session))
     assert await oldest.do(Start(oldest.instance, oldest.session)) == first
     assert oldest.steps == ["start"]
 
 
+@pytest.mark.extended
 async def test_start_fails_on_a_running_primary(oldest: Member) -> None:
     await start_and_promote(oldest)
     with pytest.raises(ActionError, match="accepts writes"):
         await Start(oldest.instance, oldest.session).apply(oldest.guard)
 
 
+@pytest.mark.extended
 async def test_start_after_sigkill_is_read_only_and_keeps_the_data(node: Member) -> None:
     await start_and_promote(node)
     node.server.psql("CREATE TABLE t AS SELECT 1 AS i")
@@ -147,6 +152,7 @@ async def test_start_after_sigkill_is_read_only_and_keeps_the_data(node: Member)
     assert node.server.psql("SELECT i FROM t") == "1"
 
 
+@pytest.mark.extended
 async def test_stale_pid_file_naming_another_process_does_not_block_start(oldest: Member) -> None:
     await start_and_promote(oldest)
     oldest.server.kill()
@@ -162,6 +168,7 @@ async def test_stale_pid_file_naming_another_process_does_not_block_start(oldest
         other_process.wait()
 
 
+@pytest.mark.extended
 async def test_failed_start_reports_the_server_error(oldest: Member) -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", oldest.server.port))
@@ -195,6 +202,7 @@ async def test_start_does_not_follow_a_symlinked_configuration_file(oldest: Memb
 # ------------------------------------------------------------------ seal
 
 
+@pytest.mark.extended
 async def test_sealed_primary_started_manually_is_read_only(node: Member) -> None:
     await start_and_promote(node)
     node.server.kill()
@@ -204,6 +212,7 @@ async def test_sealed_primary_started_manually_is_read_only(node: Member) -> Non
     assert in_recovery(node.server)
 
 
+@pytest.mark.extended
 async def test_sealed_primary_restarts_read_only_after_a_backend_crash(node: Member) -> None:
     await start_and_promote(node)
     backend = (await node.session.connection(2)).info.backend_pid
@@ -218,6 +227,7 @@ async def test_sealed_primary_restarts_read_only_after_a_backend_crash(node: Mem
     await eventually_async(is_back_in_recovery)
 
 
+@pytest.mark.extended
 async def test_sealed_server_is_a_standby_after_restart(oldest: Member) -> None:
     oldest.server.start()
     assert not is_sealed(oldest.server.data_dir)
@@ -230,6 +240,7 @@ async def test_sealed_server_is_a_standby_after_restart(oldest: Member) -> None:
 # ------------------------------------------------------------------ stop and fence
 
 
+@pytest.mark.extended
 async def test_clean_stop_returns_the_position_that_the_standby_replayed(node: Member) -> None:
     node.server.start()
     with standby_of(node.server, "n2") as standby:
@@ -242,6 +253,7 @@ async def test_clean_stop_returns_the_position_that_the_standby_replayed(node: M
     assert stopped.at_least_lsn == replayed > stopped.checkpoint_lsn
 
 
+@pytest.mark.extended
 async def test_hanging_stop_kills_the_server(oldest: Member) -> None:
     await start_and_promote(oldest)
     short_timeout = oldest.with_settings(stop_timeout_s=0.3)
@@ -256,6 +268,7 @@ async def test_stop_of_a_stopped_server_reports_a_clean_shutdown(oldest: Member)
     assert stopped.clean
 
 
+@pytest.mark.extended
 async def test_fence_kills_all_processes_of_a_frozen_server(node: Member) -> None:
     await start_and_promote(node)
     node.server.signal_all(signal.SIGSTOP)
@@ -264,6 +277,7 @@ async def test_fence_kills_all_processes_of_a_frozen_server(node: Member) -> Non
     assert node.server.processes() == ()
 
 
+@pytest.mark.extended
 async def test_fence_fails_if_a_process_survives(oldest: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     await start_and_promote(oldest)
     monkeypatch.setattr(instance_action, "kill_tree", lambda *_, **__: None)
@@ -274,6 +288,7 @@ async def test_fence_fails_if_a_process_survives(oldest: Member, monkeypatch: py
 # ------------------------------------------------------------------ session
 
 
+@pytest.mark.extended
 async def test_query_to_a_frozen_server_times_out(oldest: Member) -> None:
     await start_and_promote(oldest)
     await oldest.session.rows("SELECT 1")
@@ -288,6 +303,7 @@ async def test_query_to_a_frozen_server_times_out(oldest: Member) -> None:
     assert (await oldest.session.rows("SELECT 1"))[0][0] == 1
 
 
+@pytest.mark.extended
 async def test_session_survives_a_server_restart(oldest: Member) -> None:
     await oldest.do(Start(oldest.instance, oldest.session))
     await oldest.session.rows("SELECT 1")

@@ -87,6 +87,7 @@ def is_writable(node: Member) -> bool:
 # ------------------------------------------------------------------ promote
 
 
+@pytest.mark.extended
 async def test_promotion_runs_all_steps_and_starts_a_sealed_timeline(pair: Pair) -> None:
     pair.a.server.kill()
     position = await stop_receiving(pair.b)
@@ -108,6 +109,7 @@ async def test_promotion_runs_all_steps_and_starts_a_sealed_timeline(pair: Pair)
     assert timestamps[-1][1] - timestamps[0][1] < 3
 
 
+@pytest.mark.extended
 async def test_first_commit_after_promotion_waits_for_the_sync_standby(pair: Pair) -> None:
     """A connected client that writes as early as possible gets no acknowledgement without the synchronous standby."""
     pair.a.server.psql("CREATE TABLE t (i int)")
@@ -137,6 +139,7 @@ async def test_first_commit_after_promotion_waits_for_the_sync_standby(pair: Pai
     await client.close()
 
 
+@pytest.mark.extended
 async def test_server_is_sealed_as_soon_as_it_accepts_writes(pair: Pair) -> None:
     """Regression: the server was writable and unsealed for 5 to 10 ms when only the Promote action restored the seal."""
     await stop_receiving(pair.b)
@@ -150,6 +153,7 @@ async def test_server_is_sealed_as_soon_as_it_accepts_writes(pair: Pair) -> None
     await running
 
 
+@pytest.mark.extended
 async def test_a_promotion_that_cannot_be_sealed_is_undone(lone_standby: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     def raise_disk_full(_: Path) -> None:
         raise OSError(errno.ENOSPC, "No space left on device", "standby.signal")
@@ -160,6 +164,7 @@ async def test_a_promotion_that_cannot_be_sealed_is_undone(lone_standby: Member,
     assert processes_of(lone_standby.server.data_dir) == ()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("step", STEPS)
 async def test_promotion_interrupted_at_any_step_is_finished_by_a_retry(lone_standby: Member, step: str) -> None:
     guard, steps = crash_at(step)
@@ -174,12 +179,14 @@ async def test_promotion_interrupted_at_any_step_is_finished_by_a_retry(lone_sta
     assert lone_standby.server.psql("SHOW synchronous_standby_names") == 'FIRST 1 ("c")'
 
 
+@pytest.mark.extended
 async def test_promoting_a_primary_again_changes_nothing(lone_standby: Member) -> None:
     """The retry cannot know that all commits waited: some may have been acknowledged under different sync names."""
     first = await lone_standby.do(promote(lone_standby))
     assert await lone_standby.do(promote(lone_standby)) == replace(first, waited_from_start=False)
 
 
+@pytest.mark.extended
 async def test_repeated_promotion_seals_an_unsealed_primary(lone_standby: Member) -> None:
     """This is the state that a kill -9 right after the promotion leaves behind."""
     first = await lone_standby.do(promote(lone_standby))
@@ -188,6 +195,7 @@ async def test_repeated_promotion_seals_an_unsealed_primary(lone_standby: Member
     assert await lone_standby.do(promote(lone_standby)) == replace(first, waited_from_start=False)
 
 
+@pytest.mark.extended
 async def test_promotion_is_refused_without_a_valid_lease(lone_standby: Member) -> None:
     def permit() -> None:
         raise ActionTooLate("the lease is over")
@@ -197,6 +205,7 @@ async def test_promotion_is_refused_without_a_valid_lease(lone_standby: Member) 
     await holds_async(lambda: not is_writable(lone_standby), 0.5)
 
 
+@pytest.mark.extended
 async def test_lease_expiry_during_promotion_fences_the_server(lone_standby: Member) -> None:
     calls = 0
 
@@ -211,6 +220,7 @@ async def test_lease_expiry_during_promotion_fences_the_server(lone_standby: Mem
     assert processes_of(lone_standby.server.data_dir) == ()
 
 
+@pytest.mark.extended
 async def test_promotion_fails_if_the_server_restarted_after_fences_were_armed(lone_standby: Member) -> None:
     async def restart(step: str) -> None:
         if step == "promote":
@@ -223,12 +233,14 @@ async def test_promotion_fails_if_the_server_restarted_after_fences_were_armed(l
     await lone_standby.do(promote(lone_standby))
 
 
+@pytest.mark.extended
 async def test_stopped_server_is_not_promoted(lone_standby: Member) -> None:
     lone_standby.server.kill()
     with pytest.raises(ActionError, match="not running"):
         await promote(lone_standby).apply(lone_standby.guard)
 
 
+@pytest.mark.extended
 async def test_promotion_timeout_kills_the_server(oldest_pair: Pair) -> None:
     """Replay is stalled. If the promotion completed later, nothing would seal the server."""
     b = oldest_pair.b
@@ -293,6 +305,7 @@ async def test_promotion_skips_used_timeline_numbers_and_standbys_follow(pair: P
                 assert node.server.psql("SELECT pg_is_in_recovery()") == "t"
 
 
+@pytest.mark.extended
 async def test_start_removes_placeholder_histories_of_an_aborted_promotion(lone_standby: Member) -> None:
     """With a placeholder history file, Postgres would wait forever for WAL of that timeline."""
     await asyncio.to_thread(create_placeholders, lone_standby.server.data_dir, 3)
@@ -305,6 +318,7 @@ async def test_start_removes_placeholder_histories_of_an_aborted_promotion(lone_
 # ------------------------------------------------------------------ sync names
 
 
+@pytest.mark.extended
 async def test_sync_names_are_in_effect_when_the_action_returns(pair: Pair) -> None:
     a = pair.a
     effective_lsn, _ = await a.timed(SetSyncNames(a.instance, a.session, ("b",)))
@@ -322,6 +336,7 @@ async def test_sync_names_are_in_effect_when_the_action_returns(pair: Pair) -> N
     await client.close()
 
 
+@pytest.mark.extended
 async def test_every_commit_after_the_effective_lsn_waits_for_the_new_sync_standby(pair: Pair) -> None:
     """Every commit acknowledged without the new standby is below effective_lsn, so the standby has all commits above it."""
     a = pair.a
@@ -348,6 +363,7 @@ async def test_every_commit_after_the_effective_lsn_waits_for_the_new_sync_stand
     await asyncio.wait_for(writing, 60)
 
 
+@pytest.mark.extended
 async def test_commit_blocked_during_a_sync_names_change_resumes_at_once(pair: Pair) -> None:
     """WAL senders release commits when their standby replies. That is rare on an idle server, so the action must cause a reply."""
     a = pair.a
@@ -369,6 +385,7 @@ async def test_commit_blocked_during_a_sync_names_change_resumes_at_once(pair: P
     await asyncio.wait_for(writing, 60)
 
 
+@pytest.mark.extended
 async def test_spread_checkpoint_does_not_block_a_sync_names_change(pair: Pair) -> None:
     """After a promotion Postgres spreads a checkpoint over minutes. The checkpointer reloads settings between two pages."""
     b = pair.b
@@ -384,6 +401,7 @@ async def test_spread_checkpoint_does_not_block_a_sync_names_change(pair: Pair) 
     assert b.server.psql(busy) == "1", "the checkpoint ended too early for this test"
 
 
+@pytest.mark.extended
 async def test_sync_names_change_waits_for_every_wal_sender_to_reload(pair: Pair) -> None:
     """A stale sender would release commits by the old, shorter list, although its standby has the same position in both."""
     a = pair.a
@@ -401,6 +419,7 @@ async def test_sync_names_change_waits_for_every_wal_sender_to_reload(pair: Pair
     await a.do(SetSyncNames(a.instance, a.session, ("b", "c")))
 
 
+@pytest.mark.extended
 async def test_sync_names_are_quoted_and_may_be_empty(oldest_pair: Pair) -> None:
     a = oldest_pair.a
     await a.do(SetSyncNames(a.instance, a.session, ('we"ird', "b")))
@@ -409,11 +428,13 @@ async def test_sync_names_are_quoted_and_may_be_empty(oldest_pair: Pair) -> None
     assert a.server.psql("SHOW synchronous_standby_names") == ""
 
 
+@pytest.mark.extended
 async def test_setting_sync_names_fails_on_a_standby(oldest_pair: Pair) -> None:
     with pytest.raises(ActionError, match="on a standby"):
         await SetSyncNames(oldest_pair.b.instance, oldest_pair.b.session, ("a",)).apply(oldest_pair.b.guard)
 
 
+@pytest.mark.extended
 async def test_overridden_synchronous_standby_names_is_reported(oldest_pair: Pair) -> None:
     a = oldest_pair.a
     a.server.stop()

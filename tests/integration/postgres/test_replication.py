@@ -87,6 +87,7 @@ async def promote(node: Member) -> None:
 # ------------------------------------------------------------------ stop receiving
 
 
+@pytest.mark.extended
 async def test_final_position_does_not_advance_after_stop_receiving(group: Group) -> None:
     await group.b.session.rows("SELECT 1")
     position = await group.b.do(stop_receiving(group.b))
@@ -98,6 +99,7 @@ async def test_final_position_does_not_advance_after_stop_receiving(group: Group
     assert position == await group.b.do(stop_receiving(group.b))
 
 
+@pytest.mark.extended
 async def test_final_position_includes_wal_received_while_replay_is_paused(oldest_group: Group) -> None:
     b = oldest_group.b
     b.server.psql("SELECT pg_wal_replay_pause()")
@@ -138,6 +140,7 @@ async def test_delayed_standby_stops_at_once_and_follows_after_its_delay(oldest_
     await b.session.disconnect()
 
 
+@pytest.mark.extended
 async def test_stop_receiving_also_stops_a_receiver_that_is_still_connecting(oldest_group: Group) -> None:
     """pg_stat_wal_receiver does not show such a receiver, so relying on that view would report a final position too early."""
     b = oldest_group.b
@@ -151,6 +154,7 @@ async def test_stop_receiving_also_stops_a_receiver_that_is_still_connecting(old
         assert b.server.psql(connecting) == "0"
 
 
+@pytest.mark.extended
 async def test_waiting_for_an_unresponsive_leader_can_be_cancelled(oldest_group: Group) -> None:
     """A leader may fail right after its election. A standby that is connecting to it must be free at once, not after 10 s."""
     b = oldest_group.b
@@ -169,11 +173,13 @@ async def test_waiting_for_an_unresponsive_leader_can_be_cancelled(oldest_group:
         assert time.monotonic() - started_s < b.instance.follow_timeout_s
 
 
+@pytest.mark.extended
 async def test_stop_receiving_fails_on_a_primary(oldest_group: Group) -> None:
     with pytest.raises(ActionError, match="is a primary"):
         await stop_receiving(oldest_group.a).apply(oldest_group.a.guard)
 
 
+@pytest.mark.extended
 async def test_promotion_does_not_branch_from_a_timeline_that_the_standby_never_reached(group: Group) -> None:
     """Postgres targets any timeline whose history file it has, even if it never reached it, and would record it as the parent."""
     b = group.b
@@ -198,6 +204,7 @@ async def test_promotion_does_not_branch_from_a_timeline_that_the_standby_never_
 # ------------------------------------------------------------------ follow
 
 
+@pytest.mark.extended
 async def test_standby_follows_a_newly_promoted_primary(group: Group) -> None:
     group.a.server.kill()
     await group.b.do(stop_receiving(group.b))
@@ -210,6 +217,7 @@ async def test_standby_follows_a_newly_promoted_primary(group: Group) -> None:
     assert await group.c.do(follow(group.c, group.b)) is None
 
 
+@pytest.mark.extended
 async def test_receiver_is_recognised_after_it_switches_timeline(group: Group) -> None:
     """After the switch it shows its conninfo with quotes. Regression: Follow did not recognise that and waited 10 s."""
     c = group.c.with_settings(sender_timeout_s=6.0)
@@ -225,6 +233,7 @@ async def test_receiver_is_recognised_after_it_switches_timeline(group: Group) -
     await c.session.disconnect()
 
 
+@pytest.mark.extended
 async def test_receiver_that_is_busy_writing_counts_as_streaming(oldest_group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("actions.postgres.replication.RECEIVER_POLLS", 10_000)  # on a busy machine a single write can take seconds
     await oldest_group.b.do(follow(oldest_group.b, oldest_group.a))
@@ -243,6 +252,7 @@ async def test_receiver_that_is_busy_writing_counts_as_streaming(oldest_group: G
         await writing
 
 
+@pytest.mark.extended
 async def test_follow_succeeds_as_soon_as_the_upstream_starts(oldest_group: Group) -> None:
     a = oldest_group.a
     b = oldest_group.b
@@ -257,6 +267,7 @@ async def test_follow_succeeds_as_soon_as_the_upstream_starts(oldest_group: Grou
     assert time.perf_counter() - started_s < WAIT_LIMIT_S
 
 
+@pytest.mark.extended
 async def test_follow_waits_for_a_receiver_with_the_new_settings(oldest_group: Group) -> None:
     """The old receiver keeps streaming from the same upstream until the startup process restarts it."""
     a = oldest_group.a
@@ -277,6 +288,7 @@ async def test_follow_waits_for_a_receiver_with_the_new_settings(oldest_group: G
     await changed.session.disconnect()
 
 
+@pytest.mark.extended
 async def test_standby_creates_its_upstream_slot_and_drops_local_member_slots(oldest_group: Group) -> None:
     a = oldest_group.a
     b = oldest_group.b
@@ -293,6 +305,7 @@ async def test_standby_creates_its_upstream_slot_and_drops_local_member_slots(ol
     assert b.server.psql("SELECT slot_name FROM pg_stat_wal_receiver") == "quorate_b"
 
 
+@pytest.mark.extended
 async def test_standby_follows_without_a_slot_if_none_is_free(oldest_group: Group) -> None:
     a = oldest_group.a
     b = oldest_group.b
@@ -303,6 +316,7 @@ async def test_standby_follows_without_a_slot_if_none_is_free(oldest_group: Grou
     assert b.server.psql("SHOW primary_slot_name") == ""
 
 
+@pytest.mark.extended
 async def test_password_is_only_in_a_private_file_outside_the_data_directory(oldest_group: Group) -> None:
     b = oldest_group.b
     (b.server.data_dir / "postgresql.auto.conf").write_text("")
@@ -315,6 +329,7 @@ async def test_password_is_only_in_a_private_file_outside_the_data_directory(old
     assert "replicator-pw" not in b.server.psql("SHOW primary_conninfo")
 
 
+@pytest.mark.extended
 async def test_follow_fails_at_once_for_a_standby_past_the_timeline_switch(oldest_group: Group) -> None:
     a = oldest_group.a
     b = oldest_group.b
@@ -339,6 +354,7 @@ async def follow_briefly(standby: Member, upstream: Upstream) -> None:
     await following
 
 
+@pytest.mark.extended
 async def test_refused_follow_times_out_even_if_no_wal_was_ever_received(oldest_group: Group) -> None:
     """Regression: every poll of the replay position counted as progress, so the cause of the failure was never reported."""
     b = oldest_group.b
@@ -352,6 +368,7 @@ async def test_refused_follow_times_out_even_if_no_wal_was_ever_received(oldest_
     await reconfigured.session.disconnect()
 
 
+@pytest.mark.extended
 async def test_standby_refuses_an_upstream_on_an_older_timeline(oldest_group: Group) -> None:
     a = oldest_group.a
     b = oldest_group.b
@@ -364,6 +381,7 @@ async def test_standby_refuses_an_upstream_on_an_older_timeline(oldest_group: Gr
         await follow(c, a).apply(c.guard)
 
 
+@pytest.mark.extended
 async def test_standby_refuses_an_upstream_of_another_cluster(oldest_group: Group) -> None:
     with PostgresServer(bin_dir=oldest_group.a.server.bin_dir) as other_cluster:
         other_cluster.initdb()
@@ -373,6 +391,7 @@ async def test_standby_refuses_an_upstream_of_another_cluster(oldest_group: Grou
             await Follow(oldest_group.b.instance, oldest_group.b.session, other).apply(oldest_group.b.guard)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("user", "message"),
     [("nobody_at_all", "cannot connect to .* as nobody_at_all"), ("replicator", "did not respond|Connection refused|refused")],
@@ -387,6 +406,7 @@ async def test_follow_timeout_reports_the_cause(oldest_group: Group, user: str, 
     await reconfigured.session.disconnect()
 
 
+@pytest.mark.extended
 async def test_placeholder_history_does_not_hide_the_real_timeline_history(oldest_group: Group) -> None:
     a = oldest_group.a
     b = oldest_group.b

@@ -68,6 +68,7 @@ def sender_count(primary: PostgresServer, node: str) -> int:
     return primary.psql("SELECT application_name FROM pg_stat_replication").splitlines().count(node)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_standby_sets_the_timeout_of_its_wal_sender(version: str) -> None:
     async with streaming_group(version, sender_timeout_s=2.0) as group:

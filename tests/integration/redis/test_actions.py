@@ -68,6 +68,7 @@ async def test_master_is_sealed_again_after_config_rewrite(redis1: RedisMember) 
     await redis1.wait_for_info(role="slave")
 
 
+@pytest.mark.extended
 async def test_master_restarted_without_data_does_not_wipe_its_replica(redis1: RedisMember, redis2: RedisMember) -> None:
     """Persistence is off, so if the server restarted as a master its replicas would copy its empty data set."""
     await start_pair(redis1, redis2)
@@ -81,6 +82,7 @@ async def test_master_restarted_without_data_does_not_wipe_its_replica(redis1: R
 # ------------------------------------------------------------------ promotion
 
 
+@pytest.mark.extended
 @ON_BOTH
 async def test_promotion_starts_and_records_the_next_timeline(redis1: RedisMember, redis2: RedisMember) -> None:
     await start_pair(redis1, redis2)
@@ -188,6 +190,7 @@ async def test_replica_that_is_still_replicating_is_not_promoted(redis1: RedisMe
         await Promote(redis2.instance, 2).apply(redis2.guard)
 
 
+@pytest.mark.extended
 async def test_leader_refuses_writes_without_enough_replicas(redis1: RedisMember, redis2: RedisMember) -> None:
     redis1.instance = replace(redis1.instance, min_replicas=1, min_replicas_max_lag_s=2)
     await start_as_master(redis1)
@@ -223,6 +226,7 @@ async def test_promotion_keeps_the_operators_min_replicas_setting(redis_binary: 
 # ------------------------------------------------------------------ replication
 
 
+@pytest.mark.extended
 @ON_BOTH
 async def test_cleanly_stopped_leader_rejoins_with_a_partial_resync(redis_binary: Path, redis2: RedisMember) -> None:
     """The server saved its replication offset, so it needs no full resync."""
@@ -246,6 +250,7 @@ async def test_replica_restarted_manually_keeps_its_upstream(redis1: RedisMember
     await redis2.wait_for_info(role="slave", master_port=str(redis1.port), master_link_status="up")
 
 
+@pytest.mark.extended
 @ON_BOTH
 async def test_replica_uses_the_configured_replication_login(redis_binary: Path, redis2: RedisMember) -> None:
     user = {"user": "replica on >hunter2 +psync +sync +replconf +ping"}
@@ -283,6 +288,7 @@ async def test_data_is_kept_when_a_start_fails_for_another_reason(redis1: RedisM
     assert await redis1.ask("GET", "a") == "1"
 
 
+@pytest.mark.extended
 async def test_full_resync_frees_the_old_data_in_the_background(redis1: RedisMember, redis2: RedisMember) -> None:
     """Otherwise a former leader with much data is unresponsive for so long that it is considered hung."""
     for member in (redis1, redis2):
@@ -369,6 +375,7 @@ async def test_leftover_child_process_must_be_fenced_before_a_start(redis1: Redi
 # ------------------------------------------------------------------ TLS
 
 
+@pytest.mark.extended
 async def test_promotion_and_replication_work_with_tls_only(redis_binary: Path, tmp_path: Path) -> None:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")

@@ -80,6 +80,7 @@ async def test_resync_from_a_lost_leader_fails_instead_of_waiting(
     await replica.close()
 
 
+@pytest.mark.extended
 async def test_endlessly_restarting_resync_is_reported_with_the_buffer_setting(redis_binary: Path, redis2: RedisMember) -> None:
     """Redis restarts the resync every second, and reports that it is receiving in between."""
     with RedisMember(redis_binary, "n1", {"client-output-buffer-limit": "replica 100kb 100kb 1", "repl-backlog-size": "16kb"}) as redis1:
@@ -134,6 +135,7 @@ async def test_stop_is_refused_for_a_master_that_could_not_be_promoted_afterward
         assert await redis1.ask("SET", "a", "1") == "OK"
 
 
+@pytest.mark.extended
 async def test_start_failure_is_reported_until_a_start_succeeds(redis_binary: Path, redis2: RedisMember) -> None:
     """The append-only file is corrupt, as after a power cut."""
     with RedisMember(redis_binary, "n1", {"appendonly": "yes", "logfile": "own.log"}) as redis1:
@@ -246,6 +248,7 @@ async def test_dead_replica_does_not_delay_a_stop_if_another_is_current(
     assert await redis2.ask("GET", "a") == "1"
 
 
+@pytest.mark.extended
 async def test_stop_skips_a_slow_save_if_a_replica_is_current(redis_binary: Path, redis2: RedisMember) -> None:
     """Regression: the server was killed in the middle of the save, which made the save useless."""
     with RedisMember(redis_binary, "n1", {"save": "3600 1000000"}) as redis1:
@@ -340,6 +343,7 @@ async def start_replication(redis1: RedisMember, redis2: RedisMember) -> tuple[R
     return leader, replica
 
 
+@pytest.mark.extended
 @ON_BOTH
 async def test_every_rejoin_is_a_full_synchronisation(redis1: RedisMember, redis2: RedisMember) -> None:
     leader, replica = await start_replication(redis1, redis2)
@@ -372,6 +376,7 @@ async def test_replica_keeps_its_data_if_the_full_resync_cannot_start(redis1: Re
     await replica.close()
 
 
+@pytest.mark.extended
 async def test_a_copy_reports_its_progress_and_keeps_the_old_data_until_it_is_complete(redis1: RedisMember, redis2: RedisMember) -> None:
     leader, replica = await start_replication(redis1, redis2)
     (redis2.instance.data_dir / "dump.rdb").unlink(missing_ok=True)
@@ -391,6 +396,7 @@ async def test_a_copy_reports_its_progress_and_keeps_the_old_data_until_it_is_co
     await replica.close()
 
 
+@pytest.mark.extended
 async def test_save_and_stop_preserves_the_data_of_members_without_persistence(redis1: RedisMember, redis2: RedisMember) -> None:
     started_s = time.time()
     leader, replica = await start_replication(redis1, redis2)

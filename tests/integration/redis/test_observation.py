@@ -43,6 +43,7 @@ async def test_write_probe_changes_no_data(master: RedisMember) -> None:
     assert (await master.info())["master_repl_offset"] == before
 
 
+@pytest.mark.extended
 async def test_write_probe_reports_why_writes_are_refused(master: RedisMember) -> None:
     await master.ask("SET", "a", "1")
     await master.ask("CONFIG", "SET", "maxmemory", 1)
@@ -100,6 +101,7 @@ groups:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["127.0.0.1", "localhost"])
 async def test_replica_that_is_not_a_member_is_reported_and_not_counted(master: RedisMember, name: str) -> None:
     with RedisMember(require_part("Redis"), "r2") as member, RedisMember(require_part("Redis"), "copy") as copy:

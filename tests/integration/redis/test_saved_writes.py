@@ -86,6 +86,7 @@ async def test_lagging_replica_is_promoted_if_the_crashed_primary_has_no_persist
         assert await group.ask(second, "KEYS", "*") == ["a"]
 
 
+@pytest.mark.extended
 async def test_the_files_of_a_crashed_primary_survive_its_resynchronisation(tmp_path: Path) -> None:
     """A switchover leaves no such files, because the new primary has every write."""
     async with running_redis_group(require_part("Redis"), tmp_path, APPEND_ONLY) as group:

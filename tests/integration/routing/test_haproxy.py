@@ -39,6 +39,7 @@ def endpoint(*servers: HAProxyServer, **options: object) -> HAProxyEndpoint:
     return HAProxyEndpoint(HAProxyOptions.model_validate({"sockets": sockets, "backend": BACKEND, "timeout": "10s", **options}))
 
 
+@pytest.mark.extended
 async def test_unreachable_haproxy_does_not_block_updating_the_other(ports: Mapping[str, int], haproxy: HAProxyServer) -> None:
     with HAProxyServer(require_part("HAProxy"), ports) as other:
         other.start()
@@ -85,6 +86,7 @@ async def test_sessions_on_the_old_leader_are_closed_only_with_close_sessions(ha
     client.close()
 
 
+@pytest.mark.extended
 async def test_new_clients_are_served_at_every_moment(haproxy: HAProxyServer) -> None:
     one = endpoint(haproxy, close_sessions=False)
 

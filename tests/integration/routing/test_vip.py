@@ -130,6 +130,7 @@ def test_client_cannot_reach_the_moved_vip_until_it_is_announced(testbed: tuple[
     assert is_reached(client, vip)
 
 
+@pytest.mark.extended
 @BOTH_FAMILIES
 def test_vip_expires_when_it_is_not_renewed(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     host1, _, client = testbed
@@ -211,6 +212,7 @@ def test_watchdog_removes_the_vip_without_the_agent(testbed: tuple[VipProcess, V
     assert not host1.has_vip()
 
 
+@pytest.mark.extended
 def test_vip_without_a_matching_interface_is_reported(hosts: tuple[Host, Host, Host]) -> None:
     process = VipProcess(hosts[0], "198.51.100.7/24")
     try:

@@ -21,7 +21,7 @@ from tests.servers.postgres_member import new_server
 from tests.servers.redis import RedisServer, replica_of
 from tests.servers.sentinel import SentinelServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 @pytest.fixture(
@@ -69,7 +69,6 @@ def test_running_primary_is_detected_and_prepared(primary: PostgresServer, tmp_p
     assert not [*output.parent.glob("quorate.yaml.*")], "nothing changed, so no backup file was made"
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
 def test_init_without_apply_only_prints_the_required_changes(primary: PostgresServer, tmp_path: Path) -> None:
     result = init("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", tmp_path / "quorate.yaml")
@@ -81,7 +80,6 @@ def test_init_without_apply_only_prints_the_required_changes(primary: PostgresSe
     assert tmp_path.stat().st_uid == os.geteuid(), "an existing directory keeps its owner"
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
 def test_init_sets_sync_durability_for_a_primary_with_synchronous_standbys(primary: PostgresServer, tmp_path: Path) -> None:
     primary.psql("ALTER SYSTEM SET synchronous_standby_names = 'pg2'")
@@ -97,7 +95,6 @@ def test_init_sets_sync_durability_for_a_primary_with_synchronous_standbys(prima
     assert 'hostssl  replication  "replicator"' in result.stdout
 
 
-@pytest.mark.extended
 def test_init_decodes_a_password_that_sentinel_escaped_in_its_config_file(tmp_path: Path) -> None:
     program = require_part("Redis")
     password = "Grün-Secret"
@@ -110,7 +107,6 @@ def test_init_decodes_a_password_that_sentinel_escaped_in_its_config_file(tmp_pa
     assert (result.returncode, (tmp_path / "sentinel.password").read_text()) == (0, f"{password}\n")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("part", ["Redis", "Valkey"])
 def test_master_and_sentinel_are_detected_and_a_replica_is_refused(part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = require_part(part)
@@ -152,7 +148,6 @@ def drop_roles(primary: PostgresServer, directory: Path) -> tuple[object, ...]:
     return ("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", directory / "quorate.yaml")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("options", [("--apply",), ()])
 def test_no_password_reaches_the_server_log(primary: PostgresServer, tmp_path: Path, options: tuple[str, ...]) -> None:
     primary.psql("ALTER ROLE postgres SET log_min_duration_statement = 0")
@@ -171,7 +166,6 @@ def test_no_password_reaches_the_server_log(primary: PostgresServer, tmp_path: P
         assert connection.pgconn.used_password
 
 
-@pytest.mark.extended
 def test_apply_fails_until_the_roles_can_log_in(primary: PostgresServer, tmp_path: Path) -> None:
     arguments = drop_roles(primary, tmp_path)
     primary.psql("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")

@@ -145,6 +145,7 @@ async def test_nxdomain_is_unhealthy_but_other_errors_fall_back_to_the_next_reso
     assert dns.rcode.to_text(code) in result.sentence
 
 
+@pytest.mark.extended
 async def test_a_damaged_response_is_never_an_internal_error() -> None:
     rng = random.Random(1)  # noqa: S311 - seeded test data
     statuses = set()

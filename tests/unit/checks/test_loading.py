@@ -50,6 +50,7 @@ def test_listing_and_loading_kinds_imports_only_the_needed_libraries() -> None:
     assert output.splitlines() == ["[]", "[]", "['aiohttp']"]
 
 
+@pytest.mark.extended
 def test_missing_client_library_is_named_in_the_error() -> None:
     script = (
         "import sys; sys.modules['psycopg'] = None; from checks.loading import load_kind\n"
@@ -73,6 +74,7 @@ def test_broken_plugin_is_reported_as_unavailable(monkeypatch: pytest.MonkeyPatc
         load_kind("plugged")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("kind", "extra"), [("dns", "dns")])
 def test_a_missing_optional_package_names_its_extra(kind: str, extra: str) -> None:
     script = f"import sys; sys.modules[{extra!r}] = None; from checks.loading import load_kind; load_kind({kind!r})"

@@ -61,6 +61,7 @@ async def test_declared_measurements_become_metrics(format_) -> None:
     assert (await outcome_of(measurements, None)).measured == Measured()
 
 
+@pytest.mark.extended
 async def test_the_number_of_series_is_bounded() -> None:
     measurements = [Measurement(f"m{number}", Unit.NONE, "", lambda facts: facts.depths, labels=("queue",)) for number in range(10)]
     facts = QueueFacts(None, {f"{number:<200}": 1 for number in range(1000)})

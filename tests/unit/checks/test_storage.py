@@ -107,6 +107,7 @@ run("umount", place)
 """
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_full_and_hung_file_systems_are_unhealthy(tmp_path: Path) -> None:
     programs = ("unshare", "mkfs.ext4", "fsfreeze", "losetup")

@@ -92,6 +92,7 @@ async def test_certificate_from_an_untrusted_ca_is_unhealthy(tmp_path: Path) -> 
     assert (result.status, "is not trusted" in result.sentence) == (Status.UNHEALTHY, True), result.sentence
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 async def test_real_postgres_is_checked_through_its_own_tls_negotiation(
     authority: trustme.CA, tmp_path: Path, make_postgres: Callable[[], PostgresServer]

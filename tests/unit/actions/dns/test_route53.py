@@ -21,6 +21,8 @@ from tests.guards import GUARD
 from tests.servers.name_servers import ZONE
 from tests.servers.route53 import Route53Server
 
+pytestmark = pytest.mark.extended
+
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11")
 
 

@@ -83,6 +83,7 @@ def test_invalid_value_is_rejected_with_an_explanation(kind: type[EndpointOption
         kind.model_validate({**VALID_OPTIONS[kind], **invalid})
 
 
+@pytest.mark.extended
 def test_importing_the_options_loads_no_client_library() -> None:
     script = (
         "import sys, actions.proxies.options; print([name for name in ('aiohttp', 'asyncio', 'psycopg', 'ssl') if name in sys.modules])"

@@ -22,6 +22,7 @@ def weights_of(haproxy, **options):
     return HAProxyWeights(HAProxyWeightOptions(**{"timeout": 60.0, **haproxy.options, **options}))
 
 
+@pytest.mark.extended
 async def test_each_side_gets_its_share_whatever_its_number_of_servers(haproxy, sides):
     proxy = weights_of(haproxy)
     assert await proxy.read() == ProxyState({"blue": 67, "green": 33}, open_requests={"blue": 0, "green": 0})

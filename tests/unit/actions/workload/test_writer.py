@@ -120,6 +120,7 @@ async def test_only_successful_http_requests_are_acknowledged_and_write_ids_are_
     assert list(writer.ledger.acknowledged) == [1, 3]
 
 
+@pytest.mark.extended
 async def test_writer_reports_acknowledged_rows_that_are_no_longer_in_the_table(postgres: PostgresServer) -> None:
     servers = (SERVERS["postgres"]("127.0.0.1", free_port()), *servers_of(postgres.socket_dsn()))
     await Writer(servers, 1, SystemClock()).reset()

@@ -100,6 +100,7 @@ def test_failing_backup_is_found_although_the_first_node_is_not_in_the_group(fak
     assert [(finding.topic, finding.is_critical) for finding in findings] == [("health", True)]
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("has_acls", [False, True])
 def test_consul_is_examined_without_a_write(quorate: Run, tmp_path: Path, has_acls: bool) -> None:

@@ -13,6 +13,7 @@ def tree(directory: Path) -> dict[Path, bytes]:
     return {path.relative_to(directory): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
+@pytest.mark.extended
 def test_every_listed_file_is_printed_as_it_is_in_the_repository(quorate: Run) -> None:
     names = quorate("files").out.splitlines()
     assert {"alerts/quorate.rules.yml", "alerts/alertmanager.yml", "config/systemd/quorate.target", "config/quorate.yaml"} < set(names)

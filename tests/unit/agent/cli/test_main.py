@@ -133,6 +133,7 @@ def test_help_imports_no_slow_libraries() -> None:
     assert (process.returncode, process.stderr) == (0, "")
 
 
+@pytest.mark.extended
 def test_real_process_exits_0_on_success_64_on_bad_usage_and_78_on_bad_config(tmp_path: Path) -> None:
     def code(*argv: str) -> int:
         return subprocess.run([sys.executable, "-m", "agent", *argv], capture_output=True, timeout=240, check=False).returncode
@@ -157,6 +158,7 @@ def test_closed_output_pipe_prints_no_traceback(argv: list[str]) -> None:
     assert (process.returncode, process.stderr) == (1, b"")
 
 
+@pytest.mark.extended
 def test_command_table_matches_the_command_modules() -> None:
     files = [path.stem for path in Path(main.__file__).parent.glob("*.py") if "\napp = typer.Typer(" in path.read_text(encoding="utf-8")]
     assert {command.module for command in COMMANDS} == set(files)

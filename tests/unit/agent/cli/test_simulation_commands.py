@@ -72,6 +72,7 @@ def test_json_is_one_object_on_one_line(quorate: Run) -> None:
     assert sum(bar["runs"] for bar in report["histogram"]) == report["healing"]["runs"] == 3
 
 
+@pytest.mark.extended
 def test_drift_option_is_a_percentage(quorate: Run, short_runs: list[float]) -> None:
     quorate("simulate", "--runs", "1", "--jobs", "1", "--drift", "2.5")
     quorate("simulate", "--runs", "1", "--jobs", "1")
@@ -172,6 +173,7 @@ CAUGHT = MutantResult("no-watchdog", "single-writer", caught=True, runs=12, seed
 SURVIVED = MutantResult("no-seal", "single-writer", caught=False, runs=2000, seed=None, sentence="It is not sealed.")
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("short_runs")
 def test_mutants_are_listed_and_a_survivor_exits_1(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "unmutated_failures", lambda *_: [])
@@ -190,6 +192,7 @@ def test_mutants_are_listed_and_a_survivor_exits_1(quorate: Run, monkeypatch: py
     ]
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("short_runs")
 def test_violation_without_any_mutation_exits_1(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "check_all_mutants", fake_mutant_search(CAUGHT))
@@ -200,6 +203,7 @@ def test_violation_without_any_mutation_exits_1(quorate: Run, monkeypatch: pytes
     assert json.loads(quorate("simulate", "--runs", "1", "--mutants", "-o", "json").out)["violations"] == 1
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("short_runs")
 def test_interrupt_exits_130_with_a_partial_report(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     def stop(_: object, tally: object, __: float) -> None:
@@ -239,6 +243,7 @@ def test_a_real_interrupt_leaves_no_process_behind() -> None:
     assert not [pid for pid in workers if Path(f"/proc/{pid}").exists()]
 
 
+@pytest.mark.extended
 def test_help_does_not_import_the_simulator() -> None:
     code = "import sys; from agent.cli.main import run; run(['simulate', '--help']); sys.exit('agent.simulation' in sys.modules)"
     process = subprocess.run([sys.executable, "-c", code], check=False, capture_output=True, text=True, timeout=240)

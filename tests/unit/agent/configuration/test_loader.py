@@ -252,6 +252,7 @@ def assert_loads_or_reports_errors(text: str) -> None:
         assert problem.isprintable()
 
 
+@pytest.mark.extended
 @given(mutated())
 def test_mutated_text_loads_or_gives_well_formed_errors(text: str) -> None:
     assert_loads_or_reports_errors(text)

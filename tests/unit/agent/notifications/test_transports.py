@@ -114,6 +114,7 @@ def apprise_url(receiver: Receiver) -> str:
     return f"json://anna:hunter2@127.0.0.1:{receiver.port}/"
 
 
+@pytest.mark.extended
 async def test_delivery_is_reported_separately_for_each_url_in_the_file(tmp_path: Path) -> None:
     """The file has a byte order mark and CRLF line endings, as written by an editor on Windows."""
     async with receiving() as receiver, receiving() as broken:
@@ -156,6 +157,7 @@ async def test_invalid_url_file_is_reported_and_nothing_is_sent(tmp_path: Path, 
     assert "No such file" in (await deliver(AppriseTransport(tmp_path / "none"))).sentence
 
 
+@pytest.mark.extended
 async def test_hanging_apprise_process_is_killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transports_module, "APPRISE_TIMEOUT_S", 2.0)
     async with hung() as port:

@@ -21,6 +21,7 @@ def test_malformed_alertmanager_response_gives_none(text: str) -> None:
     assert parse_alerts(text) is None
 
 
+@pytest.mark.extended
 def test_many_remediations_are_combined_into_a_few_length_limited_queries() -> None:
     names = [f"Alert{number:04}" for number in range(1000)]
     queries = queries_for([Matcher("alertname", "=", name)] for name in names)

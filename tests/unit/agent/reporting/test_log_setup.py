@@ -172,12 +172,14 @@ def test_reused_descriptor_number_receives_no_log_lines() -> None:
         os.close(descriptor)
 
 
+@pytest.mark.extended
 def test_last_log_line_is_flushed_at_exit() -> None:
     program = "import structlog; from agent.reporting.log_setup import *; configure_logging(); structlog.get_logger().info('agent.stopped')"
     process = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=240, check=True)
     assert json.loads(process.stderr)["event"] == "agent.stopped"
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(20)
 def test_full_log_pipe_does_not_block_the_agent(pipe: Pipe) -> None:
     configure_logging(pipe.write_fd)

@@ -255,6 +255,7 @@ def test_alert_rules_are_valid() -> None:
     run_promtool("check", "rules", ALERTS / "quorate.rules.yml")
 
 
+@pytest.mark.extended
 def test_every_alert_has_a_runbook_heading_and_a_test() -> None:
     headings = set(re.findall(r"^### (\w+)$", (ALERTS / "README.md").read_text(), re.MULTILINE))
     tested = "\n".join(path.read_text() for path in (ALERTS / "tests").glob("*.test.yml"))

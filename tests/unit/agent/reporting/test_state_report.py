@@ -15,6 +15,7 @@ def reports(name: str) -> list[tuple[str, bool]]:
     return [(state_report(step.scene.view, decision), is_routine(step.scene.view, decision)) for step, decision in steps]
 
 
+@pytest.mark.extended
 def test_state_report_never_quotes_a_rule_or_has_an_empty_placeholder() -> None:
     rules = [rule.sentence.removesuffix(".") for rule in TABLE]
     for scenario in load_all():

@@ -68,6 +68,7 @@ def test_variables_expand_as_in_compose() -> None:
     assert interpolate(text, {"A": "a", "EMPTY": ""}) == "a a d |a x $A ."
 
 
+@pytest.mark.extended
 def test_second_run_keeps_the_users_edits_and_tokens_and_adds_new_services(tmp_path: Path) -> None:
     file = Path(shutil.copy(STACK, tmp_path))
     configuration = tmp_path / "quorate/quorate.yaml"

@@ -118,6 +118,7 @@ def damaged(draw: st.DrawFn) -> str:
     return "".join(parts)
 
 
+@pytest.mark.extended
 @settings(derandomize=True)
 @given(st.lists(damaged(), min_size=1, max_size=2))
 def test_damaged_files_are_either_imported_or_rejected_with_one_printable_line(texts: list[str]) -> None:
@@ -149,6 +150,7 @@ def limit_resources() -> None:
     resource.setrlimit(resource.RLIMIT_DATA, (512 << 20, 512 << 20))
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_large_repetitive_files_need_bounded_time_and_memory(tmp_path: Path) -> None:
     size = 300_000

@@ -76,6 +76,7 @@ def probe(host: Host, node: str) -> bool | None:
     return task.result()
 
 
+@pytest.mark.extended
 def test_probe_finds_only_a_reachable_primary_writable() -> None:
     world = healthy_world()
     leader = world.primary()

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+import pytest
+
 from agent.coordination.coordinator import Committed
 from agent.decision.transaction import Operation, Verb
 from agent.simulation.consul import SESSION_TTL_S, ErrorResponse
@@ -70,6 +72,7 @@ def test_session_expires_between_one_and_two_ttls() -> None:
     assert not world.consul.store.sessions
 
 
+@pytest.mark.extended
 def test_renewed_session_does_not_expire() -> None:
     world = healthy_world()
     sessions = set(world.consul.store.sessions)

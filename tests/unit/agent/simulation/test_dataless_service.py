@@ -16,6 +16,8 @@ from tests.guards import GUARD
 from tests.unit.agent.simulation.test_service import replace_agent, run_to_completion
 from tests.unit.agent.simulation.worlds import healthy_world
 
+pytestmark = pytest.mark.extended
+
 SPEC = replace(base_spec(), engine="service", durability=Durability.ASYNC)
 
 

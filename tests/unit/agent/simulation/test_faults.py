@@ -23,6 +23,7 @@ def test_injectors_are_keyed_by_their_function_name() -> None:
     assert all(injector.__name__ == kind for kind, injector in faults.INJECTORS.items())
 
 
+@pytest.mark.extended
 def test_fault_ends_after_its_duration() -> None:
     world = healthy_world()
     host = world.hosts["h2"]
@@ -32,6 +33,7 @@ def test_fault_ends_after_its_duration() -> None:
     assert not world.network.cuts
 
 
+@pytest.mark.extended
 def test_end_of_one_partition_does_not_heal_an_overlapping_one() -> None:
     world = healthy_world()
     host = world.hosts["h2"]
@@ -41,6 +43,7 @@ def test_end_of_one_partition_does_not_heal_an_overlapping_one() -> None:
     assert len(world.network.cuts) == 4
 
 
+@pytest.mark.extended
 def test_heal_ends_all_faults_and_the_group_recovers() -> None:
     world = healthy_world()
     for kind in ("isolate", "freeze_agent", "freeze_service", "data_disk_full", "state_disk_full", "stop_consul", "power_off"):

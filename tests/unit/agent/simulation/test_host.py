@@ -1,10 +1,13 @@
 from __future__ import annotations
 
+import pytest
+
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.view import ServiceState
 from tests.unit.agent.simulation.worlds import healthy_world, world_of
 
 
+@pytest.mark.extended
 def test_power_off_loses_all_volatile_state_and_power_on_restarts_the_agent() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -46,6 +49,7 @@ def test_agent_killed_without_a_restart_delay_stays_down() -> None:
     assert host.agent is None
 
 
+@pytest.mark.extended
 def test_frozen_host_serves_nothing_and_resumes_when_thawed() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -58,6 +62,7 @@ def test_frozen_host_serves_nothing_and_resumes_when_thawed() -> None:
     assert leader.serves_clients
 
 
+@pytest.mark.extended
 def test_agent_learns_immediately_that_its_service_died() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -69,6 +74,7 @@ def test_agent_learns_immediately_that_its_service_died() -> None:
     assert [line.event for line in lines][:2] == ["service.down", "is crashed"]
 
 
+@pytest.mark.extended
 def test_only_members_have_a_service() -> None:
     world = healthy_world()
     assert all(host.is_member for host in world.members)

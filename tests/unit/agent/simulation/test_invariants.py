@@ -45,6 +45,7 @@ def snapshots_around_change(world: World, change: Callable[[LeaseRecord], LeaseR
     return before, after
 
 
+@pytest.mark.extended
 def test_two_primaries_that_serve_clients_are_a_violation() -> None:
     world = healthy_world(has_kernel_layer=False)
     world.invariants.check_writers()
@@ -61,12 +62,14 @@ def test_primary_that_lacks_an_acknowledged_write_is_a_violation() -> None:
     assert_violates("no-acknowledged-loss", lambda: world.invariants.final_check(other))
 
 
+@pytest.mark.extended
 def test_decreasing_lease_sequence_is_a_violation() -> None:
     world = healthy_world()
     before, after = snapshots_around_change(world, lambda record: replace(record, sequence=record.sequence - 1))
     assert_violates("epoch-monotonic", lambda: world.invariants.on_commit(Commit(before, after, world.now_s)))
 
 
+@pytest.mark.extended
 def test_takeover_without_votes_is_a_violation() -> None:
     world = healthy_world()
     new_holder = non_leader_name(world)
@@ -74,6 +77,7 @@ def test_takeover_without_votes_is_a_violation() -> None:
     assert_violates("quorate-action", lambda: world.invariants.on_commit(Commit(before, after, world.now_s)))
 
 
+@pytest.mark.extended
 def test_voter_liveness_is_checked_when_a_takeover_is_sent_and_not_when_it_commits() -> None:
     """A Consul server without a majority may hold the request for a long time, and commit it once the majority is back."""
 
@@ -94,6 +98,7 @@ def test_voter_liveness_is_checked_when_a_takeover_is_sent_and_not_when_it_commi
     assert_violates("quorate-action", lambda: take_over(silent_s=60.0))
 
 
+@pytest.mark.extended
 def test_commits_by_an_operator_or_a_restore_are_not_checked() -> None:
     world = healthy_world()
     before, after = snapshots_around_change(world, lambda record: replace(record, sequence=0))
@@ -101,6 +106,7 @@ def test_commits_by_an_operator_or_a_restore_are_not_checked() -> None:
         world.invariants.on_commit(Commit(before, after, world.now_s, author))
 
 
+@pytest.mark.extended
 def test_promotion_while_another_node_still_believes_it_leads_is_a_violation() -> None:
     world = healthy_world()
     other = world.hosts[non_leader_name(world)]
@@ -110,6 +116,7 @@ def test_promotion_while_another_node_still_believes_it_leads_is_a_violation() -
     assert_violates("fence-before-promote", lambda: world.invariants.on_promotion(other, agent))
 
 
+@pytest.mark.extended
 def test_former_leaders_late_promotion_is_no_violation_during_the_new_leaders_fencing_wait() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -125,6 +132,7 @@ def test_former_leaders_late_promotion_is_no_violation_during_the_new_leaders_fe
     world.invariants.on_promotion(other, other.agent)
 
 
+@pytest.mark.extended
 def test_reusing_a_timeline_is_a_violation() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -134,6 +142,7 @@ def test_reusing_a_timeline_is_a_violation() -> None:
     assert_violates("epoch-monotonic", lambda: world.invariants.on_promotion(leader, agent))
 
 
+@pytest.mark.extended
 def test_vip_on_two_hosts_or_without_a_lease_is_a_violation() -> None:
     world = healthy_world()
     other = world.hosts[non_leader_name(world)]
@@ -154,6 +163,7 @@ def test_invariant_names_are_unique() -> None:
     assert NO_ERROR not in INVARIANT_NAMES
 
 
+@pytest.mark.extended
 def test_violation_ends_the_run_even_if_an_executor_catches_the_exception() -> None:
     world = healthy_world()
     with contextlib.suppress(InvariantViolation):

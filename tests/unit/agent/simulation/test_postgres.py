@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+import pytest
+
 from agent.decision.view import Branch, ServiceState
 from agent.simulation.postgres import Database, WalSender
 from tests.unit.agent.simulation.worlds import healthy_world, world_of
@@ -56,6 +58,7 @@ def test_commit_waits_for_all_synchronous_standbys() -> None:
     assert database.acknowledgeable_lsn() == 2
 
 
+@pytest.mark.extended
 def test_streaming_standbys_receive_the_primarys_writes() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -67,6 +70,7 @@ def test_streaming_standbys_receive_the_primarys_writes() -> None:
     assert leader.database.acknowledged_lsn > before
 
 
+@pytest.mark.extended
 def test_no_commit_is_acknowledged_while_the_synchronous_standbys_are_partitioned() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -83,6 +87,7 @@ def test_no_commit_is_acknowledged_while_the_synchronous_standbys_are_partitione
     assert not any(world.hosts[name].database.receiving for name in names)
 
 
+@pytest.mark.extended
 def test_full_disk_accepts_no_writes() -> None:
     world = healthy_world()
     leader = world.primary()

@@ -43,6 +43,7 @@ def test_a_write_is_acknowledged_before_any_replica_has_it() -> None:
     assert leader.acknowledged_lsn == leader.lsn > server_of(any_replica(world)).lsn
 
 
+@pytest.mark.extended
 def test_restart_loses_unsaved_writes_and_keeps_the_replication_id_only_with_a_snapshot() -> None:
     for saves_every_s in (None, 2.0):
         world = redis_world(saves_every_s)
@@ -58,6 +59,7 @@ def test_restart_loses_unsaved_writes_and_keeps_the_replication_id_only_with_a_s
         assert (server.replication_id == replication_id) is (saves_every_s is not None)
 
 
+@pytest.mark.extended
 def test_append_only_file_keeps_the_writes_but_not_the_replication_id() -> None:
     world = redis_world(appends=True)
     world.run_until(world.now_s + 3.5)
@@ -85,6 +87,7 @@ def test_clean_shutdown_saves_all_writes_if_saving_is_enabled() -> None:
     assert server.lsn == before
 
 
+@pytest.mark.extended
 def test_partial_resync_is_accepted_only_with_the_same_history() -> None:
     world = redis_world()
     leader = server_of(world.primary())
@@ -97,6 +100,7 @@ def test_partial_resync_is_accepted_only_with_the_same_history() -> None:
     assert not replica.accepts_standby(leader), "later writes on the old primary diverge"
 
 
+@pytest.mark.extended
 def test_leader_that_restarts_empty_and_wipes_its_replicas_is_a_violation() -> None:
     world = redis_world()
     host = world.primary()
@@ -110,6 +114,7 @@ def test_leader_that_restarts_empty_and_wipes_its_replicas_is_a_violation() -> N
     assert world.first_violation.name == "no-acknowledged-loss"
 
 
+@pytest.mark.extended
 def test_role_of_a_process_that_the_agent_did_not_record_is_unknown() -> None:
     world = redis_world()
     replica = server_of(any_replica(world))
@@ -120,6 +125,7 @@ def test_role_of_a_process_that_the_agent_did_not_record_is_unknown() -> None:
     assert replica.seems_active is None
 
 
+@pytest.mark.extended
 def test_promoting_a_replicating_server_and_setting_sync_standbys_are_both_refused() -> None:
     world = redis_world()
     host = any_replica(world)

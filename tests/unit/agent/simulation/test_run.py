@@ -7,6 +7,8 @@ from agent.simulation.run import NO_ERROR
 from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import plan_of
 
+pytestmark = pytest.mark.extended
+
 
 def test_unexpected_exception_ends_the_run_and_reports_its_location(monkeypatch: pytest.MonkeyPatch) -> None:
     def bug(_: World) -> None:

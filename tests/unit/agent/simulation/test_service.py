@@ -16,6 +16,8 @@ from agent.simulation.world import World
 from tests.guards import GUARD
 from tests.unit.agent.simulation.worlds import healthy_world
 
+pytestmark = pytest.mark.extended
+
 
 def replace_agent(host: Host) -> tuple[AgentProcess, SimulatedService]:
     """Replace the host's agent with an idle one that only the test drives, and return it with its service adapter."""

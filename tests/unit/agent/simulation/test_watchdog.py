@@ -7,6 +7,8 @@ from agent.simulation.host import Host
 from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import healthy_world
 
+pytestmark = pytest.mark.extended
+
 TTL_S = 5.0
 
 

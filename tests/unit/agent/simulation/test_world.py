@@ -8,6 +8,7 @@ from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import fault, healthy_world, plan_of, world_of
 
 
+@pytest.mark.extended
 def test_group_starts_by_itself_and_stays_healthy() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -16,6 +17,7 @@ def test_group_starts_by_itself_and_stays_healthy() -> None:
     assert world.primary() is leader
 
 
+@pytest.mark.extended
 def test_crash_causes_a_failover_that_the_result_and_trace_show() -> None:
     result = phases.run(world_of(fault("crash_service"), faults_s=8.0))
     assert (result.violation, result.needs_operator) == (None, False)
@@ -36,6 +38,7 @@ def test_events_run_in_time_order_and_then_in_scheduling_order() -> None:
     assert order == ["a", "b", "c"]
 
 
+@pytest.mark.extended
 def test_fault_target_resolves_to_a_host_by_role_or_name() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -59,6 +62,7 @@ def test_exceeding_the_event_limit_is_a_violation(monkeypatch: pytest.MonkeyPatc
         world.run_until(1.0)
 
 
+@pytest.mark.extended
 def test_agent_is_killed_at_the_scheduled_step() -> None:
     world = healthy_world()
     leader = world.primary()
@@ -72,6 +76,7 @@ def test_agent_is_killed_at_the_scheduled_step() -> None:
     assert world.kill_at_step is None
 
 
+@pytest.mark.extended
 def test_summary_shows_the_state_of_the_leader() -> None:
     world = healthy_world()
     leader = world.primary()

@@ -123,6 +123,7 @@ async def test_gigabyte_reply_is_refused_without_its_memory() -> None:
         tracemalloc.stop()
 
 
+@pytest.mark.extended
 def test_client_libraries_are_not_imported_with_their_users() -> None:
     users = "agent.engines.redis.probe, agent.engines.sentinel.loop, checks.redis.check, checks.docker, agent.group.fences.remote_fence"
     script = f"import sys, {users}; print(sorted({{'redis', 'docker'}} & set(sys.modules)))"

@@ -277,6 +277,7 @@ def test_excessive_yaml_alias_expansion_or_nesting_is_refused(text: str, problem
         parse_kubeconfig(text.encode(), PATH)
 
 
+@pytest.mark.extended
 def test_ordinary_aliases_and_thousands_of_entries_are_read() -> None:
     users = "".join(f"- {{name: u{number}, user: {{token: t{number}}}}}\n" for number in range(5000))
     text = "base: &base {server: 'https://192.0.2.1'}\nclusters: [{name: c, cluster: {<<: *base}}]\n"

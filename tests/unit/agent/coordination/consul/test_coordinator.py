@@ -101,6 +101,7 @@ def _restore(server: ConsulServer, snapshot: bytes) -> None:
         pass
 
 
+@pytest.mark.extended
 async def test_rebuilt_datacentre_has_a_new_identity(connect: Connect) -> None:
     identities = []
     for _ in range(2):
@@ -270,6 +271,7 @@ def consul_generated_certificates(binary: Path, directory: Path) -> Tls:
     return Tls(*(directory / name for name in ("consul-agent-ca.pem", "dc1-server-consul-0.pem", "dc1-server-consul-0-key.pem")))
 
 
+@pytest.mark.extended
 async def test_certificates_generated_by_consul_need_tls_server_name(connect: Connect, tmp_path: Path) -> None:
     binary = require_part("Consul")
     tls = consul_generated_certificates(binary, tmp_path)
@@ -292,6 +294,7 @@ def mutual_tls_certificates(tmp_path: Path, address: str) -> Tls:
     return Tls(tmp_path / "ca.pem", tmp_path / "server.pem", tmp_path / "server.key", requires_client_cert=True)
 
 
+@pytest.mark.extended
 async def test_mutual_tls_needs_both_the_ca_and_a_client_certificate(connect: Connect, tmp_path: Path) -> None:
     (address,) = free_loopback_addresses(1)
     tls = mutual_tls_certificates(tmp_path, address)

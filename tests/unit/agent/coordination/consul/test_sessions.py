@@ -199,6 +199,7 @@ async def test_closed_or_expired_session_is_no_longer_renewed(connect: Connect) 
         await holds_async(lambda: count_renewals(server.requests) == count, 0.3)
 
 
+@pytest.mark.extended
 async def test_three_renewal_attempts_fit_within_the_session_ttl() -> None:
     assert consul_session.RENEW_INTERVAL_S * 3 <= consul_session.SESSION_TTL_S
     assert (

@@ -63,6 +63,7 @@ def test_state_directory_is_accessible_only_to_its_owner(open_state_dir: OpenSta
     assert stat.S_IMODE(open_state_dir().path.stat().st_mode) == 0o700
 
 
+@pytest.mark.extended
 def test_second_agent_is_refused_with_the_pid_of_the_first(path: Path, open_state_dir: OpenStateDir) -> None:
     code = f"""
 import sys

@@ -3,12 +3,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+import pytest
+
 from agent.simulation import run
 from agent.simulation.consul import Interception
 from agent.simulation.directed import scenario as stage
 from agent.simulation.directed import schedule
 from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.world import World
+
+pytestmark = pytest.mark.extended
 
 RECORDED: list[tuple[float, str]] = []
 

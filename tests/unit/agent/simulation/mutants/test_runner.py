@@ -20,6 +20,7 @@ def catch_only_first(mutant: object, seeds: range) -> MutantSearchResult:
     return MutantSearchResult(name, invariant, 3 if is_caught else len(seeds), seeds[2] if is_caught else None)
 
 
+@pytest.mark.extended
 def test_each_mutant_is_reported_with_its_number_of_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "search_for_violation", catch_only_first)
     results: list[MutantResult] = []

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from agent.simulation.stepped.initial_state import BY_NAME
 from agent.simulation.stepped.interleavings import explore
+
+pytestmark = pytest.mark.extended
 
 
 def test_exploration_reports_whether_it_completed_or_reached_the_state_limit() -> None:

@@ -52,6 +52,7 @@ async def exchange(port: int, request: bytes) -> bytes:
         writer.close()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("protocol", [2, 3])
 async def test_client_with_password_and_tls_finds_the_primary_and_the_usable_replica(protocol: int, tmp_path) -> None:
     authority = trustme.CA()

@@ -20,7 +20,11 @@ from agent.decision.transaction import Entry
 from agent.decision.view import Replica, ServiceState, ServiceView
 from agent.group.changes import decision_inputs, has_changes, urgent_heartbeat_fields
 from tests.unit.agent.coordination.test_reading import GROUP, INTENT, MEMBER, NOW, heartbeat, lease, read
-from tests.unit.agent.node_harness import first_record
+from tests.unit.agent.node_harness import first_record, stored_heartbeat
+
+
+def _third_heartbeat(**changes: object) -> bytes:
+    return stored_heartbeat(3, "life-2", **MEMBER | changes)
 
 
 def _has_changes(change: dict[str, Entry], after_s: float = 1.0, base: dict[str, Entry] | None = None) -> bool:
@@ -32,11 +36,11 @@ def _has_changes(change: dict[str, Entry], after_s: float = 1.0, base: dict[str,
 
 
 def test_routine_renewals_and_heartbeats_are_not_changes() -> None:
-    advanced = replace(MEMBER, beat=3, position=Position(1, 900))
+    advanced = _third_heartbeat(position=Position(1, 900))
     assert not _has_changes({})
     assert not _has_changes(lease(sequence=2, index=30))
     assert not _has_changes(heartbeat(3, 31))
-    assert not _has_changes({member_key(GROUP, "pg2"): Entry(encode(advanced), 31)})
+    assert not _has_changes({member_key(GROUP, "pg2"): Entry(advanced, 31)})
 
 
 def test_everything_that_can_affect_a_decision_is_a_change() -> None:
@@ -49,10 +53,10 @@ def test_everything_that_can_affect_a_decision_is_a_change() -> None:
         "holder": {lease_key(GROUP): Entry(encode_record(replace(first_record(), epoch=2, holder="pg2")), 31, "s1")},
         "lock": {lease_key(GROUP): Entry(encode_record(first_record()), 31)},
         "unreadable": {lease_key(GROUP): Entry(b"?", 31)},
-        "member": {member_key(GROUP, "pg3"): Entry(encode(MEMBER), 31)},
-        "state": {member_key(GROUP, "pg2"): Entry(encode(replace(MEMBER, beat=3, state=ServiceState.PRIMARY)), 31)},
-        "timeline": {member_key(GROUP, "pg2"): Entry(encode(replace(MEMBER, beat=3, position=Position(2, 7))), 31)},
-        "final": {member_key(GROUP, "pg2"): Entry(encode(replace(MEMBER, beat=3, stopped_for_epoch=1)), 31)},
+        "member": {member_key(GROUP, "pg3"): Entry(_third_heartbeat(), 31)},
+        "state": {member_key(GROUP, "pg2"): Entry(_third_heartbeat(state=ServiceState.PRIMARY), 31)},
+        "timeline": {member_key(GROUP, "pg2"): Entry(_third_heartbeat(position=Position(2, 7)), 31)},
+        "final": {member_key(GROUP, "pg2"): Entry(_third_heartbeat(stopped_for_epoch=1), 31)},
     }
     assert [name for name, entries in changed.items() if not _has_changes(entries)] == []
 

@@ -46,11 +46,9 @@ async def test_single_member_group_bootstraps_promotes_and_renews() -> None:
         assert running_group.node.watchdog.deadlines[-1][0] == 1
         assert running_group.node.context.effective_deadline is not None
         assert running_group.loop.task_error is None
-        heartbeat = await eventually_async(running_group.heartbeat, 5)
-        assert heartbeat is not None
-        await running_group.node.clock.advance_until(
-            lambda: running_group.node.runtime_state.beat > heartbeat.beat, "the heartbeat advances"
-        )
+        await eventually_async(running_group.heartbeat)
+        beat = running_group.node.runtime_state.beat
+        await running_group.node.clock.advance_until(lambda: running_group.node.runtime_state.beat > beat, "the heartbeat advances")
 
 
 async def test_first_decision_sees_the_service_the_coordinator_and_the_watchdog(group: LoopHarness) -> None:

@@ -382,12 +382,12 @@ def test_sleep_time_is_limited_by_polling_and_the_deadline(enforcer: Guard, data
     assert enforcer.wait_ns(host.read_clocks()) == 0
     enforcer.enforce()
     assert enforcer.wait_ns(host.read_clocks()) <= guard.POLL_INTERVAL_NS
-    arm(enforcer, 5)
+    arm(enforcer, 500)
     assert enforcer.wait_ns(host.read_clocks()) == NANOSECONDS // 8  # a quarter of fence_budget, because sleep timers stop during suspend
-    arm(enforcer, 5.01)
-    arm(enforcer, 0.05, epoch=2)
-    assert enforcer.wait_ns(host.read_clocks()) <= NANOSECONDS // 20
-    enforcer.suspend(Suspend("g", 2))
+    now = host.read_clocks()
+    ahead_ns = 500 * NANOSECONDS - NANOSECONDS // 20
+    assert enforcer.wait_ns(now._replace(boot_ns=now.boot_ns + ahead_ns, raw_ns=now.raw_ns + ahead_ns)) <= NANOSECONDS // 20
+    enforcer.suspend(Suspend("g", 1))
     assert enforcer.wait_ns(host.read_clocks()) == NANOSECONDS
 
 

@@ -135,15 +135,15 @@ async def test_probe_reports_inactive_for_an_unreachable_agent_but_unknown_for_a
         raise aiohttp.ClientOSError(error_number, "words")
 
     monkeypatch.setattr(aiohttp.ClientSession, "head", head)
-    assert (await make_probe("everywhere").probe_writable("a", 5.0))[0] is is_active
+    assert (await make_probe("everywhere").probe_writable("a", WAIT_LIMIT_S))[0] is is_active
 
 
 @pytest.mark.parametrize(("error_number", "is_active"), [(errno.ENETUNREACH, False), (errno.EHOSTUNREACH, False), (errno.EMFILE, None)])
 async def test_probe_reports_inactive_for_an_unreachable_port_but_unknown_for_a_local_error(
     monkeypatch: pytest.MonkeyPatch, error_number: int, is_active: bool | None
 ) -> None:
-    monkeypatch.setattr("checks.tcp._connect", AsyncMock(side_effect=OSError(error_number, "words")))
-    assert (await make_probe("leader", port=80).probe_writable("a", 5.0))[0] is is_active
+    monkeypatch.setattr(asyncio.get_running_loop(), "create_connection", AsyncMock(side_effect=OSError(error_number, "words")))
+    assert (await make_probe("leader", port=80).probe_writable("a", WAIT_LIMIT_S))[0] is is_active
 
 
 async def test_probe_reports_inactive_for_a_dead_agent_and_unknown_for_an_unconfigured_member() -> None:

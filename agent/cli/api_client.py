@@ -69,7 +69,7 @@ class ApiResponse:
         from pydantic import ValidationError  # noqa: PLC0415 - slow; only when a command runs
 
         try:
-            return cast("T", _adapter(kind).validate_json(self.body))
+            return cast("T", _adapter(cast("Any", kind)).validate_json(self.body))
         except ValidationError:
             raise NoAgentReachable(f"this version cannot read the response from {self.node}") from None
 

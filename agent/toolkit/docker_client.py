@@ -302,7 +302,7 @@ def _call_sdk(task: str, call: Callable[[Client], T], url: SplitResult, relay: R
         status = error.status_code or 0
         text = error.explanation or ""
         raise DockerError(f"Docker failed to {task} (HTTP {status}){as_suffix(text)}", status=status, explanation=text) from None
-    except DockerException as error:  # the Engine is too old, or Docker's config.json is invalid
+    except DockerException as error:  # the Engine is too old
         raise DockerError(f"cannot {task}{as_suffix(str(error))}") from None
     except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         problem = "Docker sent an invalid response"

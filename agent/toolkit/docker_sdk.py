@@ -25,6 +25,9 @@ class Client(docker.APIClient):
     A status other than 2xx raises APIError, because the SDK would take a redirect of a kill for its success.
     """
 
+    _general_configs = property(lambda _: {"credsStore": "unused"}, lambda *_: None)
+    """Hides Docker's config.json from the constructor, which has no option for that. An invalid registry login would fail a fence."""
+
     def __init__(self, url: SplitResult, relay: Relay, version: str) -> None:
         """Without a `version`, the paths have none, which selects the Engine's own."""
         super().__init__("unix:///relay", version or ASSUMED_VERSION, timeout=None)  # type: ignore[arg-type]  # the relay ends a request

@@ -78,6 +78,14 @@ async def test_inspect_parses_an_existing_and_a_missing_container() -> None:
         assert (await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).inspect("job")).state is ContainerState.MISSING
 
 
+@pytest.mark.parametrize("config", ['{"auths": {"registry.example.test": {"auth": ""}}}', '{"auths": {"a": 1}}', '{"proxies": []}', "[]"])
+async def test_kill_ignores_registry_settings_that_the_sdk_rejects(config: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "config.json").write_text(config, encoding="utf-8")
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    async with answering(http(204, "")) as port:
+        assert await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).kill("job") == "Docker killed job"
+
+
 @pytest.mark.parametrize("body", ["ill", [], {}, {"Id": "1", "State": {"Status": "dreaming"}}, {"Id": "1", "State": None}])
 async def test_invalid_response_is_an_error(body: object) -> None:
     async with answering(http(200, body)) as port:

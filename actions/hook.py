@@ -9,6 +9,7 @@ from enum import StrEnum
 
 from actions.base import Guard
 from actions.command import inherited_environment, run_checked
+from agent.toolkit.waiting import cancel_and_wait
 
 PERMIT_INTERVAL_S = 0.2
 
@@ -54,7 +55,5 @@ async def run_hook(command: tuple[str, ...], timeout_s: float, event: HookEvent,
         while not (await asyncio.wait({task}, timeout=PERMIT_INTERVAL_S))[0]:
             guard.permit()
     finally:
-        if not task.done():
-            task.cancel()
-            await asyncio.wait({task})
+        await cancel_and_wait(task)
     return await task

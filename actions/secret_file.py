@@ -10,7 +10,7 @@ from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import read_secret
 
 
-def secret_of(key: str, path: Path | None, variable: str = "") -> str | None:
+def read_credential(key: str, path: Path | None, variable: str = "") -> str | None:
     """Return the secret in the file, trimmed, or in the environment variable if `path` is None. `key` names the option in errors."""
     try:
         if path is None:

@@ -33,11 +33,6 @@ def main() -> int:
         from agent.monitoring.worker.main import work  # noqa: PLC0415 - after the fork, so that the supervisor stays small
 
         work(mode, int(descriptor), activity)
-    if argv == ["--version"]:
-        from agent import __version__  # noqa: PLC0415 - see above
-
-        print(f"quorate {__version__}")  # noqa: T201 - avoids a second of imports
-        return 0
     with ExitStack() as startup:
         if argv[:1] == ["agent"]:
             from agent.toolkit.priority import high_priority  # noqa: PLC0415 - see above

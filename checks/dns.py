@@ -24,6 +24,7 @@ from pydantic import AfterValidator
 
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
+from agent.toolkit.waiting import cancel_and_wait
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, conclude, degraded, healthy, joined, unhealthy
 from checks.network import Failure, ProbeFailed, Progress, Reason, TargetCheck, explain_os_error, split_address, validated_by
@@ -186,9 +187,7 @@ async def _exchange(query: dns.message.Message, host: str, port: int, timeout_s:
     try:
         done, _ = await asyncio.wait(attempts, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for task in attempts:
-            task.cancel()
-        await asyncio.gather(*attempts, return_exceptions=True)
+        await cancel_and_wait(*attempts)
     if not done:
         raise TimeoutError
     return done.pop().result()

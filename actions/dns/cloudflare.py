@@ -16,7 +16,7 @@ from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
 from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, group_records, normalise_value
 from actions.proxies.options import BaseUrl
-from actions.secret_file import secret_of
+from actions.secret_file import read_credential
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.tls_options import TlsOptions
 
@@ -65,7 +65,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
         self._api = HttpApi("Cloudflare", options.url, self._headers, options.client_tls)
 
     def _headers(self) -> Mapping[str, str]:
-        token = secret_of("token_file", self._options.token_file, "CLOUDFLARE_API_TOKEN")
+        token = read_credential("token_file", self._options.token_file, "CLOUDFLARE_API_TOKEN")
         if token is None:
             raise ActionError("Cloudflare requires an API token; set token_file or the variable CLOUDFLARE_API_TOKEN")
         return {"Authorization": f"Bearer {token}"}

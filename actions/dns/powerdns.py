@@ -16,7 +16,7 @@ from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
 from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, normalise_value, zone_file_values
 from actions.proxies.options import BaseUrl
-from actions.secret_file import secret_of
+from actions.secret_file import read_credential
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.tls_options import TlsOptions
 
@@ -63,7 +63,7 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
         self._api = HttpApi("PowerDNS", f"{options.url}/api/v1/servers/{options.server_id}", self._headers, options.client_tls)
 
     def _headers(self) -> Mapping[str, str]:
-        key = secret_of("api_key_file", self._options.api_key_file, "PDNS_API_KEY")
+        key = read_credential("api_key_file", self._options.api_key_file, "PDNS_API_KEY")
         return {} if key is None else {"X-API-Key": key}
 
     async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:

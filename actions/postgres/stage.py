@@ -35,6 +35,7 @@ from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession, error_summary
 from actions.relocation import delete, make_directory
 from agent.toolkit.text import format_lsn, size_text
+from agent.toolkit.waiting import cancel_and_wait
 
 T = TypeVar("T")
 
@@ -479,5 +480,4 @@ class Stage:
                     raise ActionError(f"the restored copy has made no progress for {STALL_TIMEOUT_S / 60:.0f} min")
             return task.result()
         finally:
-            task.cancel()
-            await asyncio.wait({task})
+            await cancel_and_wait(task)

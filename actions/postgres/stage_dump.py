@@ -14,6 +14,7 @@ from actions.postgres import commands
 from actions.postgres.stage import WATCH_INTERVAL_S, Stage
 from actions.postgres.stage_repair import DATABASES_QUERY
 from agent.toolkit.text import clean, size_text
+from agent.toolkit.waiting import cancel_and_wait
 
 TIMEOUT_S = 7 * 24 * 3600.0
 MAX_LISTED = 10
@@ -78,8 +79,7 @@ async def dump(stage: Stage, selection: Selection, file: Path, reserve_bytes: in
                 progress(f"writing the dump, {size_text((await asyncio.to_thread(file.stat)).st_size)}")
         task.result()
     finally:
-        task.cancel()
-        await asyncio.wait({task})
+        await cancel_and_wait(task)
 
 
 async def _run_pg_dump(stage: Stage, selection: Selection, file: Path) -> None:

@@ -35,11 +35,6 @@ def split_socket(socket: str) -> tuple[str, int]:
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 
-def join_address(address: str, port: int) -> str:
-    """Return `host:port`, with an IPv6 address in brackets."""
-    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
-
-
 def port_of(leader: Leader, configured_port: int | None) -> int:
     """Return the endpoint's configured port, or else the service's. Raises ActionError if there is neither."""
     port = configured_port or leader.port

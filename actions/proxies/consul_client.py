@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 from actions.base import ActionError
 from actions.proxies.options import ConsulAccess, ConsulConfig
-from actions.secret_file import secret_of
+from actions.secret_file import read_credential
 from actions.url_rotation import UrlRotation
 from agent.toolkit.consul_api import is_filtered_by_acls, token_header
 from agent.toolkit.http_response import SUCCESS_STATUSES, HttpResponse
@@ -113,7 +113,7 @@ class ConsulRoutingClient:
 
 def current_token_header(options: ConsulAccess, variable: str = "") -> dict[str, str]:
     """Return the header with the current token, from the options or else from the environment variable. Raises ActionError."""
-    token = secret_of("token_file", options.token_file, variable) if options.token is None else options.token.get_secret_value()
+    token = read_credential("token_file", options.token_file, variable) if options.token is None else options.token.get_secret_value()
     return token_header(token)
 
 

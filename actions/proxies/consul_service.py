@@ -14,9 +14,10 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.common import UpdateMark, check_epoch, join_address, port_of
+from actions.proxies.common import UpdateMark, check_epoch, port_of
 from actions.proxies.consul_client import ConsulRoutingClient, Operation, retry_cas
 from actions.proxies.options import ConsulConfig, Port
+from agent.toolkit.hosts import with_port
 
 TAG: Final = "primary"
 
@@ -96,7 +97,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
         return (ServiceInstance() if instance is None else _parse_instance(instance)), other_nodes
 
     def _is_current(self, instance: ServiceInstance, leader: Leader) -> bool:
-        address = join_address(leader.address, port_of(leader, self._options.port))
+        address = with_port(leader.address, port_of(leader, self._options.port))
         return (instance.address, instance.tags, instance.mark) == (address, (TAG,), UpdateMark.of(leader))
 
     def _foreign_instances_message(self, other_nodes: tuple[str, ...]) -> str:
@@ -128,5 +129,5 @@ def _parse_instance(raw: dict[str, Any]) -> ServiceInstance:
     meta = raw["ServiceMeta"] or {}
     epoch = str(meta.get("epoch", ""))
     mark = UpdateMark(str(meta.get("group")), int(epoch), str(meta.get("node"))) if epoch.isdecimal() else None
-    address = join_address(str(raw["ServiceAddress"]), int(raw["ServicePort"]))
+    address = with_port(str(raw["ServiceAddress"]), int(raw["ServicePort"]))
     return ServiceInstance(int(raw["ModifyIndex"]), address, tuple(raw["ServiceTags"] or ()), mark)

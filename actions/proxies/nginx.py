@@ -33,13 +33,13 @@ from actions.proxies.common import (
     MarkedFile,
     UpdateMark,
     check_epoch,
-    join_address,
     poll_with_timeout,
     port_of,
     request_deadline,
     split_socket,
 )
 from actions.proxies.options import Command, EndpointOptions, Port
+from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.text import clean
 
@@ -179,7 +179,7 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
 
     def _upstream(self, leader: Leader) -> str:
         options = self._options
-        server = join_address(leader.address, port_of(leader, options.port))
+        server = with_port(leader.address, port_of(leader, options.port))
         lines = (f"server {server}", *(f"{name} {value}" for name, value in options.settings.items()))
         return "\n".join((f"upstream {options.upstream} {{", *(f"    {line};" for line in lines), "}"))
 

@@ -26,9 +26,10 @@ from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, PausableEndpoint
-from actions.proxies.common import MarkedFile, join_address, poll_with_timeout, port_of, read_all, resolve_host, update_all
+from actions.proxies.common import MarkedFile, poll_with_timeout, port_of, read_all, resolve_host, update_all
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from agent.toolkit.errors import CoordinationError
+from agent.toolkit.hosts import with_port
 
 if TYPE_CHECKING:
     from actions.proxies.pgbouncer_console import Console
@@ -229,7 +230,7 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
         for name in (name for name in databases if name in rows):
             host = str(rows[name]["host"] or "a socket")
             if rows[name]["port"] != port or not addresses & await _resolve_or_empty(host, console.timeout_s):
-                misrouted[name] = join_address(host, rows[name]["port"])
+                misrouted[name] = with_port(host, rows[name]["port"])
         on_old_leader = {
             row["database"]
             for row in await console.execute("SHOW SERVERS")

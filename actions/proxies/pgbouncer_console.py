@@ -16,7 +16,7 @@ from actions.base import ActionError, ActionTimeout
 from actions.postgres.session import Connection, error_summary, with_deadline
 from actions.proxies.common import request_deadline, split_socket
 from actions.proxies.pgbouncer_options import PgBouncerOptions
-from actions.secret_file import secret_of
+from actions.secret_file import read_credential
 from agent.toolkit.text import clean
 
 SOCKET_NAME = ".s.PGSQL."
@@ -81,7 +81,7 @@ async def open_console(options: PgBouncerOptions, socket: str) -> AsyncIterator[
     """Connect to the console at `socket`. Raises ActionError if the connection fails."""
     directory, _, number = socket.rpartition(f"/{SOCKET_NAME}")
     host, port = (directory, int(number)) if directory else split_socket(socket)
-    password = secret_of("password_file", options.password_file)
+    password = read_credential("password_file", options.password_file)
     name = f"PgBouncer at {socket}"
     try:
         async with request_deadline(name, options.timeout):

@@ -20,9 +20,10 @@ from pydantic import AfterValidator, BaseModel, Field, JsonValue, model_validato
 
 from actions.base import Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, join_address, port_of
+from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, port_of
 from actions.proxies.consul_client import ConsulRoutingClient, Operation, kv_operation, retry_cas
 from actions.proxies.options import ConsulConfig, EndpointOptions, KeyPrefix, Port
+from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
 
 
@@ -224,5 +225,5 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
 
 
 def _server_address(options: RouteOptions, leader: Leader) -> str:
-    target = join_address(leader.address, port_of(leader, options.port))
+    target = with_port(leader.address, port_of(leader, options.port))
     return target if options.protocol is Protocol.TCP else f"{options.protocol}://{target}"

@@ -21,6 +21,7 @@ from actions.redis.snapshots import Snapshot
 from actions.relocation import delete, move
 from agent.toolkit.program import Tail
 from agent.toolkit.text import clean, size_text
+from agent.toolkit.waiting import cancel_and_wait
 
 POLL_S = 0.05
 LIFETIME_S = 3 * 86400.0
@@ -104,9 +105,7 @@ class Stage:
     async def stop(self) -> None:
         server = self._server
         self._server = None
-        if server is not None:
-            server.cancel()
-            await asyncio.gather(server, return_exceptions=True)
+        await cancel_and_wait(server)
 
     async def discard(self) -> None:
         await self.stop()

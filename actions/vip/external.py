@@ -13,6 +13,7 @@ from collections.abc import Callable, Coroutine
 
 from actions.base import ActionError, Guard, Lifetime
 from actions.vip.address import Vip
+from agent.toolkit.waiting import cancel_and_wait
 
 WAIT_S = 0.25
 """A program that only changes an address takes tens of milliseconds, and so does keepalived to release one."""
@@ -80,8 +81,7 @@ class ExternalVip(abc.ABC):
     async def _start_and_wait(self, work: Work) -> None:
         """Start the work unless it is already running, and wait briefly for it. Any other running work is cancelled first."""
         if self._task is not None and self._work != work:
-            self._task.cancel()
-            await asyncio.wait({self._task})
+            await cancel_and_wait(self._task)
         if self._task is None:
             self._work = work
             self._task = asyncio.create_task(work(), name=f"{work.__name__} {self.name}")

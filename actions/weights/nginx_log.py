@@ -12,9 +12,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from actions.base import ActionError
-from actions.proxies.common import join_address, split_socket
+from actions.proxies.common import split_socket
 from actions.weights.base import Counters
 from actions.weights.statuses import Result, grpc_result, http_result
+from agent.toolkit.hosts import with_port
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
@@ -113,7 +114,7 @@ async def _addresses(server: str) -> list[str]:
     if server.startswith("unix:"):
         return [server]
     host, port = split_socket(server)
-    return [server, *(join_address(address, port) for address in await addresses_of(host))]
+    return [server, *(with_port(address, port) for address in await addresses_of(host))]
 
 
 def _attempts(value: str) -> list[str]:

@@ -62,7 +62,7 @@ class _SectionedHelp(typer.core.TyperGroup):
 
 def _commands_for(argv: list[str]) -> tuple[Command, ...]:
     """Return the commands whose modules must be imported. An unknown command needs all of them, so that a similar one can be suggested."""
-    if not argv or argv[0] in HELP_OPTIONS:
+    if not argv or argv[0] in (*HELP_OPTIONS, "--version"):
         return ()
     return tuple(command for command in COMMANDS if command.name == argv[0]) or COMMANDS
 

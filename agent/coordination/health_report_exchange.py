@@ -16,7 +16,7 @@ from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 PUBLISH_INTERVAL_S = 5.0
 """The interval between a node's reports while nothing changes."""
@@ -76,10 +76,7 @@ class HealthReportExchange:
         self._tasks = ()
         self._reports = None
         self.is_disconnected = False
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks, timeout=STOP_TIMEOUT_S)
+        await cancel_and_wait(*tasks, timeout_s=STOP_TIMEOUT_S)
 
     def publish_soon(self) -> None:
         """Publish a report without waiting for the interval, because something has changed."""

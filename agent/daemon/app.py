@@ -18,7 +18,6 @@ import socket
 import sys
 from collections.abc import Callable, Mapping
 from functools import partial
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -63,6 +62,7 @@ from agent.reporting.metrics import Metrics
 from agent.routing.vip_builder import build_vips
 from agent.routing.vips import Vips
 from agent.toolkit import sd_notify
+from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.capabilities import clear_ambient
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
@@ -150,7 +150,7 @@ class App:
         gc.enable()
         try:
             await self._start_groups(parts)
-            await asyncio.to_thread(import_module, "agent.daemon.subsystems")  # in a thread, so that the renewals continue
+            await import_in_thread("agent.daemon.subsystems")  # in a thread, so that the renewals continue
             from agent.daemon.subsystems import Subsystems  # noqa: PLC0415 - see above
 
             self._subsystems = Subsystems(parts)

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -46,6 +45,7 @@ from agent.routing.endpoint_builder import local_endpoints
 from agent.routing.endpoints import LeaderEndpoints
 from agent.routing.vip_builder import addresses_to_reset
 from agent.routing.vip_connections import VipConnections
+from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import ConfigurationError
 from agent.traffic.context import TrafficContext
 from agent.traffic.service import Traffic
@@ -129,7 +129,7 @@ class Subsystems:
                 self._scheduler.subscribe_action(partial(notify_service, loop.context.service.on_check_result, loop.poll_service_now))
         self._scheduler.subscribe(partial(note_change, parts.audit))
         if is_in_a_group(parts.configuration, parts.node):
-            self._workers = (await asyncio.to_thread(import_module, "agent.monitoring.worker.pool")).WorkerPool(parts.clock)
+            self._workers = (await import_in_thread("agent.monitoring.worker.pool")).WorkerPool(parts.clock)
         await self._apply_configuration(await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=self._workers))
         self._scheduler.start()
         verifier = None if parts.peer_keys is None else PeerVerifier(parts.node, parts.peer_keys, parts.clock)
@@ -146,7 +146,7 @@ class Subsystems:
     async def _start_discovery(self) -> None:
         parts = self._parts
         if any(discovery_of(parts.configuration.groups[name], parts.node) for name in parts.groups):
-            builder = await asyncio.to_thread(import_module, "agent.engines.redis.discovery.builder")
+            builder = await import_in_thread("agent.engines.redis.discovery.builder")
             views = {name: loop.fresh_view for name, loop in parts.groups.items()}
             self._discovery = builder.start_servers(parts.configuration, parts.node, views, parts.clock)
 

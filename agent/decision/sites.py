@@ -17,8 +17,6 @@ from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 
 CLOCK_MARGIN_S = 2.0
 """More than the clocks of two hosts can drift apart in ASSUME_DOWN_AFTER_S."""
-MAX_TAKEOVER_WAIT_S = 20.0
-"""A longer takeover_wait would leave too little of ASSUME_DOWN_AFTER_S for a failover."""
 
 
 def is_move(group: GroupSpec, request: OrderRequest) -> bool:

@@ -25,6 +25,7 @@ from agent.demo.timeline import Step, StepEvent, Timeline, follow_events
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from agent.toolkit.text import without_controls
+from agent.toolkit.waiting import cancel_and_wait
 
 READY_TIMEOUT_S = 120.0
 WARM_UP_S = 2.0
@@ -107,9 +108,7 @@ async def _run(cluster: Cluster, *, watch: bool, output: str) -> DemoResult:
         if watch:
             await _watch(cluster)
     finally:
-        for task in (writer_task, *event_readers):
-            task.cancel()
-        await asyncio.gather(writer_task, *event_readers, return_exceptions=True)
+        await cancel_and_wait(writer_task, *event_readers)
     return result
 
 

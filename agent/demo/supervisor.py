@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from signal import Signals
 
+from agent.toolkit.waiting import cancel_and_wait
+
 RESTART_PAUSE_S = 0.1
 STOP_TIMEOUT_S = 5.0
 KILL_TIMEOUT_S = 1.0
@@ -83,8 +85,7 @@ class Supervisor:
         if pending:
             self.send_signal(name, Signals.SIGKILL)
             await asyncio.wait({task}, timeout=KILL_TIMEOUT_S)
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
+        await cancel_and_wait(task)
 
     async def close(self) -> None:
         """Kill all programs with SIGKILL. They are frozen first, so that none of them reacts to another's exit."""

@@ -45,7 +45,7 @@ from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s, remaining_s
 from agent.toolkit.process_watch import ProcessWatch, Watch, process_start_time
 from agent.toolkit.repeated_warning import RepeatedWarning
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 log = structlog.get_logger()
 
@@ -157,9 +157,7 @@ class GroupLoop:
         """Stop the loop. Running commands may finish within `timeout_s`, and are then cancelled, leaving their journal entries open."""
         self._stopping = True
         await self.executor.finish(timeout_s)
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         self._watch.close()
         if self.context.vips is not None:
             await self.context.vips.close()

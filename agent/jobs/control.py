@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
-from importlib import import_module
 from typing import Any, cast
 
 from pydantic import ValidationError
@@ -25,6 +24,7 @@ from agent.jobs.store import JobStore, Slot
 from agent.jobs.stores import JobStores
 from agent.reporting.events import EventLog
 from agent.reporting.job_status import JobList, JobOutcome, JobPlanStatus, JobRequest, JobStatus
+from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.codec import to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.text import clean
@@ -43,7 +43,7 @@ async def load_kind(host: Host, subject: str, name: str, parameters: Mapping[str
     if not module:
         description = "a traffic split" if engine == TRAFFIC else f"a group with the engine {engine}"
         raise JobRefused(f"{description} has no job of the kind {name}")
-    kind: type[JobKind[Any, Any]] = getattr(await asyncio.to_thread(import_module, module), attribute)
+    kind: type[JobKind[Any, Any]] = getattr(await import_in_thread(module), attribute)
     try:
         return kind(host, subject, kind.parameters_type.model_validate(dict(parameters)))
     except ValidationError as error:

@@ -28,7 +28,7 @@ from agent.toolkit.masking import mask
 from agent.toolkit.program import SUPERVISOR
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_elapsed
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 log = structlog.get_logger()
 
@@ -160,8 +160,7 @@ class Execution:
         finally:
             self._is_stopping = True
             heartbeat_task.cancel()
-            if step_task.cancel():
-                await asyncio.wait({step_task}, timeout=1)
+            await cancel_and_wait(step_task, timeout_s=1)
         if self._is_lost:
             self._workspace.kill_processes()
         else:
@@ -189,8 +188,7 @@ class Execution:
         while not step_task.done():
             if (final_change := self._reason_to_stop()) is not None:
                 self._is_stopping = True
-                step_task.cancel()
-                await asyncio.wait({step_task}, timeout=CANCEL_TIMEOUT_S)
+                await cancel_and_wait(step_task, timeout_s=CANCEL_TIMEOUT_S)
                 return final_change
             await asyncio.wait({step_task}, timeout=MIN_WRITE_INTERVAL_S / 2)
         return (

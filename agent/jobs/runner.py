@@ -29,7 +29,7 @@ from agent.reporting.job_status import JobsStatus
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import keep_running
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 log = structlog.get_logger()
 
@@ -94,11 +94,7 @@ class JobRunner:
 
     async def stop(self) -> None:
         """Stop running jobs on this node. The records are left unchanged, so the next agent process or another node continues them."""
-        tasks = set(self._tasks)
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks, timeout=STOP_TIMEOUT_S)
+        await cancel_and_wait(*self._tasks, timeout_s=STOP_TIMEOUT_S)
         await asyncio.gather(*(workspace.stop(STOP_TIMEOUT_S) for workspace in self._workspaces.values()))
 
     async def _read_offered(self, identity: str, offset: int, max_bytes: int) -> bytes | None:
@@ -197,8 +193,7 @@ class JobRunner:
 
     def _clean_up(self, identity: str) -> None:
         async def remove(task: asyncio.Task[None] | None, workspace: Workspace) -> None:
-            if task is not None and task.cancel():
-                await asyncio.wait({task})
+            await cancel_and_wait(task)
             await workspace.remove()
 
         if (report := self._pending_reports.pop(identity, None)) is not None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.jobs.host import Host
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
+from agent.toolkit.background_import import import_in_thread
 
 if TYPE_CHECKING:
     from agent.jobs.backups.check import BackupCheck
@@ -47,7 +47,7 @@ class Jobs:
             await self._backup_checks.pop(name).stop()
         for name in groups:
             if name not in self._backup_checks:
-                module = await asyncio.to_thread(import_module, "agent.jobs.backups.check")
+                module = await import_in_thread("agent.jobs.backups.check")
                 self._backup_checks[name] = module.BackupCheck(self.host, name, self.control, lambda: self.status)
             await self._backup_checks[name].start()
 
@@ -71,7 +71,7 @@ class Jobs:
 
     def _load(self) -> asyncio.Task[None]:
         async def load() -> None:
-            self._runner = (await asyncio.to_thread(import_module, "agent.jobs.runner")).JobRunner(self.host)
+            self._runner = (await import_in_thread("agent.jobs.runner")).JobRunner(self.host)
 
         self._loading = self._loading or asyncio.create_task(load(), name="load the job runner")
         return self._loading

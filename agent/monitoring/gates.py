@@ -38,7 +38,7 @@ from agent.reporting.status import GateStatus, HaStatus, OtherNode
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.restarting import start_loop
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 from checks.base import Status
 
 EVALUATE_INTERVAL_S = 1.0
@@ -109,8 +109,7 @@ class GateKeeper:
 
     async def _stop_evaluating(self) -> None:
         if self._evaluation_task is not None:
-            self._evaluation_task.cancel()
-            await asyncio.wait({self._evaluation_task})
+            await cancel_and_wait(self._evaluation_task)
             self._evaluation_task = None
 
     def _on_check_changed(self) -> None:

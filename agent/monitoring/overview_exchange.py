@@ -17,7 +17,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 KEY_PREFIX = "_overviews/"
 REQUEST_TTL_S = 60.0
@@ -86,9 +86,7 @@ class OverviewExchange:
         self._changed.set()
 
     async def stop(self) -> None:
-        if self._publish_task is not None:
-            self._publish_task.cancel()
-            await asyncio.wait({self._publish_task}, timeout=TIMEOUT_S)
+        await cancel_and_wait(self._publish_task, timeout_s=TIMEOUT_S)
 
     async def _publish(self) -> None:
         warning = RepeatedWarning("checks.overview_not_published", "", self._clock)

@@ -24,6 +24,7 @@ from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
 from agent.toolkit.restarting import start_loop
+from agent.toolkit.waiting import cancel_and_wait
 from checks.base import AnyCheck, Facts, Result, Status
 from checks.measuring import NOTHING_MEASURED, Measured
 
@@ -196,11 +197,8 @@ class Scheduler:
 
     async def close(self) -> None:
         """Cancel all runs and close all checks. This takes at most a few seconds, even if a check hangs."""
-        if self._loop_task is not None:
-            self._loop_task.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await self._loop_task
-            self._loop_task = None
+        await cancel_and_wait(self._loop_task)
+        self._loop_task = None
         await _close_all([self._remove(name) for name in tuple(self._entries)])
 
     # ------------------------------------------------------------ the loop

@@ -21,6 +21,7 @@ from agent.toolkit.errors import CoordinationError, RequestRefused
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.units import format_elapsed
+from agent.toolkit.waiting import cancel_and_wait
 from checks.network import join_some
 
 MAX_SILENCES = 50
@@ -55,9 +56,7 @@ class Silences:
             self._task = start_loop(self._watch, "silences")
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait({self._task}, timeout=TIMEOUT_S)
+        await cancel_and_wait(self._task, timeout_s=TIMEOUT_S)
 
     def active(self) -> tuple[SilenceStatus, ...]:
         """Return the current silence of each silenced check. Of several, it is the one that ends last."""

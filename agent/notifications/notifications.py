@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,6 +12,7 @@ from agent.monitoring.gates import GateKeeper
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import StatusDocument
+from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:
@@ -36,7 +35,7 @@ class Notifications:
     async def reconfigure(self, configuration: Configuration) -> None:
         """Apply a new configuration."""
         if self._notifier is None and configuration.notifications:
-            await asyncio.to_thread(import_module, "agent.notifications.notifier")
+            await import_in_thread("agent.notifications.notifier")
             from agent.notifications.notifier import Notifier  # noqa: PLC0415 - see above
 
             self._notifier = Notifier(*self._dependencies, self.status, self._state_dir)

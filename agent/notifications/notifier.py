@@ -32,6 +32,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import keep_running
+from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()
 
@@ -124,8 +125,7 @@ class Notifier:
         if isinstance(running.sender, ChannelDispatcher):
             running.sender.outbox.finish()
             await asyncio.wait({running.task}, timeout=STOP_TIMEOUT_S)
-        running.task.cancel()
-        await asyncio.wait({running.task}, timeout=STOP_TIMEOUT_S)
+        await cancel_and_wait(running.task, timeout_s=STOP_TIMEOUT_S)
         if isinstance(running.sender, ChannelDispatcher):
             await running.sender.outbox.close()
 

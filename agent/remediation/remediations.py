@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
@@ -24,6 +22,7 @@ from agent.remediation.intake import AlertIntake
 from agent.reporting.events import EventLog
 from agent.reporting.remediation_status import remediation_statuses
 from agent.reporting.status import RemediationsStatus, RemediationStatus
+from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
 
@@ -60,7 +59,7 @@ class Remediations:
         """Apply a new configuration, and start the remediator if this is the first one with remediations."""
         self.intake.reconfigure(configuration)
         if self._remediator is None and configuration.remediations:
-            await asyncio.to_thread(import_module, "agent.remediation.remediator")  # it loads an HTTP client
+            await import_in_thread("agent.remediation.remediator")  # it loads an HTTP client
             from agent.remediation.remediator import Remediator  # noqa: PLC0415
 
             self._remediator = Remediator(*self._remediator_args)

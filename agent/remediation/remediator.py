@@ -55,6 +55,7 @@ from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
+from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
 
 POLL_INTERVAL_S = 2.0
@@ -125,11 +126,7 @@ class Remediator:
 
     async def stop(self) -> None:
         """Stop evaluating runs and cancel the running steps. Their outcomes are later recorded as unknown."""
-        tasks = [*self._steps.values(), *([] if self._loop_task is None else [self._loop_task])]
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks, timeout=TIMEOUT_S)
+        await cancel_and_wait(*self._steps.values(), self._loop_task, timeout_s=TIMEOUT_S)
 
     async def _loop(self) -> None:
         await watch(self._coordinator, KEY_PREFIX, self._on_snapshot, RepeatedWarning("remediations.not_seen", "", self._clock))

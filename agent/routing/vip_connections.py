@@ -24,7 +24,7 @@ from agent.toolkit.clock import Clock, thread_cpu_s
 from agent.toolkit.errors import PeerError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
-from agent.toolkit.waiting import wait_for_event, wait_for_future
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event, wait_for_future
 
 log = structlog.get_logger()
 
@@ -75,9 +75,7 @@ class VipConnections:
             self._start(self._send_loop(member))
 
     async def close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
 
     def _start(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(work, name=f"VIP connections of {self._group}")

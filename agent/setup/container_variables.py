@@ -6,12 +6,13 @@ import re
 from collections.abc import Iterable, Mapping
 from urllib.parse import parse_qs, urlsplit
 
-from agent.setup.import_result import ImportResult, ThisHost, Value, host_and_port, host_of, to_name, with_port
+from agent.setup.import_result import ImportResult, ThisHost, Value, host_and_port, host_of, to_name
 from agent.setup.placeholders import resolve_placeholders
 from agent.setup.postgres_safety import POSTGRES_PORT, put_tls
 from agent.setup.sentinel import SENTINEL_PORT
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.hosts import with_port
 from agent.toolkit.units import format_duration, parse_duration_s
 
 POSTGRES = "postgres"

@@ -7,8 +7,9 @@ from itertools import count
 from pathlib import Path
 
 from agent.setup.draft import Draft
-from agent.setup.import_result import SECRETS_DIR, Keys, Remark, with_port
+from agent.setup.import_result import SECRETS_DIR, Keys, Remark
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.hosts import with_port
 from agent.toolkit.secrets import read_secret
 
 SOCKET_DIRS = ("/run/postgresql", "/tmp")  # noqa: S108 - where Debian's and Postgres' own builds have their socket

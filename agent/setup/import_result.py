@@ -219,8 +219,3 @@ def host_and_port(text: str, port: int, location: str) -> tuple[str, int]:
         text = matched[1].strip("[]")
         port = int(matched[2] or port)
     return text if text in WILDCARDS else host_of(text, location), port
-
-
-def with_port(host: str, port: int) -> str:
-    """Return `HOST:PORT`, with brackets around an IPv6 address."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

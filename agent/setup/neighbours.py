@@ -12,8 +12,9 @@ from actions.instance_process import all_pids
 from agent.configuration.loader import read_text
 from agent.setup import detect_postgres, detect_redis
 from agent.setup.draft import Draft, subsections
-from agent.setup.import_result import SECRETS_DIR, Keys, Remark, with_port
+from agent.setup.import_result import SECRETS_DIR, Keys, Remark
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.hosts import with_port
 
 SOURCE = "this host"
 POOLER_PORT = 6432

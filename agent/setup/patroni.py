@@ -7,10 +7,11 @@ from collections.abc import Mapping
 
 from agent.configuration.document import Tree
 from agent.setup import patroni_cluster
-from agent.setup.import_result import WILDCARDS, ImportResult, ThisHost, host_and_port, to_name, with_port
+from agent.setup.import_result import WILDCARDS, ImportResult, ThisHost, host_and_port, to_name
 from agent.setup.postgres_safety import POSTGRES_PORT, TLS_PARAMETERS, put_tls
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.hosts import with_port
 
 API_PORT = 8008
 USE_CONSUL = "quorate uses Consul instead; run a Consul server on three hosts (docs/install.md)"

@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar, cast
+from typing import cast
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.decision.transaction import Transaction
@@ -30,8 +30,6 @@ MAX_QUEUED_S = 7.0
 COMMIT_S = (0.001, 0.008)
 ELECTION_S = (0.7, 3.5)
 MAX_STALENESS_S = 3.0
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)

@@ -39,7 +39,6 @@ DESCRIPTIONS: Mapping[str, str] = {
     "progress-after-heal": "after all faults end, a primary is elected in bounded time and every member follows it",
 }
 """The description of each invariant, by name."""
-INVARIANT_NAMES = tuple(DESCRIPTIONS)
 _LEADER_ORDER_KEY = order_key(GROUP, "leader")
 VIP_SLACK_S = 1.3
 """How long a VIP may outlive its lease: the lifetime is rounded up to whole seconds, and the kernel removes it a little late."""

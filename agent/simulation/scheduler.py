@@ -28,11 +28,10 @@ class TraceLine:
 class InvariantViolation(AssertionError):
     """An invariant was violated."""
 
-    def __init__(self, name: str, sentence: str, at_s: float) -> None:
+    def __init__(self, name: str, sentence: str) -> None:
         super().__init__(f"{name}: {sentence}")
         self.name = name
         self.sentence = sentence
-        self.at_s = at_s
 
 
 class Scheduler:
@@ -75,7 +74,7 @@ class Scheduler:
                 self.raise_if_violated()
             self.event_count += 1
             if self.event_count > MAX_EVENTS:
-                raise InvariantViolation("progress-after-heal", "the simulation never becomes idle", self.now_s)
+                raise InvariantViolation("progress-after-heal", "the simulation never becomes idle")
             if is_done is not None and self._has_stepped and is_done():
                 return
             self._has_stepped = False
@@ -86,7 +85,7 @@ class Scheduler:
 
         It is recorded because, inside an agent's command, the executor would treat the exception as a failure of that command.
         """
-        self.first_violation = self.first_violation or InvariantViolation(name, sentence, self.now_s)
+        self.first_violation = self.first_violation or InvariantViolation(name, sentence)
         raise self.first_violation
 
     def raise_if_violated(self) -> None:

@@ -208,11 +208,3 @@ def _describe_fences(host: Host) -> Iterator[str]:
         yield f"port {host.port.read().state.value}"
     if host.vip.is_assigned:
         yield "has the VIP"
-
-
-def format_failure(world: World, last_lines: int = 40) -> str:
-    """Return a failure as plain text: its plan, the end of its trace, and each host's final state. The world must have kept its trace."""
-    hidden = max(0, len(world.trace) - last_lines)
-    lines = [*describe(world.plan), "", *legend(), "", *((f"({hidden} lines before)",) if hidden else ())]
-    lines += [str(line) for line in world.trace[hidden:]]
-    return "\n".join([*lines, "", *describe_final_state(world)])

@@ -1,4 +1,4 @@
-"""Imports a large library in a thread when it is first needed. On the event loop, the import would delay lease renewals."""
+"""Imports a large module in a thread when it is first needed. On the event loop, the import would delay lease renewals."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ def start_import(name: str) -> Future[ModuleType]:
     return future
 
 
-async def import_in_thread(name: str) -> None:
-    """Wait until the module is imported, after which an `import` statement for it does not block."""
+async def import_in_thread(name: str) -> ModuleType:
+    """Return the module once it is imported. An `import` statement for it then does not block."""
     future = start_import(name)
     if not future.done():
         await shielded(asyncio.wrap_future(future))
-    future.result()
+    return future.result()

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.waiting import cancel_and_wait
 
 POLL_INTERVAL_S = 20.0
 Query = Callable[[], Awaitable[str]]
@@ -43,6 +44,4 @@ class BackgroundPoller:
 
     async def close(self) -> None:
         """Cancel the poll that is in progress."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait({self._task})
+        await cancel_and_wait(self._task)

@@ -25,3 +25,8 @@ def as_network(host: str) -> str:
         return f"{host}/{ip_address(host).max_prefixlen}"
     except ValueError:
         return host
+
+
+def with_port(host: str, port: int | str) -> str:
+    """Return `host:port`, with an IPv6 address in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -44,12 +44,25 @@ async def wait_for_future(future: asyncio.Future[Any], timeout_s: float | None) 
             timer.cancel()
 
 
+async def cancel_and_wait(*tasks: asyncio.Future[Any] | None, timeout_s: float | None = None) -> None:
+    """Cancel the tasks, skipping None, and wait until they have ended. The errors with which they end are discarded."""
+    for task in filter(None, tasks):
+        task.add_done_callback(_discard_error)
+    if cancelled := [task for task in filter(None, tasks) if task.cancel()]:
+        await asyncio.wait(cancelled, timeout=timeout_s)
+
+
+def _discard_error(future: asyncio.Future[Any]) -> None:
+    if not future.cancelled():
+        future.exception()
+
+
 async def shielded(future: asyncio.Future[T]) -> T:
     """Await the future without ever cancelling it.
 
     This replaces `asyncio.shield`, which from Python 3.14 on logs a traceback if the future fails after its waiter was cancelled.
     """
     if not future.done():
-        future.add_done_callback(lambda done: done.cancelled() or done.exception())
+        future.add_done_callback(_discard_error)
         await wait_for_future(future, None)
     return future.result()

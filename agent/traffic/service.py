@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from agent.configuration.group_spec import nodes_sharing_coordinator
@@ -13,8 +12,10 @@ from agent.coordination.coordinator import Snapshot
 from agent.coordination.job_marker import TRAFFIC_PREFIX
 from agent.coordination.watch import Then, watch
 from agent.reporting.traffic_status import TrafficStatus
+from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
+from agent.toolkit.waiting import cancel_and_wait
 from agent.traffic.context import TrafficContext
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ class Traffic:
             if name in self.splits:
                 await self.splits[name].reconfigure(configuration)
                 continue
-            module = await asyncio.to_thread(import_module, "agent.traffic.split")
+            module = await import_in_thread("agent.traffic.split")
             self.splits[name] = await module.TrafficSplit.start(self._context, name, configuration)
             if self._snapshot is not None:
                 self.splits[name].on_snapshot(self._snapshot)
@@ -65,8 +66,7 @@ class Traffic:
         watch_task = self._watch_task
         self._watch_task = None
         self._snapshot = None
-        if watch_task is not None and watch_task.cancel():
-            await asyncio.wait({watch_task}, timeout=STOP_TIMEOUT_S)
+        await cancel_and_wait(watch_task, timeout_s=STOP_TIMEOUT_S)
         await asyncio.gather(*(split.stop() for split in self.splits.values()))
 
     async def _watch(self) -> None:

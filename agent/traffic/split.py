@@ -27,7 +27,7 @@ from agent.toolkit.errors import CoordinationError, RequestRefused
 from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import JobTimeout, Worker
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 from agent.traffic.context import TrafficContext
 from agent.traffic.proxy import LocalProxy
 
@@ -93,8 +93,7 @@ class TrafficSplit:
         return LocalProxy(load_kind(Package.WEIGHTS, kind)(options), self._context.clock, slow_s, is_counted=section.counts is None)
 
     async def stop(self) -> None:
-        if self._task is not None and self._task.cancel():
-            await asyncio.wait({self._task}, timeout=STOP_TIMEOUT_S)
+        await cancel_and_wait(self._task, timeout_s=STOP_TIMEOUT_S)
         self._file.close()
 
     # -------------------------------------------------------------- state

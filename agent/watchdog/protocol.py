@@ -16,7 +16,7 @@ from agent.watchdog.address import parse_address
 from agent.watchdog.deadline import TargetKind
 
 VERSION = 1
-"""Must equal agent.PROTOCOL_VERSION, which a test verifies. Both sides refuse any other version."""
+"""Both sides refuse any other version."""
 SOCKET_FILE = "watchdog.sock"
 LOCK_FILE = "watchdog.lock"
 GROUPS_FILE = "watchdog.groups.json"

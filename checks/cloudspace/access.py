@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pydantic import SecretStr
 
+from agent.toolkit.hosts import with_port
 from agent.toolkit.tls import Tls
 from checks.network import ProbeFailed, Reason
 
@@ -52,5 +53,5 @@ def in_cluster() -> Access:
     port = os.environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host or not token_file.exists():
         raise ProbeFailed(Reason.LOCAL, "the agent is not running in a pod with a service account; set `kubeconfig` or `url`")
-    url = f"https://{f'[{host}]' if ':' in host else host}:{port}"
+    url = f"https://{with_port(host, port)}"
     return Access(url, Tls(ca=SERVICE_ACCOUNT / "ca.crt"), token_file=token_file, source="the pod's service account token")

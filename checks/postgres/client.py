@@ -14,7 +14,7 @@ import re
 import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 from psycopg import pq
@@ -42,7 +42,6 @@ from checks.network import (
 
 Connection = psycopg.AsyncConnection[tuple[Any, ...]]
 
-T = TypeVar("T")
 
 _RAW_STARTUP_TIMEOUT_S = 1.0
 _NO_FILE = "/dev/null/none"

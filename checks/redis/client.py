@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from pydantic import SecretStr
 
 from agent.toolkit.connections import Streams, first_reachable, open_stream
+from agent.toolkit.hosts import with_port
 from agent.toolkit.redis_client import ErrorReply, InvalidReply, RedisClient, Reply
 from agent.toolkit.relay import ReplyTooLarge
 from agent.toolkit.text import clean
@@ -72,7 +73,7 @@ def parse_url(url: str) -> Target:
 
 def network_target(host: str, port: int, *, tls: bool, db: int) -> Target:
     """Return the target for a host and a port."""
-    return Target(f"Redis at [{host}]:{port}" if ":" in host else f"Redis at {host}:{port}", host, port, None, tls, db)
+    return Target(f"Redis at {with_port(host, port)}", host, port, None, tls, db)
 
 
 _CAUSES = {

@@ -5,10 +5,11 @@ config/catalog/sentinel.yaml lists the permissions that its user needs.
 
 from __future__ import annotations
 
+from agent.toolkit.hosts import with_port
 from agent.toolkit.text import clean
 from checks.network import ProbeFailed, Reason
 from checks.redis.client import Refused, Session, Target
-from checks.sentinel.facts import SentinelFacts, address_of, parse_facts
+from checks.sentinel.facts import SentinelFacts, parse_facts
 
 DEFAULT_PORT = 26379
 UNKNOWN_MASTER = "no such master"
@@ -16,7 +17,7 @@ UNKNOWN_MASTER = "no such master"
 
 def target_at(host: str, port: int, *, tls: bool) -> Target:
     """Return the target for the Sentinel at a host and a port."""
-    return Target(f"Sentinel at {address_of(host, port)}", host, port, tls=tls)
+    return Target(f"Sentinel at {with_port(host, port)}", host, port, tls=tls)
 
 
 async def read_facts(session: Session, master: str) -> SentinelFacts:

@@ -10,6 +10,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from agent.toolkit.hosts import with_port
 from checks.base import Facts
 
 STALE_LINK_FACTOR = 10
@@ -68,11 +69,6 @@ class SentinelFacts(Facts):
         return sum(item.priority > 0 and not item.is_stale and not item.is_down for item in self.instances[1:])
 
 
-def address_of(host: str, port: str | int) -> str:
-    """Return HOST:PORT, with an IPv6 host in brackets."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
 def parse_pairs(reply: object) -> dict[str, str]:
     """Convert a flat list of names and values into a dictionary. Raises ValueError if the reply is not such a list."""
     if not isinstance(reply, list) or len(reply) % 2 or not all(isinstance(item, str) for item in reply):
@@ -87,7 +83,7 @@ def parse_facts(address: object, master: object, replicas: object, info: object,
     fields = parse_pairs(master)
     flags = frozenset(fields["flags"].split(","))
     return SentinelFacts(
-        master=address_of(*map(str, address)),
+        master=with_port(*map(str, address)),
         epoch=int(fields["config-epoch"]),
         is_down="o_down" in flags,
         is_failing_over="failover_in_progress" in flags,
@@ -109,7 +105,7 @@ def _max_link_down_ms(master: Mapping[str, str]) -> float:
 
 def _instance(fields: Mapping[str, str], max_link_down_ms: float) -> InstanceFacts:
     return InstanceFacts(
-        address=address_of(fields["ip"], fields["port"]),
+        address=with_port(fields["ip"], fields["port"]),
         is_down=bool(DOWN_FLAGS & frozenset(fields["flags"].split(","))),
         is_linked=fields.get("master-link-status", "ok") == "ok",
         priority=int(fields.get("slave-priority", 0)),

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from agent.simulation import run, shrink, trace
 from agent.simulation.plan import Plan
+from agent.simulation.world import World
 from agent.toolkit import codec
 
 PLANS = Path(__file__).with_name("plans")
@@ -24,4 +25,12 @@ def failure_report(plan: Plan, *, tries: int = shrink.MAX_TRIES) -> str | None:
     world, result = run.run_traced(plan)
     summary = f"seed {plan.seed} breaks {result.violation} at {result.at_s:.3f} s: {result.sentence}"
     instructions = f"To reproduce it, save the plan below and run quorate simulate --trace --plan FILE\n{codec.dumps(plan).decode()}"
-    return f"{summary}\n\n{trace.format_failure(world, TRACE_TAIL_LINES)}\n\n{instructions}"
+    return f"{summary}\n\n{format_world(world, TRACE_TAIL_LINES)}\n\n{instructions}"
+
+
+def format_world(world: World, last_lines: int = 40) -> str:
+    """Return a failure as plain text: its plan, the end of its trace, and each host's final state. The world must have kept its trace."""
+    hidden = max(0, len(world.trace) - last_lines)
+    lines = [*trace.describe(world.plan), "", *trace.legend(), "", *((f"({hidden} lines before)",) if hidden else ())]
+    lines += [str(line) for line in world.trace[hidden:]]
+    return "\n".join([*lines, "", *trace.describe_final_state(world)])

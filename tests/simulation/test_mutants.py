@@ -11,13 +11,14 @@ from contextlib import nullcontext
 
 import pytest
 
-from agent.simulation import run, trace
+from agent.simulation import run
 from agent.simulation.directed import catalogue as directed
 from agent.simulation.directed.schedule import DirectedSchedule
 from agent.simulation.mutants import catalogue as mutants
 from agent.simulation.mutants import runner
 from agent.simulation.mutants.mutant import Mutant
 from tests.simulation.caught import CAUGHT_SEEDS_FILE
+from tests.simulation.failure_report import format_world
 
 CAUGHT_SEEDS: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text(encoding="utf-8"))
 SMOKE_MUTANTS = tuple(mutant for mutant in mutants.MUTANTS if CAUGHT_SEEDS.get(mutant.name) == 0)[1:4]
@@ -65,7 +66,7 @@ def test_unmodified_agent_passes_each_directed_schedule(schedule: DirectedSchedu
         result = run.run_world(world)
         if result.violation is not None:
             summary = f"{schedule.name} ({schedule.sentence}): {result.violation}: {result.sentence}"
-            pytest.fail(f"{summary}\n\n{trace.format_failure(world)}", pytrace=False)
+            pytest.fail(f"{summary}\n\n{format_world(world)}", pytrace=False)
 
 
 def test_there_are_at_least_thirty_distinct_mutants() -> None:

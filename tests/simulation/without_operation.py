@@ -14,11 +14,11 @@ from contextlib import closing
 from agent.decision import lease
 from agent.decision.lease import CountedVote, Entry, LeaseRecord
 from agent.decision.transaction import Operation, Transaction, Verb
-from agent.simulation import run, trace
+from agent.simulation import run
 from agent.simulation.directed import catalogue as directed
 from agent.simulation.mutants import patching
 from agent.simulation.pool import cpu_count, parallel_map
-from tests.simulation.failure_report import TRACE_TAIL_LINES, failure_report
+from tests.simulation.failure_report import TRACE_TAIL_LINES, failure_report, format_world
 
 VARIANTS_PER_SCHEDULE = 3
 SEEDS = 400
@@ -93,7 +93,7 @@ def format_failure(attempt: Attempt) -> str:
     result = run.run_world(world)
     description = directed.BY_NAME[schedule].sentence
     summary = f"schedule {schedule} ({description}), variant {seed}, breaks {result.violation} at {result.at_s:.3f} s: {result.sentence}"
-    return f"{summary}\n\n{trace.format_failure(world, TRACE_TAIL_LINES)}"
+    return f"{summary}\n\n{format_world(world, TRACE_TAIL_LINES)}"
 
 
 if __name__ == "__main__":

@@ -30,6 +30,7 @@ from agent.toolkit.http_session import fetch, open_session
 from agent.toolkit.instant import Instant, remaining_s
 from agent.toolkit.resolver import FallbackResolver
 from agent.toolkit.text import size_text
+from agent.toolkit.waiting import cancel_and_wait
 
 MAX_RESPONSE_BYTES = 64 << 20
 MIN_ATTEMPT_TIMEOUT_S = 0.5
@@ -141,10 +142,7 @@ class ConsulClient:
 
     async def close(self) -> None:
         """Close all connections."""
-        probes = tuple(self._probes.values())
-        for task in probes:
-            task.cancel()
-        await asyncio.gather(*probes, return_exceptions=True)
+        await cancel_and_wait(*self._probes.values())
         for session in (self._reads, self._writes, self._waits):
             await session.close()
 

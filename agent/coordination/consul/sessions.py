@@ -28,6 +28,7 @@ from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.machine import machine_id
 from agent.toolkit.processes import ProcessIdentity, current_process, has_exited
 from agent.toolkit.restarting import start_loop
+from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()
 
@@ -73,10 +74,7 @@ class Sessions:
 
     async def close(self) -> None:
         """Stop renewing the sessions. They remain until their TTL expires."""
-        if self._renew_task is not None:
-            self._renew_task.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await self._renew_task
+        await cancel_and_wait(self._renew_task)
 
     def _full_name(self, name: str) -> str:
         return NAME_PREFIX + json.dumps([self._prefix + name, self._machine, self._nonce, *astuple(self._process)])

@@ -24,6 +24,7 @@ from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import ConfigurationError, PeerError
 from agent.toolkit.http_session import open_session
 from agent.toolkit.tls import Tls, TlsError
+from agent.toolkit.waiting import cancel_and_wait
 
 T = TypeVar("T")
 
@@ -103,9 +104,7 @@ class PeerClient:
                 if done:
                     return done.pop().result()
         finally:
-            for attempt in attempts:
-                attempt.cancel()
-            await asyncio.gather(*attempts, return_exceptions=True)
+            await cancel_and_wait(*attempts)
 
     async def _request_promise_once(self, node: str, request: PromiseRequest, timeout_s: float) -> PromiseReply:
         return await self.exchange(node, f"/api/v1/peers/{request.group}/promise", request, PromiseReply, timeout_s)

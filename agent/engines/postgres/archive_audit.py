@@ -14,6 +14,7 @@ from actions.postgres.instance import PostgresInstance
 from actions.postgres.session import PostgresSession, error_summary
 from agent.decision.view import ServiceState, ServiceView
 from agent.toolkit.restarting import start_loop
+from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()
 
@@ -71,9 +72,7 @@ class ArchiveAudit:
             await session.disconnect()
 
     async def close(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait({self._task})
+        await cancel_and_wait(self._task)
 
 
 def _describe(gaps: Gaps) -> str:

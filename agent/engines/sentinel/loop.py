@@ -36,11 +36,11 @@ from agent.reporting.write_availability import WriteAvailability, next_availabil
 from agent.routing.hooks import HookRunStore, HookSpec
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
+from agent.toolkit.hosts import with_port
 from agent.toolkit.instant import Instant, holder_elapsed_s
 from agent.toolkit.redis_client import load_redis
 from agent.toolkit.restarting import start_loop
-from agent.toolkit.waiting import wait_for_event
-from checks.sentinel.facts import address_of
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 FAILOVER_SITUATIONS = frozenset({SentinelSituation.SWITCHING, SentinelSituation.DISAGREED})
 FAILOVER_POLL_S = 0.1
@@ -113,9 +113,7 @@ class SentinelLoop:
         if (switchover_task := self._switchover_task) is not None:
             await asyncio.wait({switchover_task}, timeout=STOP_GRACE_S)
             self._tasks.append(switchover_task)
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         await self.follower.close()
 
     @property
@@ -311,5 +309,5 @@ def members_of(configuration: Configuration, group: str) -> dict[str, str]:
     members: dict[str, str] = {}
     for node in section.members:
         settings = sentinel_of(section, node)
-        members[address_of(settings.address or configuration.nodes[node].address, settings.port)] = node
+        members[with_port(settings.address or configuration.nodes[node].address, settings.port)] = node
     return members

@@ -23,7 +23,7 @@ from agent.routing.vips import Vips
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import holder_elapsed_s
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 log = structlog.get_logger()
 
@@ -130,9 +130,7 @@ class SentinelFollower:
 
     async def close(self) -> None:
         """Stop making changes. An assigned VIP expires with its lifetime, unless a restarted agent renews it."""
-        if self._hook_task is not None:
-            self._hook_task.cancel()
-            await asyncio.gather(self._hook_task, return_exceptions=True)
+        await cancel_and_wait(self._hook_task)
         if self.vips is not None:
             await self.vips.close()
         if self.endpoints is not None:

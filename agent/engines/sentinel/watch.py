@@ -19,15 +19,16 @@ from agent.configuration.instances import Sentinel
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView
 from agent.toolkit.clock import Clock
+from agent.toolkit.hosts import with_port
 from agent.toolkit.instant import Instant
 from agent.toolkit.tls_options import TlsOptions
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 from checks.base import RunLog
 from checks.network import Failure, ProbeFailed, Progress, Reason, explain_os_error
 from checks.redis.client import Login, Refused, Session, connected
 from checks.secret_file import secret_of
 from checks.sentinel.client import read_facts, target_at
-from checks.sentinel.facts import SentinelFacts, address_of
+from checks.sentinel.facts import SentinelFacts
 from checks.tls_trust import context_for
 
 log = structlog.get_logger()
@@ -116,8 +117,7 @@ class SentinelWatch:
                         await self._query(session)
                 await listener
             finally:
-                listener.cancel()
-                await asyncio.gather(listener, return_exceptions=True)
+                await cancel_and_wait(listener)
 
     async def _listen(self, subscriber: Session) -> None:
         while True:
@@ -147,7 +147,7 @@ def parse_switch_master(text: object, master: str) -> str | None:
     The message consists of the master's name, the old host and port, and the new host and port.
     """
     fields = text.split() if isinstance(text, str) else []
-    return address_of(fields[3], fields[4]) if len(fields) == 5 and fields[0] == master else None
+    return with_port(fields[3], fields[4]) if len(fields) == 5 and fields[0] == master else None
 
 
 def view_of(facts: SentinelFacts, previous: SentinelView, queried_at: Instant) -> SentinelView:

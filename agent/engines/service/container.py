@@ -17,6 +17,7 @@ from agent.configuration.instances import Service as Section
 from agent.engines.service.processes import MOUNTS, cgroup_root, kill_during, slice_directory
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState
+from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.targets import can_kill, pids_of
 
@@ -130,9 +131,7 @@ class ServiceContainer:
 
     async def close(self) -> None:
         """Cancel a refresh that is in progress."""
-        if self._refresh_task is not None:
-            self._refresh_task.cancel()
-            await asyncio.wait({self._refresh_task})
+        await cancel_and_wait(self._refresh_task)
 
     # ------------------------------------------------------------------ actions
 

@@ -23,6 +23,7 @@ from agent.group.context import ExecutorContext
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import holder_elapsed_s
+from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()
 
@@ -165,7 +166,4 @@ class Executor:
         if not tasks:
             return
         _, unfinished = await asyncio.wait(tasks, timeout=timeout_s)
-        for task in unfinished:
-            task.cancel()
-        if unfinished:
-            await asyncio.wait(unfinished, timeout=timeout_s)
+        await cancel_and_wait(*unfinished, timeout_s=timeout_s)

@@ -25,7 +25,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
 from agent.toolkit.machine import boot_id
-from agent.toolkit.waiting import shielded
+from agent.toolkit.waiting import cancel_and_wait, shielded
 from agent.watchdog import protocol
 from agent.watchdog.deadline import TargetKind
 from agent.watchdog.protocol import Reply, Request
@@ -254,9 +254,7 @@ class WatchdogClient:
 
     async def close(self) -> None:
         """Close the connection. The watchdog keeps running, and its deadlines stay armed."""
-        if self._recheck_task is not None:
-            self._recheck_task.cancel()
-            await asyncio.wait({self._recheck_task})
+        await cancel_and_wait(self._recheck_task)
         self._disconnect()
 
     # ------------------------------------------------------------------ request and reply

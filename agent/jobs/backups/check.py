@@ -21,6 +21,7 @@ from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.restarting import keep_running
+from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
 
 log = structlog.get_logger()
@@ -81,7 +82,7 @@ class BackupCheck:
     async def _cancel(self) -> None:
         tasks = self._tasks
         self._tasks = []
-        await _cancel_and_wait(*tasks)
+        await cancel_and_wait(*tasks, timeout_s=STOP_TIMEOUT_S)
 
     async def _watch_active_site(self) -> None:
         """Watch the backup reports in the active site's coordinator, and restart the watch when the group moves to the other site.
@@ -96,7 +97,7 @@ class BackupCheck:
                     if (await asyncio.wait({task}, timeout=POLL_S))[0]:
                         return task.result()
             finally:
-                await _cancel_and_wait(task)
+                await cancel_and_wait(task, timeout_s=STOP_TIMEOUT_S)
 
     def _update_service(self, newest_timeline: int | None) -> None:
         service = self._host.loops[self._group].context.service
@@ -115,7 +116,7 @@ class BackupCheck:
             try:
                 await self._supervise_survey(survey, task)
             finally:
-                await _cancel_and_wait(task)
+                await cancel_and_wait(task, timeout_s=STOP_TIMEOUT_S)
 
     async def _supervise_survey(self, survey: Survey, task: asyncio.Task[None]) -> None:
         """Pass finished jobs and new member reports on to the survey, until this node is no longer the primary."""
@@ -202,10 +203,5 @@ class BackupCheck:
         except ActionError as error:
             log.warning("archive.audit_failed", group=self._group, reason=str(error))
         finally:
-            await _cancel_and_wait(task)
+            await cancel_and_wait(task, timeout_s=STOP_TIMEOUT_S)
         return 0
-
-
-async def _cancel_and_wait(*tasks: asyncio.Task[object]) -> None:
-    if running := [task for task in tasks if task.cancel()]:
-        await asyncio.wait(running, timeout=STOP_TIMEOUT_S)

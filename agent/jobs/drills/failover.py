@@ -30,6 +30,7 @@ from agent.reporting.job_status import JobOutcome
 from agent.reporting.status import GroupStatus, Role
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
 from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import Target
 from agent.watchdog.targets import can_kill, kill_target
 
@@ -389,8 +390,7 @@ def _loss_warnings(group: GroupStatus | None) -> tuple[str, ...]:
 
 
 async def stop_client(writer_task: asyncio.Task[None]) -> None:
-    writer_task.cancel()
-    await asyncio.wait({writer_task}, timeout=REQUEST_TIMEOUT_S)
+    await cancel_and_wait(writer_task, timeout_s=REQUEST_TIMEOUT_S)
 
 
 def outage_since(since_s: float, writer: Writer, observation: Observation) -> float:

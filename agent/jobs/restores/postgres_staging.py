@@ -23,6 +23,7 @@ from actions.postgres.stage import Stage, Supervision
 from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobRefused
 from agent.jobs.host import Host
+from agent.toolkit.waiting import cancel_and_wait
 
 QUERY_TIMEOUT_S = 30.0
 POLL_S = 0.1
@@ -78,9 +79,7 @@ async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) ->
         for task in done:
             task.result()
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
+        await cancel_and_wait(*tasks)
     return bool(done)
 
 

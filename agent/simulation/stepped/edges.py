@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from actions.base import ActionError, Guard
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
@@ -32,7 +32,6 @@ from agent.watchdog import deadline as rules
 from agent.watchdog.deadline import Deadline, Moment, Refusal, TargetKind
 from agent.watchdog.deadline import GroupState as WatchdogState
 
-T = TypeVar("T")
 LSN = 100
 
 

@@ -15,6 +15,7 @@ from agent.coordination.coordinator import Committed, Refused
 from agent.decision.failsafe import PromiseRequest
 from agent.decision.lease import LeaseState
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
+from agent.simulation.scheduler import InvariantViolation
 from agent.simulation.stepped.host import Event, HostFacts
 from agent.simulation.stepped.host_state import HostSettings
 from agent.simulation.stepped.initial_state import Configuration, initial_state
@@ -66,15 +67,6 @@ class Step(NamedTuple):
     message_kind: str
     state: State
     is_urgent: bool = True
-
-
-class InvariantViolation(AssertionError):
-    """A step violated an invariant."""
-
-    def __init__(self, invariant: str, sentence: str) -> None:
-        super().__init__(f"{invariant}: {sentence}")
-        self.invariant = invariant
-        self.sentence = sentence
 
 
 def _is_doomed(transaction: Transaction, entries: Mapping[str, Entry]) -> bool:

@@ -18,7 +18,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from agent.simulation import run
-from agent.simulation.stepped.group import InvariantViolation, State, Step, SteppedGroup
+from agent.simulation.scheduler import InvariantViolation
+from agent.simulation.stepped.group import State, Step, SteppedGroup
 from agent.simulation.stepped.initial_state import CONFIGURATIONS, Configuration
 
 
@@ -96,7 +97,7 @@ class Search:
                     next_level.append(step.state)
         except InvariantViolation as violation:
             last = len(self._parents) - 1 if self._is_checking_new_state else state_id
-            self.violation = Violation(violation.invariant, violation.sentence, tuple(self.describe_schedule(last)))
+            self.violation = Violation(violation.name, violation.sentence, tuple(self.describe_schedule(last)))
         return self.violation is not None
 
     @property

@@ -3,15 +3,15 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from actions.secret_file import secret_of
+from actions.secret_file import read_credential
 
 
 def test_a_secret_comes_from_its_file_or_the_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SOME_KEY", "from outside")
-    assert secret_of("key_file", None, "SOME_KEY") == "from outside"
-    assert secret_of("key_file", None, "OTHER_KEY") is secret_of("key_file", None) is None
+    assert read_credential("key_file", None, "SOME_KEY") == "from outside"
+    assert read_credential("key_file", None, "OTHER_KEY") is read_credential("key_file", None) is None
     file = tmp_path / "key"
     with pytest.raises(ActionError, match=f"key_file: cannot read {file}"):
-        secret_of("key_file", file, "SOME_KEY")
+        read_credential("key_file", file, "SOME_KEY")
     file.write_text(" hunter2 \nmore\n", encoding="utf-8")
-    assert secret_of("key_file", file, "SOME_KEY") == "hunter2"
+    assert read_credential("key_file", file, "SOME_KEY") == "hunter2"

@@ -24,6 +24,7 @@ from agent.engines.redis.discovery.session import REPLICA_CHANGED, SWITCH_MASTER
 from agent.engines.redis.discovery.topology import Address, Topology
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.tls import server_context
+from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()
 
@@ -75,10 +76,7 @@ class DiscoveryServer:
         self._tasks = [asyncio.create_task(loop(), name="Sentinel discovery") for loop in (self._refresh_loop, self._listen_loop)]
 
     async def close(self) -> None:
-        tasks = (*self._tasks, *self._clients)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks, *self._clients)
 
     # ------------------------------------------------------------------ connections
 

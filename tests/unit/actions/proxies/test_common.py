@@ -13,7 +13,6 @@ from actions.proxies.common import (
     MarkedFile,
     UpdateMark,
     check_epoch,
-    join_address,
     port_of,
     read_all,
     request_deadline,
@@ -21,6 +20,7 @@ from actions.proxies.common import (
     split_socket,
     update_all,
 )
+from agent.toolkit.hosts import with_port
 from tests.guards import GUARD
 
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
@@ -28,8 +28,8 @@ LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
 
 def test_ipv6_addresses_and_host_names_are_split_and_joined() -> None:
     assert split_socket("[2001:db8::1]:6432") == ("2001:db8::1", 6432)
-    assert join_address("2001:db8::1", 80) == "[2001:db8::1]:80"
-    assert join_address("db.example.test", 80) == "db.example.test:80"
+    assert with_port("2001:db8::1", 80) == "[2001:db8::1]:80"
+    assert with_port("db.example.test", 80) == "db.example.test:80"
 
 
 async def test_host_is_resolved_to_its_addresses() -> None:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.setup.import_result import NOT_IMPORTED, ImportResult, Remark, host_and_port, to_name, with_port
+from agent.setup.import_result import NOT_IMPORTED, ImportResult, Remark, host_and_port, to_name
 from agent.setup.settings import Settings
+from agent.toolkit.hosts import with_port
 
 
 def test_literal_password_goes_into_a_file_but_a_variable_reference_is_kept() -> None:

@@ -13,7 +13,7 @@ from agent.decision.transaction import Entry
 from agent.decision.view import ServiceState
 from agent.simulation.cluster import lease_in
 from agent.simulation.consul import Commit
-from agent.simulation.invariants import INVARIANT_NAMES
+from agent.simulation.invariants import DESCRIPTIONS
 from agent.simulation.plan import GROUP
 from agent.simulation.run import NO_ERROR
 from agent.simulation.scheduler import InvariantViolation
@@ -158,9 +158,8 @@ def test_missing_or_unreadable_lease_record_is_none() -> None:
     assert lease_in(Snapshot(1, {KEY: Entry(b"{", 1, None)})) is None
 
 
-def test_invariant_names_are_unique() -> None:
-    assert len(set(INVARIANT_NAMES)) == len(INVARIANT_NAMES)
-    assert NO_ERROR not in INVARIANT_NAMES
+def test_no_invariant_has_the_name_of_an_unexpected_error() -> None:
+    assert NO_ERROR not in DESCRIPTIONS
 
 
 @pytest.mark.extended

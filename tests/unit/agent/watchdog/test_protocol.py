@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-import agent
 from agent.watchdog import protocol
 from agent.watchdog.protocol import (
     Acknowledged,
@@ -70,10 +69,6 @@ def test_request_survives_encoding_and_decoding(message: Request) -> None:
 @pytest.mark.parametrize("message", REPLIES)
 def test_reply_survives_encoding_and_decoding(message: Reply) -> None:
     assert decode_reply(encode(message)) == message
-
-
-def test_protocol_version_equals_the_agents() -> None:
-    assert protocol.VERSION == agent.PROTOCOL_VERSION
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from checks.sentinel.facts import SentinelFacts, address_of, parse_facts, parse_pairs
+from agent.toolkit.hosts import with_port
+from checks.sentinel.facts import SentinelFacts, parse_facts, parse_pairs
 
 COMMON = {"ip": "192.0.2.1", "port": "6379", "flags": "master", "last-ok-ping-reply": "250"}
 MASTER = {**COMMON, "config-epoch": "3", "num-other-sentinels": "2", "quorum": "2", "down-after-milliseconds": "500"}
@@ -64,4 +65,4 @@ def test_replies_that_are_not_a_sentinels_are_rejected() -> None:
 
 
 def test_ipv6_host_is_bracketed_in_an_address() -> None:
-    assert (address_of("h", 1), address_of("::1", "1")) == ("h:1", "[::1]:1")
+    assert (with_port("h", 1), with_port("::1", "1")) == ("h:1", "[::1]:1")

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from agent.simulation import run
-from agent.simulation.invariants import INVARIANT_NAMES
+from agent.simulation.invariants import DESCRIPTIONS
 from agent.simulation.mutants import catalogue as mutants
 from agent.simulation.mutants.mutant import Mutant
 from agent.simulation.phases import RunResult
@@ -34,7 +34,7 @@ def test_violation_of_another_invariant_does_not_catch_the_mutant(monkeypatch: p
 
 
 def test_every_mutant_names_an_existing_invariant() -> None:
-    assert {mutant.invariant for mutant in mutants.MUTANTS} <= {*INVARIANT_NAMES, run.NO_ERROR}
+    assert {mutant.invariant for mutant in mutants.MUTANTS} <= {*DESCRIPTIONS, run.NO_ERROR}
 
 
 @pytest.mark.extended

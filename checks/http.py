@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -33,6 +34,9 @@ from checks.http_body import BODY_LIMIT_BYTES, BodyOptions, body_findings
 from checks.http_client import CONNECTING, HttpUrl, StatusCodes, explain_client_error, note_connected, note_status, resolve_as_step
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, TargetCheck, join_some
 from checks.tls_trust import DAY_S, TlsCheckOptions, certificate_chain, context_for, not_after, time_left
+
+_PERCENT_ENCODED = re.compile(r"(?=.*%)(?:[\w.~:/?#\[\]@!$&'()*+,;=-]|%[0-9A-Fa-f]{2})+", re.ASCII)
+"""Such a URL is sent as it is written, because it may be signed. aiohttp would decode some of it."""
 
 
 def _validate_headers(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
@@ -123,7 +127,7 @@ web:
     def __init__(self, level: Level, options: HttpOptions) -> None:
         super().__init__(level, options, options.url)
         self._is_deep = level is Level.DEEP or options.has_default_level
-        self._url = URL(options.url)
+        self._url = URL(options.url, encoded=_PERCENT_ENCODED.fullmatch(options.url) is not None)
         self._headers = {name: content.get_secret_value() for name, content in options.headers.items()}
         if options.body is not None:
             self._headers = _merged({"Content-Type": _content_type(options.body)}, self._headers)

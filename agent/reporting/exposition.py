@@ -23,7 +23,7 @@ from checks.measuring import Sample
 
 TEXT = "text/plain; version=0.0.4; charset=utf-8"
 OPEN_METRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
-_ACCEPTS_OPEN_METRICS = re.compile(r"(^|,)\s*application/openmetrics-text\s*($|[;,])")
+_ACCEPTS_OPEN_METRICS = re.compile(r"(^|,)\s*application/openmetrics-text(?![^,]*;\s*q=0[.0]*\s*($|[;,]))\s*($|[;,])")
 _BUILTIN_NAMES = frozenset(row.name + suffix for row in TABLE for suffix in ("", "_bucket", "_count", "_sum"))
 
 

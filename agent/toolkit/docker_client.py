@@ -250,7 +250,7 @@ class DockerClient:
                 f"the certificate of Docker failed verification{as_suffix(error.verify_message)}", connect_error=error
             ) from None
         except OSError as error:
-            raise DockerError(f"Docker is unreachable: {reason_of(error)}", connect_error=error) from None
+            raise DockerError(f"Docker is unreachable: {reason_of(error)} ({self._host.rpartition('@')[2]})", connect_error=error) from None
 
     def _find_engine(self) -> SplitResult:
         from agent.toolkit.docker_sdk import find_engine  # noqa: PLC0415 - it has been imported in a thread

@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import SplitResult, unquote
 
 import docker
-from docker.utils import kwargs_from_env, parse_host
+from docker.utils import parse_host
 from docker.utils.config import find_config_file
 
 from agent.toolkit.relay import Relay
@@ -73,23 +73,26 @@ def _require_success(response: Any, **_: object) -> None:
 def find_engine(context_name: str | None) -> tuple[str, Tls | None]:
     """Return the URL and the TLS settings of a context, or without a name those that the environment selects.
 
-    A context that does not exist raises ValueError. The SDK's own functions would use the default Engine instead.
+    Raises ValueError for a context that does not exist. The SDK would use the default Engine instead, and no TLS unless it finds all of
+    the CA, the certificate and the key.
     """
-    if context_name is None and os.environ.get("DOCKER_HOST"):
-        settings = kwargs_from_env()
-        host = settings["base_url"]
-        tls = settings.get("tls")
+    if context_name is None and (host := os.environ.get("DOCKER_HOST")):
+        directory = Path(os.environ.get("DOCKER_CERT_PATH") or Path.home() / ".docker")
+        verify = bool(os.environ.get("DOCKER_TLS_VERIFY"))
+        uses_tls = verify or bool(os.environ.get("DOCKER_CERT_PATH"))
+        requires_ca = verify
     else:
         name = context_name or os.environ.get("DOCKER_CONTEXT")
-        is_findable = name in (None, "", "default") or find_config_file() is not None  # the SDK looks beside that file
-        context = docker.ContextAPI.get_context(name) if is_findable else None
-        if context is None or not context.Host:
-            raise ValueError(f"the context {name or 'in use'} was not found beside Docker's config.json")
-        host = context.Host
-        tls = context.TLSConfig
-    url = str(parse_host(host, tls=tls is not None)).removeprefix("http+")
+        config_file = find_config_file()  # the SDK looks beside it
+        context = docker.ContextAPI.get_context(name) if config_file or name in (None, "", "default") else None
+        if context is None or not (host := context.Host):
+            raise ValueError(f"the context {name or 'in use'} was not found beside {config_file or 'a ~/.docker/config.json'!s}")
+        directory = Path(context.tls_path, "docker")
+        verify = not context.endpoints["docker"].get("SkipTLSVerify")
+        uses_tls = any(directory.glob("*.pem"))
+        requires_ca = False
+    url = str(parse_host(host, tls=uses_tls)).removeprefix("http+")
     if not url.startswith(("unix:", "http:", "https:")):
         raise ValueError("only unix:// and tcp:// addresses are supported")
-    if tls is None or tls.cert is None:
-        return url, None
-    return url, Tls(Path(tls.ca_cert) if tls.verify and tls.ca_cert else None, bool(tls.verify), Path(tls.cert[0]), Path(tls.cert[1]))
+    ca, cert, key = (path if (path := directory / f"{file}.pem").exists() else None for file in ("ca", "cert", "key"))
+    return url, Tls(directory / "ca.pem" if requires_ca else ca, verify, cert, key) if uses_tls else None

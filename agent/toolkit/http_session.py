@@ -51,6 +51,7 @@ def open_session(
         connector=connector,
         headers={**(headers or {}), "Accept-Encoding": "identity"},
         auto_decompress=False,
+        max_field_size=64 << 10,  # a Content-Security-Policy can exceed the default of 8 KiB
         trust_env=False,
         cookie_jar=aiohttp.DummyCookieJar(),
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=None),

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from functools import partial
@@ -58,7 +59,7 @@ class SingleFlight:
         """Send the response for `key`, calling `build` unless it is cached or already being built. Errors from `build` propagate."""
         cached = await self._get_or_build(key, build)
         is_worth_compressing = self._cache_s > 0 or len(cached.body) > CHUNK_BYTES
-        if is_worth_compressing and "gzip" in request.headers.get("Accept-Encoding", ""):
+        if is_worth_compressing and re.search(r"gzip(?!\s*;\s*q=0[.0]*\s*($|,))", request.headers.get("Accept-Encoding", "")):
             cached = await self._get_or_build(f"{key} packed {id(cached)}", partial(_gzipped, cached))
         return await cached.send(request)
 

@@ -27,6 +27,10 @@ async def handle(request: web.Request) -> web.StreamResponse:
         case "/slow":
             await asyncio.sleep(float(request.query.get("s", "0.05")))
             return web.Response(text="late")
+        case "/long-header":
+            return web.Response(headers={"Content-Security-Policy": "a" * 20_000})
+        case "/it's.txt":
+            return web.Response(text=request.raw_path)
         case "/moved":
             raise web.HTTPFound("/well")
         case "/endless":
@@ -86,6 +90,18 @@ async def test_expected_response_is_healthy() -> None:
         result = await probe(f"{server}/well", expect_text="is well")
     assert (result.status, result.sentence) == (Status.HEALTHY, f"{server}/well returned HTTP 200")
     assert result.facts == HttpFacts(200, len("all is well"), ANY)
+
+
+async def test_percent_encoding_is_sent_as_written_and_other_text_is_encoded() -> None:
+    async with serving() as server:
+        signed = await probe(f"{server}/it%27s%2Etxt?s=q%2FP%3D&e=%7e", expect_text="/it%27s%2Etxt?s=q%2FP%3D&e=%7e")
+        typed = await probe(f"{server}/it's.txt?q=100% é", expect_text="?q=100%25+%C3%A9")
+    assert (signed.status, typed.status) == (Status.HEALTHY, Status.HEALTHY)
+
+
+async def test_response_with_a_long_header_is_healthy() -> None:
+    async with serving() as server:
+        assert (await probe(f"{server}/long-header")).status is Status.HEALTHY
 
 
 async def test_an_unexpected_code_or_text_is_unhealthy() -> None:

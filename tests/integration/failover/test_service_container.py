@@ -154,7 +154,10 @@ async def test_hanging_or_unreachable_docker_does_not_mean_the_container_is_down
     unaware = make_service(docker_host="unix:///nowhere/docker.sock")
     unaware._container._link.unlink()  # type: ignore[union-attr]  # simulate an agent that has never seen this container
     observation = await read(unaware)
-    assert (observation.state, observation.unhealthy_reason) == (ServiceState.UNKNOWN, "Docker is unreachable: No such file or directory")
+    assert (observation.state, observation.unhealthy_reason) == (
+        ServiceState.UNKNOWN,
+        "Docker is unreachable: No such file or directory (unix:///nowhere/docker.sock)",
+    )
     with pytest.raises(ActionError, match="Docker is unreachable"):
         await unaware.start(GUARD)
     with pytest.raises(ActionError, match="Docker is unreachable"):

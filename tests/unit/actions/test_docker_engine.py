@@ -241,10 +241,11 @@ async def test_abandoned_starts_use_a_limited_number_of_threads_and_never_reach_
     assert engine.requests == ["GET /v1.41/containers/db-1/json", "POST /v1.41/containers/db-1/kill"]
 
 
-def add_context(config_dir: Path, name: str, host: str) -> None:
+def add_context(config_dir: Path, name: str, host: str, *, skip_verify: bool = False) -> None:
     directory = config_dir / "contexts" / "meta" / hashlib.sha256(name.encode()).hexdigest()
     directory.mkdir(parents=True)
-    (directory / "meta.json").write_text(json.dumps({"Name": name, "Metadata": {}, "Endpoints": {"docker": {"Host": host}}}))
+    endpoint = {"Host": host, "SkipTLSVerify": skip_verify}
+    (directory / "meta.json").write_text(json.dumps({"Name": name, "Metadata": {}, "Endpoints": {"docker": endpoint}}))
 
 
 @pytest.mark.parametrize(
@@ -281,7 +282,7 @@ async def test_only_the_selected_engine_is_reached(
     assert "".join(name for name, engine in engines.items() if engine.requests) == reached
 
 
-async def test_docker_host_is_verified_and_given_the_client_certificate(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_engine_of_the_environment_or_a_context_is_verified_and_given_a_certificate(monkeypatch, tmp_path) -> None:
     ca = trustme.CA()
     issued = ca.issue_cert("127.0.0.1")
     for name, pem in (("ca", ca.cert_pem), ("cert", issued.cert_chain_pems[0]), ("key", issued.private_key_pem)):
@@ -298,5 +299,17 @@ async def test_docker_host_is_verified_and_given_the_client_certificate(monkeypa
             await DockerEngine("env", 20.0).kill("db-1")
         monkeypatch.setenv("DOCKER_HOST", f"tcp://127.0.0.1:{runner.addresses[0][1]}")
         assert await DockerEngine("env", 20.0).kill("db-1") == "Docker killed db-1"
+
+        (tmp_path / "config.json").write_text("{}")
+        monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+        for name in ("verified", "unverified"):  # a client certificate, but no CA
+            add_context(tmp_path, name, f"tcp://127.0.0.1:{runner.addresses[0][1]}", skip_verify=name == "unverified")
+            directory = tmp_path / "contexts" / "tls" / hashlib.sha256(name.encode()).hexdigest() / "docker"
+            directory.mkdir(parents=True)
+            for file in ("cert.pem", "key.pem"):
+                (directory / file).write_bytes((tmp_path / file).read_bytes())
+        assert await DockerEngine("context://unverified", 20.0).kill("db-1") == "db-1 was not running"
+        with pytest.raises(ActionError, match="certificate of Docker failed verification"):
+            await DockerEngine("context://verified", 20.0).kill("db-1")
     finally:
         await runner.cleanup()

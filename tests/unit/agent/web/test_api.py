@@ -46,6 +46,9 @@ async def test_metrics_are_served_in_prometheus_and_openmetrics_format() -> None
     async with serving(FakeAgent()) as port:
         response = await http_request(port, "/metrics")
         other = await http_request(port, "/metrics", headers={"Accept": "application/openmetrics-text;version=1.0.0"})
+        refused = {"Accept": "application/openmetrics-text;version=1.0.0;q=0,*/*", "Accept-Encoding": "gzip;q=0.0, br"}
+        plain = await http_request(port, "/metrics", headers=refused)
+    assert (plain.headers["Content-Type"], plain.headers.get("Content-Encoding")) == (response.headers["Content-Type"], None)
     assert response.headers["Content-Type"].startswith("text/plain; version=0.0.4")
     assert b'quorate_group_epoch{group="pg-main"} 3.0' in response.body
     assert other.headers["Content-Type"].startswith("application/openmetrics-text; version=1.0.0")

@@ -7,13 +7,15 @@ IMAGE ?= quorate:local
 WORKERS ?= 4
 PYTEST_OPTIONS := -q --dist worksteal
 PYTEST := $(VENV)/pytest $(PYTEST_OPTIONS)
-DEFAULT_TESTS := -n $(WORKERS) -m "not extended" --ignore=tests/tidy
+# No worker imports a file whose tests are all extended. Files are handed out in order, so the slow directories are done before tests/unit.
+IGNORED = $(addprefix --ignore=,tests/tidy $(shell grep -rlE --include='test_*.py' '^pytestmark.*mark\.extended' tests))
+DEFAULT_TESTS = -n $(WORKERS) --dist loadfile --no-loadscope-reorder -m "not extended" $(IGNORED)
 
 # Always cache bytecode. Otherwise several hundred test processes would each spend two seconds compiling.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help install demo fast test consul coverage test-all walks sim lab bench check docs package wheel image ready servers bytecode python
+.PHONY: help install demo fast test consul coverage test-all walks sim lab bench check docs package wheel image ready servers product-bytecode bytecode python
 
 help:  ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "make %-10s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -93,16 +95,19 @@ image:  ## build the container image and save it in build/ (IMAGE=quorate:local)
 	@mkdir -p build
 	@docker save --output build/quorate-image.tar $(IMAGE)
 
-# The first time, the servers are fetched while .venv is made.
+# The first time, the servers are fetched and the product is compiled while .venv is made.
 ready:
-	@$(MAKE) --no-print-directory --jobs=2 servers bytecode
+	@$(MAKE) --no-print-directory --jobs=3 servers product-bytecode bytecode
 
 servers: python
 	@$(PYTHON) -m tests.install.needs --default
 
+product-bytecode: python
+	@$(PYTHON) -m compileall -q agent checks actions
+
 # One process fills the bytecode caches. Otherwise every worker would compile the same files. The test run reports any error.
 bytecode: install
-	@test -f .venv/compiled || { $(VENV)/pytest --collect-only --ignore=tests/tidy >/dev/null; touch .venv/compiled; }
+	@test -f .venv/compiled || { $(VENV)/pytest --collect-only $(IGNORED) >/dev/null; touch .venv/compiled; }
 
 python:
 	@command -v $(PYTHON) >/dev/null || { echo "install: $(PYTHON) not found. quorate needs Python 3.11 or newer; run make PYTHON=/path/to/python3.11 ..." >&2; exit 1; }

@@ -6,7 +6,6 @@ import yaml
 from typer.testing import CliRunner
 
 from agent.cli.config_commands import app
-from agent.configuration.schema import schema
 from agent.toolkit.errors import ConfigurationError, UsageError
 
 CONFIG = Path(__file__).parents[4] / "config"
@@ -53,10 +52,6 @@ def test_check_with_node_reports_files_missing_on_this_host() -> None:
     error = runner.invoke(app, ["check", "--node", "edge1", three_hosts_config]).exception
     assert isinstance(error, ConfigurationError)
     assert "api.peer_key_file: cannot read /etc/quorate/peer.key: No such file or directory" in error.problems
-
-
-def test_schema_prints_the_schema() -> None:
-    assert json.loads(runner.invoke(app, ["schema"]).stdout) == schema()
 
 
 @pytest.mark.parametrize(

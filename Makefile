@@ -7,9 +7,10 @@ IMAGE ?= quorate:local
 WORKERS ?= 4
 PYTEST_OPTIONS := -q --dist worksteal
 PYTEST := $(VENV)/pytest $(PYTEST_OPTIONS)
-# No worker imports a file whose tests are all extended. Files are handed out in order, so the slow directories are done before tests/unit.
-IGNORED = $(addprefix --ignore=,tests/tidy $(shell grep -rlE --include='test_*.py' '^pytestmark.*mark\.extended' tests))
-DEFAULT_TESTS = -n $(WORKERS) --dist loadfile --no-loadscope-reorder -m "not extended" $(IGNORED)
+# No worker imports a file whose tests are all extended.
+ALL_EXTENDED := ^pytestmark.*mark\.extended
+IGNORED = $(addprefix --ignore=,tests/tidy $(shell grep -rlE --include='test_*.py' '$(ALL_EXTENDED)' tests))
+DEFAULT_TESTS = -n $(WORKERS) -m "not extended" $(IGNORED)
 
 # Always cache bytecode. Otherwise several hundred test processes would each spend two seconds compiling.
 unexport PYTHONDONTWRITEBYTECODE
@@ -105,9 +106,12 @@ servers: python
 product-bytecode: python
 	@$(PYTHON) -m compileall -q agent checks actions
 
-# One process fills the bytecode caches. Otherwise every worker would compile the same files. The test run reports any error.
+# Fills the bytecode caches, because otherwise every worker would compile the same files. The test run reports any error.
 bytecode: install
-	@test -f .venv/compiled || { $(VENV)/pytest --collect-only $(IGNORED) >/dev/null; touch .venv/compiled; }
+	@test -f .venv/compiled || { \
+	$(VENV)/pytest --collect-only tests/snapshots; \
+	grep -rLE --include='test_*.py' '$(ALL_EXTENDED)' tests | grep -v ^tests/tidy | sort | xargs -P 4 -n 150 $(VENV)/pytest --collect-only; \
+	touch .venv/compiled; } >/dev/null 2>&1
 
 python:
 	@command -v $(PYTHON) >/dev/null || { echo "install: $(PYTHON) not found. quorate needs Python 3.11 or newer; run make PYTHON=/path/to/python3.11 ..." >&2; exit 1; }

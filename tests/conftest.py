@@ -7,6 +7,7 @@ import os
 import signal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
+from itertools import chain, groupby, islice
 from pathlib import Path
 
 import pytest
@@ -59,6 +60,21 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(GC_AFTER_OBJECTS)
         gc.enable()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Begin each worker's share with slow tests, so that none of them runs alone at the end. xdist gives out equal, consecutive shares."""
+    workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+    if workers == 1:
+        return
+    slow_files = [list(group) for _, group in groupby((item for item in items if item.get_closest_marker("slow")), lambda item: item.path)]
+    quick = (item for item in items if not item.get_closest_marker("slow"))
+    ordered: list[pytest.Item] = []
+    for worker in range(workers):
+        ordered += chain.from_iterable(slow_files[worker::workers])
+        ordered += islice(quick, max(0, (len(items) // workers + 1) * (worker + 1) - len(ordered)))
+    items[:] = [*ordered, *quick]
 
 
 @pytest.fixture(autouse=True)

@@ -173,6 +173,7 @@ async def test_invalid_reply_or_closed_connection_is_unhealthy(kind: str, level:
 
 @pytest.mark.parametrize("first_byte", b"\x00\n\x15$*+-:EHNRS{\x80\xff")  # bytes that have a meaning in one of the protocols
 @pytest.mark.parametrize("kind", sorted(set(OPTIONS) - CONNECT_ONLY_KINDS))
+@pytest.mark.extended
 async def test_garbage_reply_is_unhealthy_or_unknown_whatever_its_first_byte(kind: str, first_byte: int) -> None:
     async with answering(bytes([first_byte]) * 64) as port:
         result = await probe(make_check(kind, Level.LIVENESS, port), 1.0)

@@ -190,6 +190,7 @@ def test_a_command_that_failed_for_one_group_can_be_repeated(quorate: Run, confi
 
 
 @pytest.mark.parametrize(("consuls", "args"), [(2, (*RECOVER, *CONFIRM_FLAGS)), (2, SWITCHOVER), (1, SWITCHOVER)])
+@pytest.mark.extended
 def test_a_move_fails_until_clients_can_use_every_group(
     quorate: Run, configure: Configure, west: WestAgent, monkeypatch: pytest.MonkeyPatch, consuls: int, args: tuple[str, ...]
 ) -> None:

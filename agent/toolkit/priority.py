@@ -4,32 +4,29 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 
-NICENESS = -15
-"""Gives the thread the scheduler weight of 28 ordinary ones. The systemd units permit this value with LimitNICE."""
+NICENESS = -20
+"""The systemd units permit this value with LimitNICE."""
 
 
 @contextmanager
 def high_priority() -> Iterator[None]:
-    """Raise this thread's priority within the block.
-
-    Does nothing without CAP_SYS_NICE or a sufficient RLIMIT_NICE, or if the operator has chosen a priority or a scheduling policy.
-    """
-    is_raised = _raise_priority()
-    try:
+    """Raise this thread's priority within the block, as far as permitted, unless the operator has chosen a priority or a policy."""
+    with ExitStack() as restore:
+        with suppress(OSError):
+            if os.nice(0) == 0 and os.sched_getscheduler(0) & ~os.SCHED_RESET_ON_FORK == os.SCHED_OTHER:
+                os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
+                restore.callback(_set_niceness, 0)
+                _set_niceness(-15)  # the limit in the units of earlier releases
+                _set_niceness(NICENESS)
         yield
-    finally:
-        if is_raised:
-            os.setpriority(os.PRIO_PROCESS, 0, 0)
 
 
-def _raise_priority() -> bool:
-    try:
-        if os.getpriority(os.PRIO_PROCESS, 0) != 0 or os.sched_getscheduler(0) & ~os.SCHED_RESET_ON_FORK != os.SCHED_OTHER:
-            return False
-        os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
-        os.setpriority(os.PRIO_PROCESS, 0, NICENESS)
-    except OSError:
-        return False
-    return True
+def _set_niceness(niceness: int) -> None:
+    """With autogroup scheduling, a thread's niceness counts only within its session, and each Postgres backend has a session of its own."""
+    os.setpriority(os.PRIO_PROCESS, 0, niceness)
+    with suppress(OSError):
+        if os.getsid(0) == os.getpid():
+            Path("/proc/self/autogroup").write_text(str(niceness), encoding="ascii")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -59,3 +60,10 @@ def test_a_priority_that_the_operator_chose_is_kept_and_inherited(chosen: int) -
 
 def test_priority_is_unchanged_without_the_privilege_to_raise_it() -> None:
     assert niceness(f"{RESET_PRIORITY}; resource.setrlimit(resource.RLIMIT_NICE, (0, 0)); os.setuid(65534)") == [0] * 4
+
+
+def test_an_agent_in_its_own_session_also_raises_and_restores_its_autogroup() -> None:
+    if not Path("/proc/self/autogroup").exists():
+        left_out("this kernel has no autogroup scheduling", "use a kernel with CONFIG_SCHED_AUTOGROUP")
+    show_autogroup = "show = lambda: print(open('/proc/self/autogroup').read().split()[-1], flush=True)"
+    assert niceness(f"{RESET_PRIORITY}; os.setsid(); {show_autogroup}") == [NICENESS, NICENESS, 0, 0]

@@ -7,10 +7,7 @@ IMAGE ?= quorate:local
 WORKERS ?= 4
 PYTEST_OPTIONS := -q --dist worksteal
 PYTEST := $(VENV)/pytest $(PYTEST_OPTIONS)
-# No worker imports a file whose tests are all extended.
-ALL_EXTENDED := ^pytestmark.*mark\.extended
-IGNORED = $(addprefix --ignore=,tests/tidy $(shell grep -rlE --include='test_*.py' '$(ALL_EXTENDED)' tests))
-DEFAULT_TESTS = -n $(WORKERS) -m "not extended" $(IGNORED)
+DEFAULT_TESTS = -n $(WORKERS) -m "not extended" --ignore=tests/tidy
 
 # Always cache bytecode. Otherwise several hundred test processes would each spend two seconds compiling.
 unexport PYTHONDONTWRITEBYTECODE
@@ -110,7 +107,7 @@ product-bytecode: python
 bytecode: install
 	@test -f .venv/compiled || { \
 	$(VENV)/pytest --collect-only tests/snapshots; \
-	grep -rLE --include='test_*.py' '$(ALL_EXTENDED)' tests | grep -v ^tests/tidy | sort | xargs -P 4 -n 150 $(VENV)/pytest --collect-only; \
+	grep -rLE --include='test_*.py' '^pytestmark.*mark\.extended' tests | grep -v ^tests/tidy | sort | xargs -P 4 -n 150 $(VENV)/pytest --collect-only; \
 	touch .venv/compiled; } >/dev/null 2>&1
 
 python:

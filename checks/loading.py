@@ -31,15 +31,19 @@ class KindUnavailable(LookupError):
 
 
 @functools.cache
+def plugins() -> Mapping[str, EntryPoint]:
+    """Return the entry point of each plugin type. Finding them reads the metadata of every installed package."""
+    return {point.name: point for point in reversed(list(entry_points(group=ENTRY_POINTS)))}
+
+
 def known_kinds() -> tuple[str, ...]:
     """Return the sorted names of all check types, without importing any of them."""
-    return tuple(sorted(_builtin_kinds().keys() | {point.name for point in entry_points(group=ENTRY_POINTS)}))
+    return tuple(sorted({*_builtin_kinds(), *plugins()}))
 
 
-@functools.cache
 def is_plugin(kind: str) -> bool:
     """Return whether an entry point provides this type. This imports nothing."""
-    return any(point.name == kind for point in entry_points(group=ENTRY_POINTS))
+    return kind in plugins()
 
 
 @functools.cache
@@ -58,8 +62,7 @@ def load_kind(kind: str) -> type[AnyCheck]:
         similar = difflib.get_close_matches(kind, known_kinds(), n=1)
         hint = f"; did you mean {similar[0]}?" if similar else ""
         raise UnknownKind(f"unknown check type {kind!r} (known types: {', '.join(known_kinds())}){hint}")
-    points = [point for point in entry_points(group=ENTRY_POINTS) if point.name == kind]
-    return _load_plugin(points[0]) if points else _load_builtin(kind)
+    return _load_plugin(plugins()[kind]) if is_plugin(kind) else _load_builtin(kind)
 
 
 def _load_builtin(kind: str) -> type[AnyCheck]:

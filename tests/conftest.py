@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import signal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
@@ -48,6 +49,13 @@ def pytest_configure() -> None:
         if signal.getsignal(signal_number) is signal.SIG_IGN:
             signal.signal(signal_number, lambda *_: None)
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not even import a file whose tests are all deselected as extended."""
+    if "not extended" in config.option.markexpr and collection_path.match("test_*.py"):
+        return bool(re.search(r"^pytestmark.*mark\.extended", collection_path.read_text(encoding="utf-8"), re.MULTILINE)) or None
+    return None
 
 
 @pytest.hookimpl(wrapper=True)

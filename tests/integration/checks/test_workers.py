@@ -45,9 +45,9 @@ BUILT_IN_CHECK = {"type": "exec", "command": ["/bin/sh", "-c", "echo $PPID"], "t
 def plugin(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     faulty_checks.install(tmp_path / "site")
     monkeypatch.syspath_prepend(tmp_path / "site")
-    loading.known_kinds.cache_clear()
+    loading.plugins.cache_clear()
     yield
-    for cached in (loading.known_kinds, loading.is_plugin, check_kinds.load_kind_cached):
+    for cached in (loading.plugins, check_kinds.load_kind_cached):
         cached.cache_clear()
     assert "faulty_checks" not in sys.modules
 

@@ -13,14 +13,14 @@ from checks.loading import KindUnavailable, UnknownKind, known_kinds, load_kind
 def plug_in(monkeypatch: pytest.MonkeyPatch, value: str) -> None:
     points = [EntryPoint("plugged", value, loading.ENTRY_POINTS)]
     monkeypatch.setattr(loading, "entry_points", lambda *, group: points if group == loading.ENTRY_POINTS else [])
-    known_kinds.cache_clear()
+    loading.plugins.cache_clear()
 
 
 @pytest.fixture(autouse=True)
 def _clear_kinds_cache() -> object:
-    known_kinds.cache_clear()
+    loading.plugins.cache_clear()
     yield None
-    known_kinds.cache_clear()
+    loading.plugins.cache_clear()
 
 
 def test_known_check_types_exclude_helper_modules() -> None:

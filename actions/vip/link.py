@@ -1,6 +1,6 @@
 """Probe for and announce an address on a link, through raw sockets. Needs CAP_NET_RAW. The packets are built in packets.py.
 
-A probe waits at most PROBE_S, because it delays a failover. RFC 5227 waits for seconds because its hosts have no other coordination. Here
+A probe waits only briefly, because it delays a failover. RFC 5227 waits for seconds because its hosts have no other coordination. Here
 the lease has already decided, and the probe only detects what the lease cannot know about: a foreign or frozen host.
 """
 
@@ -26,9 +26,7 @@ from actions.vip.packets import (
 )
 
 PROBE_WAITS_S = (0.02, 0.02, 0.04)
-"""How long to wait after each probe packet."""
-PROBE_S = sum(PROBE_WAITS_S)
-"""The total duration of a probe. An idle neighbour replies within a millisecond, and a loaded one within tens of milliseconds."""
+"""The wait after each probe packet. An idle neighbour replies within a millisecond, and a loaded one within tens of milliseconds."""
 
 _ICMP6_FILTER = 1
 _MAX_FRAME_BYTES = 2048
@@ -65,7 +63,7 @@ def _announcements(mac: bytes, address: Address) -> tuple[bytes, ...]:
 
 
 async def probe_for_conflict(link: Link, address: Address) -> bytes | None:
-    """Return the MAC address of another host that answers for the address within PROBE_S, or None. Raises ActionError."""
+    """Return the MAC address of another host that answers for the address within PROBE_WAITS_S, or None. Raises ActionError."""
     if link.mac is None:
         return None
     probe = arp_probe(link.mac, address) if isinstance(address, IPv4Address) else neighbour_probe(link.mac, address)

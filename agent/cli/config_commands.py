@@ -160,8 +160,7 @@ async def _check_consul(configuration: Configuration, node: str, site: str | Non
     from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     key = "coordination.consul" if site is None else f"coordination.consul.sites.{site}"
-    site_coordination = configuration.coordination.model_copy(update={"consul": configuration.coordination.consul.in_site(site)})
-    coordinator = await open_coordinator(configuration.model_copy(update={"coordination": site_coordination}), SystemClock())
+    coordinator = await open_coordinator(configuration, SystemClock(), site)
     try:
         for name, group in configuration.groups.items():
             if not group.has_external_failover and (node in group.members or node in group.witnesses):

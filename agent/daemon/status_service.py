@@ -11,8 +11,10 @@ import agent
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.reading import LONG_AGO_S
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
-from agent.decision.operator.order_advice import advice
-from agent.decision.view import CoordinationView, View
+from agent.decision.election.quorum import is_fresh
+from agent.decision.operator.order_advice import Advice, advice
+from agent.decision.sites import view_for_display
+from agent.decision.view import CoordinationView, RefusalCause, View
 from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
@@ -39,11 +41,15 @@ from agent.reporting.status import (
     GroupStatus,
     HaStatus,
     MemberStatus,
+    Role,
     SilenceStatus,
     StatusDocument,
     WatchdogStatus,
+    WritesStatus,
 )
 from agent.reporting.usable_roles import UsableRoles, usable_roles
+from agent.reporting.verdict import with_verdict
+from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
 
@@ -195,7 +201,7 @@ class StatusService:
         full_status = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=sync_wait, restart_wanted=restart)
         watch = self._watches.setdefault(name, GroupWatch())
         watch.observe(view, decision.sync_wait, now, self._clock.wall_s())
-        return watch.complete_status(full_status, view, decision.forecast.candidates, now, advice(decision.context, self._clock.wall_s()))
+        return complete_status(watch, full_status, view, decision.forecast.candidates, now, advice(decision.context, self._clock.wall_s()))
 
     def _with_known_heartbeat_age(self, member: MemberStatus, now: Instant) -> MemberStatus:
         """Clear the heartbeat age of a member that has not reported since this agent started, because its true age is unknown."""
@@ -237,11 +243,9 @@ class StatusService:
                 return False, f"the control loop of group {name} has stopped"
             if loop.decision is None:
                 return False, f"group {name} has not been evaluated yet"
-        failed_groups = [name for name, sentinel in self._sentinel_groups.items() if sentinel.failed is not None]
-        if failed_groups:
+        if failed_groups := [name for name, sentinel in self._sentinel_groups.items() if sentinel.failed is not None]:
             return False, f"the control loop of group {failed_groups[0]} has stopped"
-        age_s = self._response_age_s(self._clock.now())
-        if not self._is_up(age_s):
+        if not self._is_up(self._response_age_s(self._clock.now())):
             return False, "the coordinator is unreachable"
         return True, "running"
 
@@ -270,6 +274,37 @@ class StatusService:
     async def jobs(self) -> JobControl:
         assert self.job_service is not None
         return await self.job_service.control()
+
+
+def complete_status(
+    watch: GroupWatch, group: GroupStatus, view: View, candidates: tuple[str, ...], now: Instant, advice: Advice | None = None
+) -> GroupStatus:
+    """Add the write availability, lag, failover candidates, sites and verdict to the group's status, as of the last observation."""
+    assert watch.writes is not None, "observe() must be called first"
+    writes = watch.writes
+    sites = watch.sites_of(view)
+    view = view_for_display(view, now)
+    writes_status = WritesStatus(
+        writes.accepts_writes, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence, _cause(writes, view)
+    )
+    members = tuple(_with_lag(watch, member, view, now) for member in group.members)
+    status = replace(group, members=members, writes=writes_status, heirs=candidates, changed_wall_s=watch.changed_wall_s)
+    return with_verdict(status if sites is None else replace(status, sites=sites.sites(view, now)), view.node, advice)
+
+
+def _with_lag(watch: GroupWatch, member: MemberStatus, view: View, now: Instant) -> MemberStatus:
+    member_view = view.members.get(member.name)
+    if member.role is not Role.STANDBY or member_view is None or not is_fresh(member_view, view.group.renew_s, now):
+        return member
+    return replace(member, lag_s=watch.lag.lag_s(member_view.position, now))
+
+
+def _cause(writes: WriteAvailability, view: View) -> str:
+    """Return why a running primary refuses writes. An older agent names no cause, and a newer one may name one that is unknown here."""
+    member = view.members.get(writes.node or "")
+    if writes.accepts_writes is not False or member is None or not member.write_refusal or member.write_refusal != writes.sentence:
+        return ""
+    return member.refusal_cause if member.refusal_cause in tuple(RefusalCause) else RefusalCause.OTHER.value
 
 
 def _local_coordination(view: View) -> CoordinationView:

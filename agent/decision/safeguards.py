@@ -306,8 +306,8 @@ def promotion_failure_cause(ctx: Context) -> str:
         return ""
     if promotion_keeps_failing(ctx):
         return "promotion keeps failing"
-    if missing_fences_for_promotion(ctx):
-        return f"required fencing is not available: {', '.join(missing_fences_for_promotion(ctx))}"
+    if missing := missing_fences_for_promotion(ctx):
+        return f"required fencing is not available: {', '.join(missing)}"
     if ctx.outdated_data and not _should_reload_first(ctx):
         return ctx.outdated_data
     if has_exceeded_restart_timeout(ctx):

@@ -205,3 +205,8 @@ def view_for_decision(view: View, now: Instant) -> View:
     if order_view.has_swapped_sites or is_superseded(view):
         return replace(order_view, coordination=replace(order_view.coordination, went_back=True))
     return order_view
+
+
+def view_for_display(view: View, now: Instant) -> View:
+    """Return the view to display. While the active site's coordinator is unreachable, it includes the other site's heartbeats."""
+    return view if view.standby_site is None or has_recent_read(view.coordination, view.group, now) else with_all_heartbeats(view, now)

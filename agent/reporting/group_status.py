@@ -11,7 +11,7 @@ from agent.decision.forecast import Reason
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.replication.durability import SyncWait
-from agent.decision.sites import has_recent_read, is_standby_site_reachable, with_all_heartbeats
+from agent.decision.sites import is_standby_site_reachable, view_for_display
 from agent.decision.view import EndpointView, MemberView, ServiceState, View, VipState, VipView
 from agent.decision.wording import state_text
 from agent.reporting.failover_warnings import failover_warnings
@@ -36,11 +36,6 @@ from agent.toolkit.text import format_lsn
 def position_text(position: Position) -> str:
     """Format a position like `2/0/3000148`: the timeline, then the LSN as Postgres writes it."""
     return f"{position.timeline}/{format_lsn(position.lsn)}"
-
-
-def view_for_display(view: View, now: Instant) -> View:
-    """Return the view to display. While the active site's coordinator is unreachable, it includes the other site's heartbeats."""
-    return view if view.standby_site is None or has_recent_read(view.coordination, view.group, now) else with_all_heartbeats(view, now)
 
 
 def build_group_status(

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.decision.election.quorum import is_fresh
 from agent.decision.high_water_mark import TimedMark
 from agent.decision.lease import LeaseRecord, LeaseState
-from agent.decision.operator.order_advice import Advice
 from agent.decision.replication.durability import SyncWait
-from agent.decision.view import RefusalCause, View
-from agent.reporting.group_status import view_for_display
+from agent.decision.sites import view_for_display
+from agent.decision.view import View
 from agent.reporting.lag import LagWatch
-from agent.reporting.status import GroupStatus, MemberStatus, Role, WritesStatus
-from agent.reporting.verdict import with_verdict
 from agent.reporting.write_availability import WriteAvailability, WriteObservation, next_availability, observe_writes
-from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.instant import Instant
 
 if TYPE_CHECKING:
     from agent.reporting.site_watch import SiteWatch
@@ -47,7 +43,7 @@ class GroupWatch:
             if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat has no reliable time for its position
                 self.lag.note(leader.position, leader.heartbeat_at)
         observation = observe_writes(view, wait, now)
-        if (sites := self._sites_of(view)) is not None:
+        if (sites := self.sites_of(view)) is not None:
             sites.observe(view, now)
             if not observation.accepts_writes and sites.lost_s(view, now) is not None:  # a failed link looks the same
                 observation = WriteObservation(observation.node, now, f"site {view.group.active_site} is unreachable", accepts_writes=None)
@@ -59,22 +55,7 @@ class GroupWatch:
         self.writes = next_availability(self.writes, observation)
         return self.writes
 
-    def complete_status(
-        self, group: GroupStatus, view: View, candidates: tuple[str, ...], now: Instant, advice: Advice | None = None
-    ) -> GroupStatus:
-        """Add the write availability, lag, failover candidates, sites and verdict to the group's status, as of the last observation."""
-        assert self.writes is not None, "observe() must be called first"
-        writes = self.writes
-        sites = self._sites_of(view)
-        view = view_for_display(view, now)
-        writes_status = WritesStatus(
-            writes.accepts_writes, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence, _cause(writes, view)
-        )
-        members = tuple(self._with_lag(member, view, now) for member in group.members)
-        status = replace(group, members=members, writes=writes_status, heirs=candidates, changed_wall_s=self.changed_wall_s)
-        return with_verdict(status if sites is None else replace(status, sites=sites.sites(view, now)), view.node, advice)
-
-    def _sites_of(self, view: View) -> SiteWatch | None:
+    def sites_of(self, view: View) -> SiteWatch | None:
         if view.group.sites is None:
             return None
         if self._sites is None:
@@ -82,20 +63,6 @@ class GroupWatch:
 
             self._sites = SiteWatch(self.lag)
         return self._sites
-
-    def _with_lag(self, member: MemberStatus, view: View, now: Instant) -> MemberStatus:
-        member_view = view.members.get(member.name)
-        if member.role is not Role.STANDBY or member_view is None or not is_fresh(member_view, view.group.renew_s, now):
-            return member
-        return replace(member, lag_s=self.lag.lag_s(member_view.position, now))
-
-
-def _cause(writes: WriteAvailability, view: View) -> str:
-    """Return why a running primary refuses writes. An older agent names no cause, and a newer one may name one that is unknown here."""
-    member = view.members.get(writes.node or "")
-    if writes.accepts_writes is not False or member is None or not member.write_refusal or member.write_refusal != writes.sentence:
-        return ""
-    return member.refusal_cause if member.refusal_cause in tuple(RefusalCause) else RefusalCause.OTHER.value
 
 
 def _last_renewal(last_seen: TimedMark, record: LeaseRecord, now: Instant, wall_s: float) -> Instant | None:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 from itertools import permutations
+from typing import TYPE_CHECKING
 
 from agent.decision.forecast import Blocker
 from agent.decision.group import FenceLayer
@@ -17,9 +18,11 @@ from agent.decision.situation import SentinelSituation, Situation
 from agent.decision.view import CircuitState, EndpointView, RefusalCause
 from agent.policies.gates import GateState
 from agent.reporting import job_metrics
-from agent.reporting.backup_status import BackupStatus, RepositoryStatus
-from agent.reporting.status import CheckStatus, CloudspaceStatus, GroupStatus, MemberStatus, Role, StatusDocument, VipStatus
 from checks.base import Status
+
+if TYPE_CHECKING:  # this module is imported before the first lease renewal
+    from agent.reporting.backup_status import BackupStatus, RepositoryStatus
+    from agent.reporting.status import CheckStatus, CloudspaceStatus, GroupStatus, MemberStatus, StatusDocument, VipStatus
 
 Reading = tuple[tuple[str, ...], float]
 _CHECK_LABELS = ("check", "kind", "level")
@@ -353,7 +356,7 @@ TABLE: tuple[StatusGauge | RecordedMetric, ...] = (
         "member",
         "quorate_replication_lag_bytes",
         "Replication lag of the standby behind the position that the primary last published.",
-        lambda g: ((m.name, m.lag_bytes if m.role is Role.STANDBY else None) for m in g.members),
+        lambda g: ((m.name, m.lag_bytes if m.role == "standby" else None) for m in g.members),
     ),
     _group_gauge(
         "quorate_group_max_lag_bytes", "The group's max_lag: a standby that lags more is not promoted.", lambda g, _: g.max_lag_bytes

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 import psycopg
 
-from agent.toolkit.waiting import wait_for_future
+from agent.toolkit.waiting import discard_error, wait_for_future
 
 T = TypeVar("T")
 _ABORT_GRACE_S = 1.0
@@ -23,7 +23,7 @@ _ABORT_GRACE_S = 1.0
 async def run_bounded(connection: psycopg.AsyncConnection[Any], operation: Coroutine[Any, Any, T], timeout_s: float | None = None) -> T:
     """Await `operation` on `connection`. Raises TimeoutError. After that or a cancellation, the connection is unusable."""
     task = asyncio.ensure_future(operation)
-    task.add_done_callback(lambda done: done.cancelled() or done.exception())
+    task.add_done_callback(discard_error)
     try:
         await wait_for_future(task, timeout_s)
         if task.done():

@@ -47,12 +47,13 @@ async def wait_for_future(future: asyncio.Future[Any], timeout_s: float | None) 
 async def cancel_and_wait(*tasks: asyncio.Future[Any] | None, timeout_s: float | None = None) -> None:
     """Cancel the tasks, skipping None, and wait until they have ended. The errors with which they end are discarded."""
     for task in filter(None, tasks):
-        task.add_done_callback(_discard_error)
+        task.add_done_callback(discard_error)
     if cancelled := [task for task in filter(None, tasks) if task.cancel()]:
         await asyncio.wait(cancelled, timeout=timeout_s)
 
 
-def _discard_error(future: asyncio.Future[Any]) -> None:
+def discard_error(future: asyncio.Future[Any]) -> None:
+    """Mark the error of a finished future as seen, so that asyncio does not log it."""
     if not future.cancelled():
         future.exception()
 
@@ -63,6 +64,6 @@ async def shielded(future: asyncio.Future[T]) -> T:
     This replaces `asyncio.shield`, which from Python 3.14 on logs a traceback if the future fails after its waiter was cancelled.
     """
     if not future.done():
-        future.add_done_callback(_discard_error)
+        future.add_done_callback(discard_error)
         await wait_for_future(future, None)
     return future.result()

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from agent.daemon.status_service import complete_status
 from agent.decision.decide import Decision
 from agent.decision.situation import Situation
 from agent.decision.view import ServiceState
@@ -34,8 +35,8 @@ def status_of(step: Step, decision: Decision) -> GroupStatus:
     blockers = tuple(reason.blocker.value for reason in forecast.reasons)
     watch = GroupWatch()
     watch.observe(view, decision.sync_wait, now, 0.0)
-    return watch.complete_status(
-        replace(status, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, now)), view, forecast.candidates, now
+    return complete_status(
+        watch, replace(status, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, now)), view, forecast.candidates, now
     )
 
 

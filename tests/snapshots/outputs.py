@@ -16,6 +16,7 @@ from agent.cli.gate_command import gate_lines
 from agent.cli.status_commands import explain_lines
 from agent.cli.status_view import history, render
 from agent.coordination.history import HistoryEntry, HistoryReason
+from agent.daemon.status_service import complete_status
 from agent.decision.command import TakeLease
 from agent.decision.command_builders import take_free_lease
 from agent.decision.decide import Decision
@@ -229,7 +230,7 @@ def _document(view: View, decision: Decision) -> StatusDocument:
     base = samples.document()
     is_up = view.standby_site is not None or not decision.context.is_coordinator_unreachable
     coordination = replace(base.coordination, description="Consul at 192.0.2.10:8500", up=is_up)
-    groups = (watch.complete_status(group, view, forecast.candidates, NOW, advice(decision.context, WALL_S)),)
+    groups = (complete_status(watch, group, view, forecast.candidates, NOW, advice(decision.context, WALL_S)),)
     return replace(base, node=view.node, coordination=coordination, groups=groups, gates=(), ha=None)
 
 

@@ -95,19 +95,17 @@ class PeerClient:
         A request that has no reply yet is repeated on another connection. After a network stall, TCP would wait for up to a second before
         it sent the first one again, and the lease may end sooner. An acknowledgement may be requested any number of times.
         """
+        path = f"/api/v1/peers/{request.group}/promise"
         attempts: list[asyncio.Task[PromiseReply]] = []
         try:
             while True:
-                attempts.append(asyncio.create_task(self._request_promise_once(node, request, timeout_s)))
+                attempts.append(asyncio.create_task(self.exchange(node, path, request, PromiseReply, timeout_s)))
                 pause_s = max(MIN_REPEAT_INTERVAL_S, timeout_s / MAX_ATTEMPTS) if len(attempts) < MAX_ATTEMPTS else None
                 done, _ = await asyncio.wait(attempts, timeout=pause_s, return_when=asyncio.FIRST_COMPLETED)
                 if done:
                     return done.pop().result()
         finally:
             await cancel_and_wait(*attempts)
-
-    async def _request_promise_once(self, node: str, request: PromiseRequest, timeout_s: float) -> PromiseReply:
-        return await self.exchange(node, f"/api/v1/peers/{request.group}/promise", request, PromiseReply, timeout_s)
 
     async def exchange(self, node: str, path: str, request: object, reply_type: type[T], timeout_s: float) -> T:
         """Send a request to `node`, and return its reply. Raises `PeerError` if there is no authentic reply."""

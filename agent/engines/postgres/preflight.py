@@ -43,9 +43,10 @@ async def validate(configuration: Configuration, group: str, node: str) -> Findi
     """Log in as each role on each member, and check the settings of this node's server."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
     policy = commit_policy(configuration, group, node)
-    logins = asyncio.gather(*(_try_login(login) for login in _login_targets(configuration, group, node, instance, upstreams)))
+    logins = tuple(_login_targets(configuration, group, node, instance, upstreams))
+    rejections = asyncio.gather(*map(login_rejection, logins))
     local = await _validate_local_server(instance, policy)
-    refused = [(login, reason) for login, reason in await logins if reason]
+    refused = [(login, reason) for login, reason in zip(logins, await rejections, strict=True) if reason]
     if any(map(is_root_rejected, local.errors)):
         with contextlib.suppress(OSError), as_data_owner(instance):  # without a data directory its owner is unknown
             local = await _validate_local_server(instance, policy)
@@ -70,10 +71,6 @@ def _login_targets(
     local = Upstream(node, configuration.nodes[node].address, instance.port)
     yield from standby_logins(instance, {node: local, **upstreams})
     yield from monitor_logins(configuration, group, configuration.groups[group].members)
-
-
-async def _try_login(login: LoginTarget) -> tuple[LoginTarget, str]:
-    return login, await login_rejection(login)
 
 
 def slot_warnings(slots: Iterable[tuple[str, bool]], kept_slots: Collection[str]) -> Iterator[str]:

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv6Address
 import pytest
 
 from actions.base import ActionError
-from actions.vip.link import PROBE_S, Link, announce, probe_for_conflict
+from actions.vip.link import PROBE_WAITS_S, Link, announce, probe_for_conflict
 from actions.vip.packets import arp_announcements, neighbour_announcement
 from tests.unit.actions.netns import veth_pair
 
@@ -44,7 +44,7 @@ async def test_announcement_is_received_by_the_peer(far: socket.socket) -> None:
     await wait_for_frame(far, neighbour_announcement(MAC, VIP6))
 
 
-@pytest.mark.parametrize("stall_s", [0.0, 2 * PROBE_S])
+@pytest.mark.parametrize("stall_s", [0.0, 2 * sum(PROBE_WAITS_S)])
 async def test_host_that_answers_the_probe_is_a_conflict(far: socket.socket, stall_s: float) -> None:
     """This also holds if the agent gets no CPU time until the listening period is over."""
 

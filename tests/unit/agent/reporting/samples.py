@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agent.daemon.status_service import complete_status
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, ObservedLease, Position, Terms
 from agent.decision.transaction import Entry
@@ -163,7 +164,7 @@ def group_status() -> GroupStatus:
     watch = GroupWatch()
     view = leading_view()
     watch.observe(view, None, NOW, WALL_S)
-    return watch.complete_status(build_group_status(view, "leading", "Renew when it is due.", "renew", (), NOW), view, ("pg2",), NOW)
+    return complete_status(watch, build_group_status(view, "leading", "Renew when it is due.", "renew", (), NOW), view, ("pg2",), NOW)
 
 
 def document() -> StatusDocument:

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from agent.coordination.reading import LONG_AGO_S
+from agent.daemon.status_service import complete_status
 from agent.decision.high_water_mark import HighWaterMark, TimedMark
 from agent.decision.lease import LeaseState, Position
 from agent.decision.view import ServiceState, ServiceView, View
@@ -68,12 +69,16 @@ def test_status_includes_the_verdict_and_each_standbys_lag_in_seconds() -> None:
     view = leading_view()
     watch.lag.note(view.members["pg2"].position, NOW.after(-9.0))
     watch.observe(view, None, NOW, WALL_S)
-    group = watch.complete_status(document().groups[0], view, ("pg2",), NOW)
+    group = complete_status(watch, document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
     assert "primary: pg1" in group.verdict.sentence
     assert {member.name: member.lag_s for member in group.members} == {"pg1": None, "pg2": 0.4, "edge1": None}
     caught_up = {**view.members, "pg2": replace(view.members["pg2"], position=Position(2, 0x3000148), state=ServiceState.STANDBY)}
-    assert [member.lag_s for member in watch.complete_status(group, replace(view, members=caught_up), (), NOW).members] == [None, 0.0, None]
+    assert [member.lag_s for member in complete_status(watch, group, replace(view, members=caught_up), (), NOW).members] == [
+        None,
+        0.0,
+        None,
+    ]
 
 
 def test_heartbeat_of_unknown_age_is_not_used_for_the_lag() -> None:
@@ -84,7 +89,7 @@ def test_heartbeat_of_unknown_age_is_not_used_for_the_lag() -> None:
     for second in range(MAX_SAMPLES):  # enough samples for the oldest to count as a lower bound
         moved = replace(old_heartbeat, heartbeat_at=old_heartbeat.heartbeat_at.after(second), position=Position(2, 0x3000148 + second))
         watch.observe(replace(view, members={**view.members, "pg1": moved}), None, NOW, WALL_S)
-    assert [member.lag_s for member in watch.complete_status(document().groups[0], view, (), NOW).members] == [None, None, None]
+    assert [member.lag_s for member in complete_status(watch, document().groups[0], view, (), NOW).members] == [None, None, None]
 
 
 @pytest.mark.parametrize(("published", "cause"), [("out_of_memory", "out_of_memory"), ("", "other"), ("of_a_newer_agent", "other")])
@@ -94,7 +99,7 @@ def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str,
     view = replace(view, node="pg2", service=ServiceView(ServiceState.STANDBY), members={**view.members, "pg1": full})
     watch = GroupWatch()
     watch.observe(view, None, NOW, WALL_S)
-    group = watch.complete_status(document().groups[0], view, ("pg2",), NOW)
+    group = complete_status(watch, document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
     assert (group.verdict.level, group.verdict.step == WAIT_FOR_FAILOVER) == (Level.BAD, cause == "other")
     text = render(Metrics(), replace(document(), groups=(group,))).decode()

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from agent.daemon.status_service import complete_status
 from agent.decision.lease import Position
 from agent.decision.view import Observation, View
 from agent.notifications.conditions import alert_conditions
@@ -26,7 +27,7 @@ def west_after(watch: GroupWatch, seconds: float, written_lsn: int, received_lsn
     if received_lsn is not None:
         view = with_member(view, "pg3", heartbeat_at=now, position=Position(2, received_lsn), receiving=streams)
     watch.observe(view, None, now, WALL_S)
-    return watch.complete_status(build_group_status(view, "leading", "", "", (), now), view, (), now).sites[1]
+    return complete_status(watch, build_group_status(view, "leading", "", "", (), now), view, (), now).sites[1]
 
 
 @pytest.mark.parametrize(

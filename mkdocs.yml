@@ -40,6 +40,7 @@ nav:
       - docs/upgrade.md
   - Administration:
       - docs/configuration.md
+      - docs/preconditions.md
       - docs/operations.md
       - docs/security.md
       - docs/logging.md

@@ -50,6 +50,14 @@ groups:
           summary: "{{ $labels.group }}: failover is not possible"
           description: "No standby would be promoted if the primary failed now. Run `quorate explain` for the reason."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenofailoverpossible
+      - alert: QuoratePreconditionFailed
+        expr: max by (instance, group, precondition) (quorate_preconditions{severity="critical", state="failed"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the precondition {{ $labels.precondition }} has failed"
+          description: "The next failover would fail. Run `quorate status` for the cause and the remedy."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratepreconditionfailed
       - alert: QuorateFailover
         expr: sum by (group, reason) (increase(quorate_failovers_total{outcome="done", reason!="formed"}[10m])) > 0
         labels: {severity: info}

@@ -293,6 +293,14 @@ maintenance_windows:                   # recurring periods in which checks cause
     duration: 1h
     checks: [web, "cache*"]            # names or patterns
 
+preconditions:                         # the regular tests of the next failover; see docs/preconditions.md
+  accept:                              # failures that are intended. They no longer degrade a group, or affect the choice of a leader
+    - name: vip_link
+      group: pg-main                   # default: all groups
+      node: pg3                        # default: all nodes
+      subject: vip 192.0.2.100         # default: all subjects
+      why: its second network card is on order
+
 groups:                                # failover groups, each with one lease and one leader
   pg-main:
     engine: postgres                   # type of service: postgres, redis, service or sentinel

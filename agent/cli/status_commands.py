@@ -141,7 +141,9 @@ def explain_lines(explanation: Explanation) -> list[str]:
     sections = {
         "Not eligible": [f"{member} ({reason})" for member, reason in explanation.rejected],
         "May delay or restrict a failover": [reason for reason in explanation.delaying if reason not in listed_below],
+        "Failed preconditions": list(dict.fromkeys(finding.line for finding in explanation.findings if finding.defeats_failover)),
         "Warnings": list(explanation.warnings),
+        "Other preconditions": [finding.note for finding in explanation.findings if finding.note],
         "Last errors": [f"{member}: {error}" for member, error in explanation.last_errors],
         "Active rules": [f"{rule.name} ({rule.concern}): {rule.sentence}" for rule in explanation.rules],
     }

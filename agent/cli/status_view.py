@@ -106,6 +106,8 @@ def _node_problems(document: StatusDocument, *, details: bool) -> Iterator[str]:
     if not details and document.watchdog is not None and not document.watchdog.alive:
         yield WATCHDOG_DOWN_TEXT
     yield from document.state_problems
+    if not document.groups:
+        yield from (result.line for result in document.preconditions if result.defeats_failover or result.is_warning)
 
 
 def _headline(document: StatusDocument) -> Text:
@@ -158,6 +160,7 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
         for client in member.strangers:
             yield Text(f"  {member.name} also replicates to {client}, which is not a member and never synchronous")
     yield from (Text(f"  warning: {warning}", "yellow") for warning in group.warnings)
+    yield from (Text(f"  {finding.note}") for finding in group.findings if details and finding.note)
     for name in group.left_out:
         yield Text(f"  {name} was assumed down in a recovery, and does not vote until its agent is back", "yellow")
     for order in group.orders:
@@ -200,6 +203,7 @@ def _problems(group: GroupStatus, verdict_text: str) -> Iterator[str]:
     for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
         if reason not in verdict_text and reason not in repeated:
             yield f"failover is blocked; {reason}"
+    yield from dict.fromkeys(finding.line for finding in group.findings if finding.defeats_failover and finding.problem not in verdict_text)
     for subject, fault in _faults(group):
         if fault not in verdict_text:
             yield f"{subject}: {fault}" if subject else fault

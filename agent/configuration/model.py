@@ -31,6 +31,7 @@ from agent.configuration.drills import Drills, Objectives
 from agent.configuration.gates import Gate, Ha
 from agent.configuration.maintenance import MaintenanceWindow
 from agent.configuration.notifications import Channel
+from agent.configuration.preconditions import Preconditions
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.routing_kinds import Dns, with_kinds
 from agent.configuration.section import Name, Secret, Section
@@ -464,6 +465,8 @@ class Configuration(Section):
     """Recurring periods in which checks are silenced, by name."""
     groups: dict[Name, Group] = Field(default={})
     """Failover groups, by name."""
+    preconditions: Preconditions = Preconditions()
+    """The regular tests of the next failover's preconditions."""
     gates: dict[Name, Gate] = Field(default={})
     """Conditions over several checks, by name. A gate is open while all checks that it needs are healthy."""
     traffic: Annotated[dict[Name, Split], Field(max_length=20)] = Field(default={})

@@ -153,7 +153,7 @@ class App:
             await import_in_thread("agent.daemon.subsystems")  # in a thread, so that the renewals continue
             from agent.daemon.subsystems import Subsystems  # noqa: PLC0415 - see above
 
-            self._subsystems = Subsystems(parts)
+            self._subsystems = Subsystems(parts, self._path, self._environment)
             await self._subsystems.start()
             on_started()
             sd_notify.notify("READY=1")

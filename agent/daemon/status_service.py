@@ -33,6 +33,7 @@ from agent.reporting.group_status import build_group_status, reason_statuses, sy
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.job_status import JobsStatus
 from agent.reporting.other_nodes import with_hosts
+from agent.reporting.precondition_status import with_findings
 from agent.reporting.state_report import state_report
 from agent.reporting.status import (
     CheckStatus,
@@ -57,6 +58,7 @@ if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
     from agent.jobs.control import JobControl
     from agent.jobs.service import Jobs
+    from agent.preconditions.runner import PreconditionRunner
     from agent.traffic.service import Traffic
     from agent.traffic.split import TrafficSplit
 
@@ -109,6 +111,7 @@ class StatusService:
         self._started_at = clock.now()
         self.job_service: Jobs | None = None
         self.traffic: Traffic | None = None
+        self.preconditions: PreconditionRunner | None = None
 
     def status(self) -> StatusDocument:
         """Return this node's complete status document, as of now."""
@@ -140,6 +143,7 @@ class StatusService:
             backups=() if self.job_service is None else self.job_service.backups,
             traffic=() if self.traffic is None else self.traffic.status,
             silences=self._silences(),
+            preconditions=() if self.preconditions is None else self.preconditions.results(),
         )
         document = with_hosts(document, {} if self._gates is None else self._gates.addresses)
         return replace(document, check_verdicts=check_verdicts(document))
@@ -183,8 +187,9 @@ class StatusService:
         return min(ages, default=None)
 
     def _group(self, name: str, now: Instant) -> GroupStatus | None:
+        results = () if self.preconditions is None else self.preconditions.compare(name)
         if name in self._sentinel_groups:
-            return self._sentinel_groups[name].status()
+            return with_verdict(with_findings(self._sentinel_groups[name].status(), results, None, now), self._node)
         loop = self._groups[name]
         if loop.view is None or loop.decision is None:
             return None
@@ -199,6 +204,7 @@ class StatusService:
         sync_wait = sync_wait_status(decision.sync_wait, now)
         restart = loop.context.runtime_state.restart_reason
         full_status = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=sync_wait, restart_wanted=restart)
+        full_status = with_findings(full_status, results, view_for_display(view, now), now)
         watch = self._watches.setdefault(name, GroupWatch())
         watch.observe(view, decision.sync_wait, now, self._clock.wall_s())
         return complete_status(watch, full_status, view, decision.forecast.candidates, now, advice(decision.context, self._clock.wall_s()))
@@ -257,7 +263,9 @@ class StatusService:
 
     def explain(self, group: str) -> Explanation | None:
         if group in self._sentinel_groups:
-            return self._sentinel_groups[group].explain()
+            status = self.group(group)
+            assert status is not None
+            return replace(self._sentinel_groups[group].explain(), warnings=status.warnings, findings=status.findings)
         loop = self._groups.get(group)
         status = self.group(group)
         if loop is None or loop.decision is None or status is None:
@@ -266,7 +274,7 @@ class StatusService:
         errors = tuple((member.name, member.last_error) for member in status.members if member.last_error)
         writes = status.writes
         refused = f"{writes.node}: {writes.sentence}" if writes is not None and writes.cause else ""
-        return replace(explanation, last_errors=errors, warnings=status.warnings, writes_refused=refused)
+        return replace(explanation, last_errors=errors, warnings=status.warnings, writes_refused=refused, findings=status.findings)
 
     def audit(self) -> EventLog:
         return self._audit

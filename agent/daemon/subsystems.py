@@ -37,6 +37,8 @@ from agent.monitoring.history_file import HistoryFile
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
 from agent.monitoring.silences import Silences
 from agent.notifications.notifications import Notifications
+from agent.preconditions.definition import RunningAgent
+from agent.preconditions.runner import PreconditionRunner
 from agent.remediation.remediations import Remediations
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.reporting.metrics import CheckKey
@@ -65,7 +67,7 @@ log = structlog.get_logger()
 class Subsystems:
     """The subsystems of one agent."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Parts, configuration_path: Path, environment: Mapping[str, str]) -> None:
         self._parts = parts
         self._history_file = HistoryFile(parts.state_dir.path, parts.clock)
         self._scheduler = Scheduler(parts.clock, on_run=partial(count_run, parts.metrics, self._history_file.history))
@@ -76,6 +78,7 @@ class Subsystems:
         self._remediations = Remediations(*shared_args, parts.groups, parts.sentinel_groups, self._silences)
         self._notifications = Notifications(*shared_args, parts.metrics, parts.state_dir.path)
         self._traffic = Traffic(TrafficContext(*shared_args, parts.state_dir.path))
+        self._preconditions = PreconditionRunner(RunningAgent(parts, self._scheduler, configuration_path, environment))
         self._access = Access(parts.tokens, private=parts.configuration.api.private)
         self._reload_errors: list[str] = []
         """Why the last reload failed."""
@@ -124,6 +127,7 @@ class Subsystems:
         )
         parts.jobs = status.job_service = Jobs(Host(*shared_args, groups, parts.groups, status.status, status.group, self._traffic.splits))
         status.traffic = self._traffic
+        status.preconditions = self._preconditions
         for loop in parts.groups.values():
             if isinstance(loop.context.service, SupportsHealthChecks):
                 self._scheduler.subscribe_action(partial(notify_service, loop.context.service.on_check_result, loop.poll_service_now))
@@ -195,6 +199,7 @@ class Subsystems:
         await asyncio.gather(self._remediations.reconfigure(parts.configuration), self._notifications.reconfigure(parts.configuration))
         if parts.jobs is not None:
             await parts.jobs.reconfigure(parts.configuration)
+        await self._preconditions.reconfigure(parts.configuration)
         parts.metrics.reloaded(parts.clock.wall_s(), is_applied=True)
 
     def file_reader(self, path: Path, environment: Mapping[str, str]) -> FileReader:
@@ -232,7 +237,7 @@ class Subsystems:
         if self._serving is not None:
             await self._serving.close()
         await asyncio.gather(self._remediations.stop(), self._notifications.stop(), *([] if jobs is None else [jobs.stop()]))
-        await asyncio.gather(self._traffic.stop(), self._gates.stop(), self._silences.stop())
+        await asyncio.gather(self._traffic.stop(), self._gates.stop(), self._silences.stop(), self._preconditions.stop())
         await asyncio.gather(self._scheduler.close(), self._history_file.close())
         await asyncio.gather(*(server.close() for server in self._discovery))
         await asyncio.gather(*(connections.close() for connections in self._vip_connections.values()))

@@ -8,7 +8,7 @@ from typing import Final, cast
 
 from agent.decision import failsafe, sites
 from agent.decision.command import Command, FenceService, PromoteService, Resource, StopService
-from agent.decision.election import candidate, cooldown, quorum, recent_positions, veto
+from agent.decision.election import candidate, cooldown, fitness, quorum, recent_positions, veto
 from agent.decision.election.candidate import Ranking
 from agent.decision.election.cooldown import Cooldown
 from agent.decision.election.veto import Veto
@@ -18,6 +18,7 @@ from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, HeldLease, LeaseR
 from agent.decision.memory import Memory
 from agent.decision.once import once
 from agent.decision.operator.order import Divergence, OpenOrder
+from agent.decision.preconditions import PreconditionResult
 from agent.decision.replication import acknowledged, divergence, durability
 from agent.decision.replication.durability import SyncPlan, SyncWait
 from agent.decision.view import Intent, IntentKind, MemberView, ServiceState, View
@@ -627,7 +628,23 @@ class Context:
         if self.group.preempt_after_s is None or self.held_lease is None or self.record is None:
             return False
         candidacy = self.group.members.get(self.view.node)
-        return candidacy is not None and any(self.group.members[name].priority > candidacy.priority for name in self.forecast_ranking.order)
+        fit_candidates = (name for name in self.forecast_ranking.order if name not in self.unfit)
+        return candidacy is not None and any(self.group.members[name].priority > candidacy.priority for name in fit_candidates)
+
+    @once
+    def unfit(self) -> Mapping[str, PreconditionResult]:
+        """Return the members that would fail as the leader, each with the precondition that shows it."""
+        return fitness.unfit_members(self.view.members, self.group.renew_s, self.now)
+
+    @once
+    def awaits_tests(self) -> bool:
+        """Return whether this leader's switchover or shutdown is waiting for the nodes to test its successor."""
+        intent = self.intent(IntentKind.SWITCHOVER)
+        return fitness.awaits_tests(self.view, self.view.shutdown_since if intent is None else intent.seen_at, self.now)
+
+    def is_ready_successor(self, name: str) -> bool:
+        """Return whether a planned change of leader to this candidate may begin now."""
+        return not self.awaits_tests and name not in self.unfit and candidate.is_ready_for_switchover(self.view, name)
 
     # -------------------------------------------------------------- following the leader
 
@@ -661,6 +678,8 @@ class Context:
         group = durability.with_delayed_as_nosync(group, self.view.members, excluded_names)
         if self.is_handing_over:  # a standby in the preferred site would replace the successor in the sync set
             group = replace(group, sites=None)
+        if self.unfit and self.target_awaiting_sync is None and not self.in_flight(StopService):
+            group = durability.without_unfit_standbys(group, self.view, self.unfit, self.now)
         shutting_down = {
             name for name, m in self.view.members.items() if m.is_shutting_down and quorum.is_fresh(m, group.renew_s, self.now)
         }
@@ -681,7 +700,7 @@ class Context:
         record = self.record
         if intent is None or intent.node is None or record is None or intent.epoch != record.epoch or record.paused:
             return None
-        if not candidate.is_ready_for_switchover(self.view, intent.node):
+        if not self.is_ready_successor(intent.node):
             return None
         return intent.node if candidate.needs_only_sync_set(intent.node, self.forecast_ranking, self.view.service.replicas) else None
 

@@ -14,6 +14,8 @@ class EventKind(StrEnum):
     SILENCE_STARTED = "silence.started"
     SILENCE_ENDED = "silence.ended"
     """An operator has ended a silence early."""
+    PRECONDITION_CHANGED = "precondition.changed"
+    """A precondition that this node tests has begun or ceased to fail."""
     GATE_CHANGED = "gate.changed"
     COORDINATION_LOST = "coordination.lost"
     COORDINATION_FOUND = "coordination.found"

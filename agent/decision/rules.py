@@ -247,7 +247,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _service(
         "step-down-for-better-member",
-        "This member is unhealthy, or an eligible member has a higher priority. Stop the primary cleanly.",
+        "This member is unhealthy or its VIP has no link, or an eligible member has a higher priority. Stop the primary cleanly.",
         conditions.must_step_down_for_better_member,
         lambda ctx: command_builders.stop(safeguards.step_down_cause(ctx))(ctx),
     ),

@@ -6,7 +6,8 @@ from typing import cast
 
 from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
-from agent.decision.election.candidate import is_behind_acknowledged, is_ready_for_switchover
+from agent.decision.election.candidate import is_behind_acknowledged
+from agent.decision.election.fitness import has_vip_link
 from agent.decision.election.quorum import is_fresh
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import CAUSE_KILLED, LeaseState
@@ -172,7 +173,7 @@ def switchover_target(ctx: Context) -> str | None:
         targets = tuple(name for name in ctx.forecast_ranking.order if intent.node in (None, name))
     if not targets and ctx.is_shutting_down and has_begun:
         targets = ctx.forecast_ranking.order
-    ready = [name for name in targets if is_ready_for_switchover(ctx.view, name)]
+    ready = [name for name in targets if ctx.is_ready_successor(name)]
     if ready:
         return ready[0]
     return targets[0] if targets and has_begun else None
@@ -234,7 +235,15 @@ def inability_cause(ctx: Context) -> str:
 
 def fails_over_on_crash(ctx: Context) -> bool:
     """Return whether a crash leads to a failover, as opposed to a restart in place."""
-    return ctx.group.on_crash is OnCrash.FAILOVER and was_primary_in_epoch(ctx) and not would_leave_the_site(ctx)
+    prefers_a_restart = would_leave_the_site(ctx) or has_only_unfit_candidates(ctx)
+    return ctx.group.on_crash is OnCrash.FAILOVER and was_primary_in_epoch(ctx) and not prefers_a_restart
+
+
+def has_only_unfit_candidates(ctx: Context) -> bool:
+    """Return whether this leader is fit, unlike every candidate, and loses no data in a restart."""
+    if not ctx.unfit or ctx.record is None or ctx.view.node in ctx.unfit or (ctx.engine.has_data and not ctx.engine.survives_a_crash):
+        return False
+    return bool(ctx.forecast_ranking.order) and all(name in ctx.unfit for name in ctx.forecast_ranking.order)
 
 
 def would_leave_the_site(ctx: Context) -> bool:
@@ -246,15 +255,25 @@ def would_leave_the_site(ctx: Context) -> bool:
 def step_down_cause(ctx: Context) -> str:
     """Return why this leader should step down in favour of another eligible member, or an empty string if it should not.
 
-    Either the local service is unhealthy, or a member with a higher priority has been eligible for long enough.
+    The local service is unhealthy, its VIP has lost its link, or a member with a higher priority has been eligible for long enough.
     """
     if ctx.view.service.unhealthy_reason and ctx.record is not None and ctx.forecast_ranking.order:
         return f"the service is unhealthy: {ctx.view.service.unhealthy_reason}"
+    if must_hand_over_the_vip(ctx):
+        return "the interface of its VIP has no link"
     since = ctx.memory.outranked_since
     after_s = ctx.group.preempt_after_s
     if ctx.is_outranked and since is not None and after_s is not None and observer_elapsed_s(since, ctx.now) >= after_s:
         return "a member with a higher priority is eligible again"
     return ""
+
+
+def must_hand_over_the_vip(ctx: Context) -> bool:
+    """Return whether this leader's VIP has lost its link, and the first candidate is known to have one."""
+    members = ctx.view.members
+    if ctx.record is None or has_vip_link(members.get(ctx.view.node)) is not False:
+        return False
+    return any(has_vip_link(members[name]) for name in ctx.forecast_ranking.order[:1])
 
 
 def must_yield_to_votes(ctx: Context) -> bool:

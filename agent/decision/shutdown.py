@@ -10,7 +10,7 @@ from __future__ import annotations
 from agent.decision import conditions, safeguards
 from agent.decision.command import Resource, StopService, TakeLease
 from agent.decision.context import Context
-from agent.decision.election.candidate import exclusion_by_settings, is_ready_for_switchover
+from agent.decision.election.candidate import exclusion_by_settings
 from agent.decision.election.quorum import is_fresh
 from agent.decision.routing import vips
 from agent.decision.view import ServiceState
@@ -88,7 +88,7 @@ def _waits_for_a_candidate(ctx: Context) -> bool:
         if is_fresh(member, ctx.group.renew_s, ctx.now) and not member.is_shutting_down
     }
     eligible = (member for name, member in standbys.items() if name in ctx.forecast_ranking.order)
-    is_ready = any((member.receiving or not ctx.engine.has_data) and is_ready_for_switchover(ctx.view, member.name) for member in eligible)
+    is_ready = any((member.receiving or not ctx.engine.has_data) and ctx.is_ready_successor(member.name) for member in eligible)
     return bool(standbys) and not is_ready and _is_within(ctx, ctx.view.shutdown_since, CANDIDATE_WAIT_S)
 
 

@@ -23,6 +23,7 @@ from agent.decision.conditions import (
 from agent.decision.context import BACKOFF_S, INTENT_TIMEOUT_S, REPLAY_WAIT_S, UNREACHABLE_AFTER_PERIODS, Context
 from agent.decision.election.candidate import POSITION_WAIT_S
 from agent.decision.election.cooldown import WINDOW_S, cooldown_end
+from agent.decision.election.fitness import TEST_WAIT_S
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.election.succession import takeover_due_at
 from agent.decision.election.votes import silence_s
@@ -86,7 +87,7 @@ def _observer_limits(ctx: Context) -> list[TimeLimit]:
     for outcome in ctx.view.outcomes.values():
         if not outcome.ok:
             limits += [(ctx.retry_at(type(outcome.command)), 0), (outcome.ended_at, BACKOFF_S)]
-    limits += [(intent.seen_at, after_s) for intent in ctx.view.intents for after_s in (REPLAY_WAIT_S, INTENT_TIMEOUT_S)]
+    limits += [(intent.seen_at, after_s) for intent in ctx.view.intents for after_s in (TEST_WAIT_S, REPLAY_WAIT_S, INTENT_TIMEOUT_S)]
     for open_order in ctx.view.orders:
         target = ctx.view.members.get(open_order.order.request.node)
         limits += [(open_order.seen_at, after_s) for after_s in (ABANDON_AFTER_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S)]

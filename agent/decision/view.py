@@ -16,6 +16,7 @@ from agent.decision.failsafe import Promise
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import HeldLease, LeaseRecord, ObservedLease, Position, Receipt
 from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder, OrderKind
+from agent.decision.preconditions import PreconditionReport
 from agent.decision.transaction import Entry
 from agent.toolkit.instant import Instant
 
@@ -490,6 +491,8 @@ class MemberView:
     rebuild: RebuildProgress | None = None
     version: str = ""
     """The version of its agent. No rule reads it."""
+    preconditions: PreconditionReport | None = None
+    """None if its agent is too old to test them, or is still starting."""
 
 
 @dataclass(frozen=True, slots=True)

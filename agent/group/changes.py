@@ -100,6 +100,7 @@ def _stable_member_fields(member: MemberView) -> tuple[object, ...]:
         member.vips,
         member.shared_settings,
         member.promised_epoch,
+        member.preconditions,
         tuple((sighting.node, sighting.epoch) for sighting in member.sightings),
     )
 

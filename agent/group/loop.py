@@ -26,6 +26,7 @@ from agent.decision.group import GroupSpec
 from agent.decision.lease import HeldLease, LeaseState, group_prefix
 from agent.decision.memory import Memory
 from agent.decision.operator import order_rules
+from agent.decision.preconditions import PreconditionReport
 from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
 from agent.engines.contract import HasCrashIndicator, KeepsConnections, LeaderProbe, Service, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
@@ -100,6 +101,8 @@ class GroupLoop:
         self._guarded_path: str | None = self._real_data_dir()  # the path that the watchdog guards, or None to register it again
         self.executor = Executor(context, self._clock, self._on_command_finished)
         self.decision: Decision | None = None
+        self.on_view: Callable[[View], None] | None = None
+        """Called with the view of each decision. Unlike `callbacks`, it can be set after the start."""
         self.view: View | None = None
         context.refresh = self.refresh_service
         context.refresh_reading = self.refresh_reading
@@ -198,6 +201,13 @@ class GroupLoop:
         self._runtime_state.set_group(group)
         self.wake()
 
+    def set_preconditions(self, report: PreconditionReport) -> None:
+        """Record the results of this node's preconditions, and publish them immediately if they have changed."""
+        if report != self._runtime_state.preconditions:
+            self._runtime_state.preconditions = report
+            self._publish_soon()
+            self.wake()
+
     def fresh_view(self) -> View:
         """Return the current view, for display."""
         return self._runtime_state.view(self._clock.now())
@@ -232,6 +242,8 @@ class GroupLoop:
             self._publish_soon()
         for callback in self._callbacks.on_decision:
             callback(view, decision, now)
+        if self.on_view is not None:
+            self.on_view(view)
         started = [command for command in decision.commands if not self._stopping and self.executor.start(command)]
         if any(isinstance(command, FenceService) for command in started):
             log.warning("service.fencing", group=view.group.name, epoch=self._runtime_state.highest_seen.epoch)

@@ -22,6 +22,7 @@ from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, Position, reconcile
 from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder
+from agent.decision.preconditions import PreconditionReport
 from agent.decision.replication.durability import SyncWait, with_signs_of_life, write_refusal
 from agent.decision.settings import for_heartbeat
 from agent.decision.sites import is_move
@@ -126,6 +127,7 @@ class GroupRuntimeState:
     vips: tuple[VipView, ...] = ()
     endpoints: tuple[EndpointView, ...] = ()
     last_hook_run: LastHookRun | None = None
+    preconditions: PreconditionReport | None = None
     beat: int = 0
     host: str = ""
     """The host and process of this agent, for display."""
@@ -469,16 +471,12 @@ class GroupRuntimeState:
         cause, refusal = write_refusal(service, self.sync_wait)
         others = () if self.reading is None else (member for name, member in self.reading.members.items() if name != self.node)
         shutdown_message = "" if self.shutdown_since is None else "shutting down"
+        data_problem = service.pending_restore or self.outdated_data
         return MemberView(
             name=self.node,
             heartbeat_at=now,
             incarnation=self.incarnation,
-            problem=duplicate_warning
-            or shutdown_message
-            or service.pending_restore
-            or self.outdated_data
-            or service.unhealthy_reason
-            or self._fencing_problem(),
+            problem=duplicate_warning or shutdown_message or data_problem or service.unhealthy_reason or self._fencing_problem(),
             outdated_data=self.outdated_data,
             paused_epoch=record.epoch if record is not None and record.paused else None,
             vips=tuple(VipView(vip.name, vip.present, vip.conflicting_mac, sentence=vip.sentence) for vip in self.vips),
@@ -494,6 +492,7 @@ class GroupRuntimeState:
             unknown_replicas=self._unknown_replicas(now),
             has_duplicate_name=bool(duplicate_warning),
             version=__version__,
+            preconditions=self.preconditions,
             is_shutting_down=bool(shutdown_message),
             max_lag_bytes=self.group.max_lag_bytes,
             epoch_state=self._epoch_state(),

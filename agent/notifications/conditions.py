@@ -21,10 +21,12 @@ from agent.reporting.traffic_verdict import outage_verdict, traffic_verdict
 from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
-STATE_EVENTS = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
+STATE_EVENTS = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED, EventKind.PRECONDITION_CHANGED})
 """Events that are not notified, because the state that they change is polled instead."""
 LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
 NO_STEP = Step()
+MAX_AGE_S = 30.0
+"""The most that the age of a failed precondition shortens the delay of its notification. It comes from another node's clock."""
 OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST, ConditionKind.TRAFFIC_OUTAGE)
 REPLACES = {ConditionKind.SITE_LOST: ConditionKind.NO_WRITES, ConditionKind.TRAFFIC_OUTAGE: ConditionKind.TRAFFIC}
 
@@ -77,7 +79,7 @@ class AlertCondition:
 
 def alert_conditions(document: StatusDocument, check_nodes: Mapping[str, frozenset[str]]) -> tuple[AlertCondition, ...]:
     """Return every condition that can be notified. `check_nodes` has the nodes that run each check."""
-    groups = (condition for group in document.groups for condition in _group_conditions(group))
+    groups = (condition for group in document.groups for condition in _group_conditions(group, document.wall_s))
     return (
         *groups,
         *_check_conditions(document, check_nodes),
@@ -87,7 +89,7 @@ def alert_conditions(document: StatusDocument, check_nodes: Mapping[str, frozens
     )
 
 
-def _group_conditions(group: GroupStatus) -> Iterator[AlertCondition]:
+def _group_conditions(group: GroupStatus, wall_s: float) -> Iterator[AlertCondition]:
     verdict = group.verdict
     writes = group.writes
     if verdict is None or writes is None:
@@ -106,7 +108,8 @@ def _group_conditions(group: GroupStatus) -> Iterator[AlertCondition]:
         )
     yield AlertCondition(ConditionKind.NO_WRITES, group.name, has_outage, f"{group.name} {serves} again{on_node}", *details, writes.for_s)
     is_at_risk = None if verdict.level is Level.BAD else verdict.level is not Level.GOOD
-    yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *details)
+    age_s = max([0.0, *(wall_s - finding.since_wall_s for finding in group.findings if finding.defeats_failover)])
+    yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *details, min(age_s, MAX_AGE_S))
 
 
 def _check_conditions(document: StatusDocument, check_nodes: Mapping[str, frozenset[str]]) -> Iterator[AlertCondition]:

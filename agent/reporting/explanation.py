@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 
 from agent.decision.decide import Decision
+from agent.decision.preconditions import PreconditionResult
 from agent.reporting.group_status import reason_statuses
 from agent.reporting.status import ReasonStatus
 
@@ -48,6 +49,8 @@ class Explanation:
     """Why the running primary rejects or blocks writes; empty if it does not."""
     reasons: tuple[ReasonStatus, ...] = ()
     """The blocking and delaying reasons with their stable names. Empty if an older agent answered."""
+    findings: tuple[PreconditionResult, ...] = ()
+    """The preconditions that have not passed."""
 
 
 def build_explanation(group: str, node: str, decision: Decision, duplicate_names: Mapping[str, str] = NO_DUPLICATES) -> Explanation:

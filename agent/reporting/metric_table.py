@@ -5,6 +5,7 @@ Every label value is a name from the configuration or an enum value, never free 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
@@ -70,6 +71,10 @@ def _check_states(document: StatusDocument) -> Iterator[Reading]:
 def _silenced_checks(document: StatusDocument) -> Iterator[Reading]:
     silenced = {silence.check for silence in document.silences}
     return _by_check(lambda check: 1 if check.name in silenced else None, document)
+
+
+def _preconditions(document: StatusDocument) -> Iterator[Reading]:
+    return iter(Counter((result.group, result.name, result.severity, result.state) for result in document.preconditions).items())
 
 
 def _situations(group: GroupStatus) -> Iterator[tuple[str, float]]:
@@ -271,6 +276,12 @@ TABLE: tuple[StatusGauge | RecordedMetric, ...] = (
         "quorate_failover_blocked",
         "1 for each reason that blocks or delays a failover, or excludes this node from it; 0 for the others.",
         lambda g: ((blocker.value, blocker.value in g.blockers) for blocker in Blocker),
+    ),
+    StatusGauge(
+        "quorate_preconditions",
+        "Number of subjects of a precondition that are in this state on this node. The group is empty for one of the whole node.",
+        ("group", "precondition", "severity", "state"),
+        _preconditions,
     ),
     _group_gauge(
         "quorate_watchdog_armed",

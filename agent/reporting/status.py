@@ -17,6 +17,7 @@ from pydantic import BeforeValidator, TypeAdapter, ValidationError
 
 from agent.decision.group import FenceLayer
 from agent.decision.operator.order import DataLoss, Divergence
+from agent.decision.preconditions import PreconditionResult
 from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
 from agent.reporting import older_agents
 from agent.reporting.backup_status import BackupStatus
@@ -537,6 +538,8 @@ class GroupStatus:
     """`durability` is sync and `sync_timeout` is never, so no commit completes without a standby."""
     reasons: tuple[ReasonStatus, ...] = ()
     """Everything that blocks or delays a failover. Empty if an older agent answered."""
+    findings: tuple[PreconditionResult, ...] = ()
+    """The preconditions that have not passed on a reachable node, the most urgent first. Advice is left out."""
 
     @property
     def lost_site(self) -> SiteStatus | None:
@@ -630,6 +633,8 @@ class StatusDocument:
     """One for each of this node's groups that has backups."""
     traffic: tuple[TrafficStatus, ...] = ()
     silences: tuple[SilenceStatus, ...] = ()
+    preconditions: tuple[PreconditionResult, ...] = ()
+    """The results of all preconditions that this node tests."""
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

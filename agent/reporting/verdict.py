@@ -173,6 +173,8 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
         if unreachable := _unreachable_advice(group):
             step = Step(unreachable, START_AGENTS.command)
         return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", problem, step)
+    if finding := next((finding for finding in group.findings if finding.defeats_failover), None):
+        return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", finding.problem, Step(finding.remedy))
     return Verdict(Level.GOOD, f"{group.name}: healthy ({primary})")
 
 

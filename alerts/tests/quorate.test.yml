@@ -408,3 +408,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateMemberDiverged", member="pg1"}', value: 1}
           - {labels: '{alertname="QuorateMemberUnhealthy", member="pg3"}', value: 1}
+  - name: only a critical precondition that has failed for a minute alerts
+    interval: 15s
+    input_series:
+      - {series: 'quorate_preconditions{instance="pg2", group="main", precondition="vip_link", severity="critical", state="failed"}', values: "1x20"}
+      - {series: 'quorate_preconditions{instance="pg3", group="main", precondition="vip_link", severity="critical", state="accepted"}', values: "1x20"}
+      - {series: 'quorate_preconditions{instance="pg1", group="main", precondition="vip_link", severity="critical", state="unknown"}', values: "1x20"}
+      - {series: 'quorate_preconditions{instance="pg1", group="main", precondition="settings", severity="warning", state="failed"}', values: "1x20"}
+    alert_rule_test:
+      - {alertname: QuoratePreconditionFailed, eval_time: 45s, exp_alerts: []}
+      - alertname: QuoratePreconditionFailed
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: pg2, group: main, precondition: vip_link}
+            exp_annotations: {summary: "pg2: the precondition vip_link has failed", description: "The next failover would fail. Run `quorate status` for the cause and the remedy.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratepreconditionfailed}

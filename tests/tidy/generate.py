@@ -22,6 +22,8 @@ from agent.cli.command_table import COMMANDS
 from agent.cli.main import full_command_group
 from agent.configuration.model import FollowsLeaderEntry
 from agent.configuration.schema import field_docstrings, schema
+from agent.decision.severity import Severity
+from agent.preconditions.catalogue import all_preconditions
 from agent.reporting.metric_table import TABLE as METRICS
 from checks.base import AnyCheck, Level
 from checks.loading import known_kinds, load_kind
@@ -91,6 +93,13 @@ def metric_table() -> str:
     return "| metric | labels | description |\n| --- | --- | --- |\n" + "".join(rows)
 
 
+def precondition_table(severity: Severity) -> str:
+    """Return a table of the preconditions that have this severity by default."""
+    entries = sorted((entry for entry in all_preconditions() if entry.severity is severity), key=lambda entry: entry.name)
+    rows = (f"| `{entry.name}` | {entry.description} | {entry.consequence} | {entry.remedy} |\n" for entry in entries)
+    return "| name | what must be true | otherwise | remedy |\n| --- | --- | --- | --- |\n" + "".join(rows)
+
+
 def command_reference() -> str:
     """Return an index of the commands, followed by the help of each."""
     commands = list(_commands(full_command_group(), None, "quorate"))
@@ -127,6 +136,7 @@ def files() -> Mapping[str, str]:
         "docs/routing.md": {"followers": routing_table()},
         "docs/rollouts.md": {"example": example_files("rollout", "compose.yaml", "routes.yaml", "quorate.yaml", "deploy.sh")},
         "docs/metrics.md": {"metrics": metric_table()},
+        "docs/preconditions.md": {severity.value: precondition_table(severity) for severity in Severity},
         "docs/commands.md": {"commands": command_reference()},
     }
     images: dict[str, str] = {}

@@ -133,7 +133,7 @@ EDGES = {
     "agent.cli": ("agent.__main__",),
 }
 """Which packages may import each outermost package. The daemon imports the web server, and the command line imports the daemon."""
-SHARED_EDGE_MODULES = ("agent.daemon.group_operations", "agent.daemon.wiring")
+SHARED_EDGE_MODULES = ("agent.daemon.group_operations", "agent.daemon.parts", "agent.daemon.wiring")
 """The modules of those packages that ALLOWED_IMPORTS alone restricts."""
 
 
@@ -158,6 +158,7 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "notifications": "toolkit checks actions decision policies configuration coordination monitoring reporting",
     "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group daemon",
     "jobs": "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group daemon",
+    "preconditions": "toolkit checks actions decision configuration coordination routing monitoring reporting engines group daemon",
     "setup": "watchdog toolkit actions decision configuration coordination engines jobs daemon",
 }
 """What each directory may import besides itself. The command line and the daemon connect them all."""

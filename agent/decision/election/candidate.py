@@ -1,15 +1,16 @@
 """Ranks the failover candidates. Pure: every member computes the same order from the published positions, and the lease decides.
 
-The order is by site (the last leader's first), timeline, LSN, priority and name. A member that is not eligible is listed with the reason,
-for `status` and `explain`.
+The order is by site (the last leader's first), timeline, fitness (fitness.py), LSN, priority and name. A member that is not eligible is
+listed with the reason, for `status` and `explain`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from agent.decision.election.fitness import has_vip_link, unfit_members
 from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import Engine
 from agent.decision.group import Candidacy, GroupSpec
@@ -103,7 +104,8 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
     failed_promotions = {
         n: _failed_promotions(members[n], record) if released_by and engine.has_data else 0 for n in group.members if not objections[n]
     }
-    order = sorted(failed_promotions, key=lambda n: (failed_promotions[n], n == released_by, _sort_key(members[n], group, record)))
+    unfit = unfit_members(members, group.renew_s, now)
+    order = sorted(failed_promotions, key=lambda n: (failed_promotions[n], n == released_by, _sort_key(members[n], group, record, unfit)))
     return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
 
 
@@ -163,7 +165,8 @@ def forecast_ranking(
         if not objections[name]:
             expected_lsn = min(leader_lsn, earlier_lsn) if members[name].receiving and earlier_lsn is not None else leader_lsn
             objections[name] = _lag_objection(max(_position(members[name]).lsn, flushed_lsns.get(name, 0)), expected_lsn, group, record)
-    order = sorted((n for n in group.members if not objections[n]), key=lambda n: _sort_key(members[n], group, record))
+    unfit = unfit_members(members, group.renew_s, now)
+    order = sorted((n for n in group.members if not objections[n]), key=lambda n: _sort_key(members[n], group, record, unfit))
     return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
 
 
@@ -398,7 +401,9 @@ def _position(member: MemberView) -> Position:
     return member.position or EMPTY_POSITION
 
 
-def _sort_key(member: MemberView, group: GroupSpec, record: LeaseRecord) -> tuple[bool, int, int, int, str]:
+def _sort_key(member: MemberView, group: GroupSpec, record: LeaseRecord, unfit: Container[str]) -> tuple[object, ...]:
     position = _position(member)
     name = member.name
-    return (group.are_in_different_sites(name, record.holder), -position.timeline, -position.lsn, -group.members[name].priority, name)
+    is_in_another_site = group.are_in_different_sites(name, record.holder)
+    unfitness = (has_vip_link(member) is False, name in unfit)
+    return (is_in_another_site, -position.timeline, unfitness, -position.lsn, -group.members[name].priority, name)

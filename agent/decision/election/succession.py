@@ -229,6 +229,7 @@ def initial_sync_names(ctx: Context) -> tuple[str, ...] | None:
     candidates = [
         (
             not durability.is_preferred(group, ctx.view.node, name),
+            name in ctx.unfit,
             -(member.position or Position(0, 0)).lsn,
             -ctx.group.members[name].priority,
             name,

@@ -112,6 +112,8 @@ def _evaluate_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, s
     if intent.node == ctx.view.node:
         return IntentOutcome.REFUSED, f"{intent.node} is already the leader"
     if ctx.state is ServiceState.PRIMARY and switchover_target(ctx) is None and ctx.target_awaiting_sync is None:
+        if ctx.awaits_tests:
+            return None
         obstacle = _passing_obstacle(ctx, intent)
         if not obstacle or observer_elapsed_s(intent.seen_at, ctx.now) >= REPLAY_WAIT_S:
             return IntentOutcome.REFUSED, obstacle or _no_target_text(ctx, intent)
@@ -123,6 +125,8 @@ def _passing_obstacle(ctx: Context, intent: Intent) -> str:
     joins_the_sync_set = intent.node is not None and needs_only_sync_set(intent.node, ctx.forecast_ranking, ctx.view.service.replicas)
     for name, member in sorted(ctx.view.members.items()):
         if intent.node not in (None, name) or not (joins_the_sync_set or name in ctx.forecast_ranking.order):
+            continue
+        if name in ctx.unfit:
             continue
         if slots := missing_logical_slots(ctx.view.service.logical_slots, member):
             lack = f"{name} has no usable copy of the logical replication slot {slots[0]} yet, so the slot would be lost"
@@ -143,6 +147,9 @@ def _evaluate_switchover_in_new_epoch(ctx: Context, intent: Intent) -> tuple[Int
 
 
 def _no_target_text(ctx: Context, intent: Intent) -> str:
+    successors = ctx.forecast_ranking.order if intent.node is None else (intent.node,)
+    if unfit := next((name for name in successors if name in ctx.unfit), None):
+        return f"{unfit} is not fit to lead [{ctx.unfit[unfit].name}]: {ctx.unfit[unfit].line}"
     if intent.node is not None:
         objection = ctx.forecast_ranking.objections.get(intent.node)
         if objection is not None and objection.kind is ObjectionKind.SYNC_SET:

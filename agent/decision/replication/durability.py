@@ -41,9 +41,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
+from agent.decision.election.quorum import is_fresh
 from agent.decision.group import Durability, GroupSpec, SyncStandby
 from agent.decision.lease import LeaseRecord
-from agent.decision.view import MemberView, RefusalCause, Replica, ServiceState, ServiceView
+from agent.decision.view import MemberView, RefusalCause, Replica, ServiceState, ServiceView, View
 from agent.toolkit.instant import Instant, holder_elapsed_s
 
 
@@ -104,6 +105,29 @@ def with_delayed_as_nosync(group: GroupSpec, members: Mapping[str, MemberView], 
         if name in excluded_names or _is_delayed(members, name)
     }
     return replace(group, members={**group.members, **excluded}) if excluded else group
+
+
+def without_unfit_standbys(group: GroupSpec, view: View, unfit: Collection[str], now: Instant) -> GroupSpec:
+    """Return the group with `nofailover` on the unfit members if a fit standby could be the synchronous one, and otherwise unchanged.
+
+    There is no candidate until that standby has caught up, so it must be steady, close to the primary, and eligible in every other respect.
+    """
+    fit = {
+        name
+        for name, member in view.members.items()
+        if name not in unfit and not member.problem and member.diverged is None and is_fresh(member, group.renew_s, now)
+    }
+    narrowed = replace(
+        group, members={name: replace(entry, nofailover=True) if name not in fit else entry for name, entry in group.members.items()}
+    )
+    service = view.service
+    best = best_replica(narrowed, view.node, service)
+    if best is None or service.position is None or not any(name in unfit for name in service.sync_names):
+        return group
+    is_steady = elapsed_at_last_poll_s(best.streaming_since, service) >= STABLE_STREAMING_S
+    is_close = service.position.lsn - best.flushed_lsn <= group.max_lag_bytes
+    is_well_placed = view.group.sites is None or view.group.active_site is not None or is_preferred(view.group, view.node, best.name)
+    return narrowed if is_steady and is_close and is_well_placed else group
 
 
 def _is_delayed(members: Mapping[str, MemberView], name: str) -> bool:

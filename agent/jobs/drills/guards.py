@@ -74,7 +74,9 @@ def refusal(guards: Sequence[Guard]) -> str:
 
 
 def _failover_problem(group: GroupStatus) -> str:
-    return "" if group.failover_possible else "; ".join(group.blocking) or "no failover is possible"
+    if not group.failover_possible:
+        return "; ".join(group.blocking) or "no failover is possible"
+    return next((finding.line for finding in group.findings if finding.defeats_failover and finding.member in ("", *group.heirs[:1])), "")
 
 
 def members_problem(group: GroupStatus) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import replace
 
 from agent.decision import command_builders, conditions, safeguards, sites
@@ -90,8 +91,8 @@ def ranks_without_sites() -> Patch:
     """The leader's site does not rank first."""
     original = candidate._sort_key
 
-    def sort_key(member_view: MemberView, group: GroupSpec, record: LeaseRecord) -> tuple[object, ...]:
-        return original(member_view, group, record)[1:]
+    def sort_key(member_view: MemberView, group: GroupSpec, record: LeaseRecord, unfit: Container[str]) -> tuple[object, ...]:
+        return original(member_view, group, record, unfit)[1:]
 
     return patch_everywhere(original, sort_key)
 

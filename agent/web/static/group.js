@@ -85,7 +85,12 @@ function problems(group) {
     for (const endpoint of member.signposts)
       if (endpoint.sentence) messages.push(`${member.name}: ${endpoint.name}: ${endpoint.sentence}.`);
   }
-  return messages;
+  for (const finding of group.findings ?? []) {
+    const problem = [finding.sentence, finding.consequence].filter(Boolean).join(", so ");
+    if (finding.state === "failed" && finding.severity === "critical" && problem !== group.verdict?.why)
+      messages.push(`${[problem, finding.remedy].filter(Boolean).join(". ")}.`);
+  }
+  return [...new Set(messages)];
 }
 
 function buttons(group) {

@@ -1,0 +1,52 @@
+"""Derives from the published preconditions which members would fail as the leader. Pure.
+
+An unfit member is still eligible. It is only ranked after the others, and refused as the successor in a planned change of leader.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from agent.decision.election.quorum import is_fresh
+from agent.decision.preconditions import PreconditionResult
+from agent.decision.view import IntentKind, MemberView, View
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+TEST_WAIT_S = 12.0
+"""How long a planned change of leader waits for the nodes to repeat their tests. It then relies on their last results."""
+
+
+def unfit_members(members: Mapping[str, MemberView], renew_s: float, now: Instant) -> Mapping[str, PreconditionResult]:
+    """Return each member against which a reachable node reports a critical failure, with one such failure."""
+    return {
+        finding.member: finding
+        for _, reporter in sorted(members.items(), reverse=True)
+        if reporter.preconditions is not None and reporter.preconditions.findings and is_fresh(reporter, renew_s, now)
+        for finding in reversed(reporter.preconditions.findings)
+        if finding.member and finding.defeats_failover
+    }
+
+
+def has_vip_link(member: MemberView | None) -> bool | None:
+    return None if member is None or member.preconditions is None else member.preconditions.has_vip_link
+
+
+def planned_change(view: View) -> str:
+    """Return an ID of the switchover or leader's shutdown that is pending, which is the same on every node, or an empty string."""
+    switchovers = [intent for intent in view.intents if intent.kind is IntentKind.SWITCHOVER]
+    if switchovers:
+        return min(switchovers, key=lambda intent: intent.index).identity
+    leader = None if view.lease.record is None else view.members.get(view.lease.record.holder)
+    return leader.incarnation if leader is not None and leader.is_shutting_down else ""
+
+
+def awaits_tests(view: View, requested_at: Instant | None, now: Instant) -> bool:
+    """Return whether a reachable node has yet to repeat its tests for the planned change. An older agent runs none."""
+    if requested_at is None or observer_elapsed_s(requested_at, now) >= TEST_WAIT_S:
+        return False
+    change = planned_change(view)
+    return any(
+        member.preconditions is not None and member.preconditions.tested_for != change and is_fresh(member, view.group.renew_s, now)
+        for name, member in view.members.items()
+        if name in view.group.nodes
+    )

@@ -1,0 +1,1 @@
+"""Tests regularly, and harmlessly, each precondition of the next failover."""

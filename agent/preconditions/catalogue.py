@@ -1,0 +1,60 @@
+"""Finds the preconditions in definitions/, and selects those that apply to a node.
+
+A module whose name begins with an engine, `consul` or `vip` is imported only if the node has such a thing. It may import a client library.
+"""
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+from collections.abc import Collection, Iterator
+
+from agent.configuration.model import Configuration
+from agent.configuration.routing import vips_of
+from agent.preconditions import definitions
+from agent.preconditions.definition import Context, Precondition, RunningAgent, Scope
+from agent.toolkit.clock import Clock
+
+OPTIONAL_SUBJECTS = frozenset({"postgres", "redis", "service", "sentinel", "consul", "vip"})
+
+
+def all_preconditions(subjects: Collection[str] = OPTIONAL_SUBJECTS) -> tuple[Precondition, ...]:
+    """Import and return the preconditions, except those of the optional subjects that are not in `subjects`."""
+    return tuple(entry for subject, name in _modules() if subject in subjects or not subject for entry in _preconditions_in(name))
+
+
+def _modules() -> Iterator[tuple[str, str]]:
+    """Yield the optional subject, or an empty string, and the name of each module."""
+    for module in pkgutil.iter_modules(definitions.__path__):
+        subject = module.name.partition("_")[0]
+        yield subject if subject in OPTIONAL_SUBJECTS else "", module.name
+
+
+def _preconditions_in(name: str) -> Iterator[Precondition]:
+    module = importlib.import_module(f"{definitions.__name__}.{name}")
+    return (entry for entry in vars(module).values() if isinstance(entry, Precondition) and entry.test.__module__ == module.__name__)
+
+
+def applicable(
+    configuration: Configuration, node: str, clock: Clock, agent: RunningAgent | None = None
+) -> tuple[tuple[Precondition, Context], ...]:
+    """Return each precondition that `node` tests, once for each group that it concerns. Without a node, only the file is tested."""
+    subjects = {
+        name: {"", group.engine, *(["vip"] if vips_of(group) else [])}
+        for name, group in configuration.groups.items()
+        if node in group.members or node in group.witnesses
+    }
+    shared = {"", *(["consul"] if configuration.coordination.consul is not None else [])}
+    selected = []
+    for subject, module in _modules():
+        groups = [name for name in subjects if subject in subjects[name] | shared]
+        for entry in _preconditions_in(module) if groups or subject in shared else ():
+            contexts = (Context(configuration, node, clock, name, agent) for name in _groups_in_scope(entry, configuration, node, groups))
+            selected += [(entry, context) for context in contexts if (agent or not entry.needs_agent) and entry.applies(context)]
+    return tuple(selected)
+
+
+def _groups_in_scope(entry: Precondition, configuration: Configuration, node: str, groups: list[str]) -> list[str]:
+    if entry.scope is Scope.FILE or (entry.scope is Scope.NODE and node):
+        return [""]
+    return [name for name in groups if entry.scope is not Scope.MEMBER or node in configuration.groups[name].members]

@@ -1,0 +1,153 @@
+"""How a precondition is defined: a generator that tests it, with the `precondition` decorator, in a module of definitions/.
+
+A test yields `passed`, `failed` or `unknown` for each of its subjects. If it yields nothing, it has passed. It must change nothing that
+clients could notice. An asynchronous test runs on the event loop, where it must neither block nor import. An ordinary one runs in a thread.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from agent.configuration.model import Configuration, Group
+from agent.decision.preconditions import PreconditionState
+from agent.decision.severity import Severity
+from agent.decision.view import View
+from agent.toolkit.clock import Clock
+
+if TYPE_CHECKING:
+    from agent.daemon.parts import Parts
+    from agent.monitoring.scheduler import Scheduler
+
+
+class Scope(StrEnum):
+    """Where a test runs, and what it may examine."""
+
+    FILE = "file"
+    """Once for each configuration, on any host. It examines only the configuration, and its `node` may be empty."""
+    NODE = "node"
+    """On every node."""
+    VOTER = "voter"
+    """For each group, on its members and witnesses."""
+    MEMBER = "member"
+    """For each group, on its members."""
+    COMPARISON = "comparison"
+    """For each group, whenever its status is built. It compares what the nodes have reported, and does no I/O."""
+
+    @property
+    def is_published(self) -> bool:
+        """Whether the other nodes need the results, because they cannot determine them themselves."""
+        return self not in (Scope.FILE, Scope.COMPARISON)
+
+
+@dataclass(frozen=True, slots=True)
+class RunningAgent:
+    """The agent in which a test runs."""
+
+    parts: Parts
+    scheduler: Scheduler
+    configuration_path: Path
+    environment: Mapping[str, str]
+
+
+@dataclass(slots=True)
+class Context:
+    """The input of one precondition's test for one group, or for the node."""
+
+    configuration: Configuration
+    node: str
+    clock: Clock
+    group_name: str = ""
+    agent: RunningAgent | None = None
+    """None if a command runs the test, as before the first start."""
+    memory: dict[str, Any] = field(default_factory=dict)
+    """Whatever the test wants to keep until its next run."""
+
+    @property
+    def group(self) -> Group:
+        return self.configuration.groups[self.group_name]
+
+    @property
+    def view(self) -> View | None:
+        """The view of the group's last decision. None outside an agent, and for a group that Sentinel fails over."""
+        loop = None if self.agent is None else self.agent.parts.groups.get(self.group_name)
+        return None if loop is None else loop.view
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """What one run of a test found for one subject. A field that is None has the value of the definition."""
+
+    state: PreconditionState
+    subject: str = ""
+    sentence: str = ""
+    member: str | None = None
+    severity: Severity | None = None
+    consequence: str | None = None
+    remedy: str | None = None
+
+
+def passed(subject: str = "") -> Observation:
+    return Observation(PreconditionState.PASSED, subject)
+
+
+def unknown(subject: str, sentence: str) -> Observation:
+    """The test could not run. `sentence` says why."""
+    return Observation(PreconditionState.UNKNOWN, subject, sentence)
+
+
+def failed(
+    subject: str,
+    sentence: str,
+    *,
+    member: str | None = None,
+    severity: Severity | None = None,
+    consequence: str | None = None,
+    remedy: str | None = None,
+) -> Observation:
+    """The precondition does not hold. `sentence` is shown on every node, so it names the node that it is about."""
+    return Observation(PreconditionState.FAILED, subject, sentence, member, severity, consequence, remedy)
+
+
+Test = Callable[[Context], AsyncIterator[Observation] | Iterator[Observation]]
+
+
+@dataclass(frozen=True, slots=True)
+class Precondition:
+    """A precondition and its test. The name of the function is its stable name, and the docstring's first line says what must be true."""
+
+    test: Test
+    scope: Scope
+    severity: Severity
+    """Critical: the next failover would fail. Warning: it would be slower or lose something. Info: advice, which only `doctor` shows."""
+    consequence: str
+    """A clause that follows "so"."""
+    remedy: str
+    applies: Callable[[Context], object] = lambda _: True
+    """Whether the configuration has anything to test. It is asked once for each configuration."""
+    rules_out_successor: bool = False
+    """Whether a critical failure makes a member unfit to lead: this node, unless the observation names another.
+
+    Such a test is repeated before each planned change of leader.
+    """
+    needs_agent: bool = False
+    """Whether the test can run only in an agent."""
+    every_s: float = 20.0
+    confirm_s: float = 10.0
+    """How long a failure must last before it counts. Meanwhile the test is repeated more often."""
+
+    @property
+    def name(self) -> str:
+        return self.test.__name__
+
+    @property
+    def description(self) -> str:
+        return (self.test.__doc__ or "").partition("\n")[0]
+
+
+def precondition(scope: Scope, severity: Severity, *, consequence: str, remedy: str, **options: Any) -> Callable[[Test], Precondition]:
+    """Turn a test into a precondition. `options` are the other fields of `Precondition`."""
+    return lambda test: Precondition(test, scope, severity, consequence, remedy, **options)

@@ -1,0 +1,1 @@
+"""The preconditions, by subject. catalogue.py finds them."""

@@ -1,0 +1,83 @@
+"""Turns the observations of repeated tests into results, and results into a node's report. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from agent.decision.preconditions import VIP_LINK, PreconditionReport, PreconditionResult, PreconditionState
+from agent.decision.severity import Severity
+from agent.preconditions.definition import Context, Observation, Precondition, passed
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+MAX_PUBLISHED = 12
+"""The most findings in one heartbeat. The node's own status has all of them."""
+
+
+class ResultTracker:
+    """The results of one precondition in one context."""
+
+    def __init__(self, precondition: Precondition, context: Context) -> None:
+        self.precondition = precondition
+        self.context = context
+        self.results: tuple[PreconditionResult, ...] = ()
+        self.is_confirming = False
+        """Whether a failure is younger than `confirm_s`."""
+        self._failing_since: dict[str, tuple[Instant, float]] = {}
+
+    def record(self, observations: Sequence[Observation], now: Instant, wall_s: float, *, counts_at_once: bool = False) -> None:
+        """Replace the results with those of a new run. A run that could not test a subject does not interrupt its failure."""
+        latest = {observation.subject: observation for observation in observations or (passed(),)}
+        has_not_run = "" in latest and latest[""].state is PreconditionState.UNKNOWN
+        self._failing_since = {
+            subject: since
+            for subject, since in self._failing_since.items()
+            if (latest[subject].state is not PreconditionState.PASSED if subject in latest else has_not_run)
+        }
+        previous = {result.subject: result for result in self.results}
+        self.is_confirming = False
+        results = []
+        for subject, observation in latest.items():
+            result = PreconditionResult(
+                self.precondition.name,
+                self.context.node,
+                observation.state.value,
+                (observation.severity or self.precondition.severity).value,
+                self.context.group_name,
+                subject,
+                observation.sentence,
+                since_wall_s=wall_s,
+            )
+            last = previous.get(subject)
+            if observation.state is PreconditionState.FAILED:
+                since, since_wall_s = self._failing_since.setdefault(subject, (now, wall_s))
+                is_young = observer_elapsed_s(since, now) < self.precondition.confirm_s
+                self.is_confirming = self.is_confirming or is_young
+                has_counted = last is not None and last.state in (PreconditionState.FAILED, PreconditionState.ACCEPTED)
+                if is_young and not counts_at_once and not has_counted:
+                    result = replace(result, state=PreconditionState.UNKNOWN.value, sentence=f"not confirmed yet: {result.sentence}")
+                else:
+                    result = self._as_failure(replace(result, since_wall_s=since_wall_s), observation)
+            results.append(replace(result, since_wall_s=last.since_wall_s) if last is not None and last.state == result.state else result)
+        self.results = tuple(results)
+
+    def _as_failure(self, result: PreconditionResult, observation: Observation) -> PreconditionResult:
+        definition = self.precondition
+        default_member = self.context.node if definition.rules_out_successor else ""
+        result = replace(
+            result,
+            consequence=definition.consequence if observation.consequence is None else observation.consequence,
+            remedy=definition.remedy if observation.remedy is None else observation.remedy,
+            member=default_member if observation.member is None else observation.member,
+        )
+        is_accepted = any(entry.covers(result) for entry in self.context.configuration.preconditions.accept)
+        return replace(result, state=PreconditionState.ACCEPTED.value) if is_accepted else result
+
+
+def report_of(results: Iterable[PreconditionResult], tested_for: str) -> PreconditionReport:
+    """Return what a node with these results tells the other nodes of a group."""
+    ordered = sorted(results, key=lambda result: (not result.defeats_failover, not result.member, not result.is_warning))
+    findings = [result for result in ordered if result.state != PreconditionState.PASSED and result.severity != Severity.INFO]
+    links = {result.state for result in ordered if result.name == VIP_LINK}
+    has_vip_link = False if PreconditionState.FAILED in links else (links == {PreconditionState.PASSED} or None)
+    return PreconditionReport(tuple(findings[:MAX_PUBLISHED]), has_vip_link, tested_for)

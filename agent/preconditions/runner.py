@@ -1,0 +1,122 @@
+"""Repeats the tests of one node's preconditions in its agent, and gives their results to the groups' heartbeats.
+
+Each test has its own task, so one that hangs delays no other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+from agent.configuration.model import Configuration
+from agent.decision.election.fitness import planned_change
+from agent.decision.event_kind import EventKind
+from agent.decision.preconditions import PreconditionResult, PreconditionState
+from agent.decision.severity import Severity
+from agent.decision.view import View
+from agent.preconditions.catalogue import applicable
+from agent.preconditions.definition import RunningAgent, Scope
+from agent.preconditions.results import report_of
+from agent.preconditions.testing import Tester
+from agent.toolkit.waiting import cancel_and_wait
+
+FIRST_TEST_WITHIN_S = 3.0
+"""The first tests after a start or reload are spread over this time."""
+MIN_INTERVAL_S = 0.5
+STOP_TIMEOUT_S = 0.2
+
+
+class PreconditionRunner:
+    """The tests of one agent."""
+
+    def __init__(self, agent: RunningAgent) -> None:
+        self._agent = agent
+        self._parts = agent.parts
+        self._testers: list[Tester] = []
+        self._tasks: list[asyncio.Task[None]] = []
+        self._changes: dict[str, tuple[str, asyncio.Task[None]]] = {}
+        """For each group, the last planned change of leader, and the task that repeats the tests for it."""
+        self._tested_for: dict[str, str] = {}
+
+    async def reconfigure(self, configuration: Configuration) -> None:
+        """Start the tests that apply to the configuration. Those that applied before keep their results until they have run again."""
+        selected = await asyncio.to_thread(applicable, configuration, self._parts.node, self._parts.clock, self._agent)
+        await cancel_and_wait(*self._tasks, timeout_s=STOP_TIMEOUT_S)
+        previous = {(tester.precondition.name, tester.context.group_name): tester for tester in self._testers}
+        testers = [previous.get((entry.name, context.group_name)) or Tester(entry, context) for entry, context in selected]
+        for tester in testers:
+            tester.context.configuration = configuration
+        self._testers = testers
+        self._tasks = [
+            asyncio.create_task(self._repeat(tester), name=f"precondition {tester.precondition.name}")
+            for tester in testers
+            if tester.precondition.scope is not Scope.COMPARISON
+        ]
+        for name, loop in self._parts.groups.items():
+            loop.on_view = partial(self._on_view, name)
+        self._publish()
+
+    async def stop(self) -> None:
+        """Stop the tests. The heartbeats keep their last results."""
+        for loop in self._parts.groups.values():
+            loop.on_view = None
+        await cancel_and_wait(*self._tasks, *(task for _, task in self._changes.values()), timeout_s=STOP_TIMEOUT_S)
+
+    def results(self) -> tuple[PreconditionResult, ...]:
+        """Return all results of this node. The comparisons are as recent as the last call of `compare`."""
+        return tuple(result for tester in self._testers for result in tester.results)
+
+    def compare(self, group: str) -> tuple[PreconditionResult, ...]:
+        """Run the group's comparisons, and return this node's results for the group and for the node as a whole."""
+        for tester in self._testers:
+            if tester.precondition.scope is Scope.COMPARISON and tester.context.group_name == group:
+                tester.compare()
+        return tuple(result for result in self.results() if result.group in ("", group))
+
+    async def _repeat(self, tester: Tester) -> None:
+        definition = tester.precondition
+        await asyncio.sleep(FIRST_TEST_WITHIN_S * self._parts.clock.fraction())
+        await self._test(tester)
+        while definition.scope is not Scope.FILE:
+            interval_s = min(definition.every_s, definition.confirm_s / 2) if tester.is_confirming else definition.every_s
+            await asyncio.sleep(max(MIN_INTERVAL_S, interval_s))
+            await self._test(tester)
+
+    async def _test(self, tester: Tester, *, counts_at_once: bool = False) -> None:
+        before = await tester.run(counts_at_once=counts_at_once)
+        if tester.results != before:
+            self._log_changes(before, tester.results)
+            self._publish()
+
+    def _log_changes(self, before: tuple[PreconditionResult, ...], after: tuple[PreconditionResult, ...]) -> None:
+        was_failing = {result.subject for result in before if result.state == PreconditionState.FAILED}
+        for result in after:
+            if result.severity == Severity.INFO or (result.state == PreconditionState.FAILED) == (result.subject in was_failing):
+                continue
+            subject = f" for {result.subject}" if result.subject else ""
+            sentence = result.line if result.state == PreconditionState.FAILED else f"{result.name}{subject} is now {result.state}"
+            fields = {"precondition": result.name, "subject": result.subject, "state": result.state}
+            self._parts.audit.note(EventKind.PRECONDITION_CHANGED, result.group or None, None, sentence, **fields)
+
+    def _on_view(self, group: str, view: View) -> None:
+        change = planned_change(view)
+        last_change, task = self._changes.get(group, ("", None))
+        if change and change != last_change:
+            if task is not None:
+                task.cancel()
+            self._changes[group] = change, asyncio.create_task(self._test_successor(group, change), name="test the successor")
+
+    async def _test_successor(self, group: str, change: str) -> None:
+        testers = (
+            tester for tester in self._testers if tester.precondition.rules_out_successor and tester.context.group_name in ("", group)
+        )
+        await asyncio.gather(*(self._test(tester, counts_at_once=True) for tester in testers))
+        self._tested_for[group] = change
+        self._publish()
+
+    def _publish(self) -> None:
+        published = [result for tester in self._testers if tester.precondition.scope.is_published for result in tester.results]
+        for name, loop in self._parts.groups.items():
+            loop.set_preconditions(
+                report_of((result for result in published if result.group in ("", name)), self._tested_for.get(name, ""))
+            )

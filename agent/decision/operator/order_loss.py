@@ -178,8 +178,6 @@ def _has_the_last_writes(ctx: Context, member: MemberView) -> bool:
     A last primary whose agent remembers no record may have been restored to any earlier state.
     """
     record = ctx.record
-    if not order_checks.highest_epoch(ctx):
-        return True
     if not ctx.engine.survives_a_crash:
         return False
     if was_last_primary(ctx, member) and member.epoch_state is not None and member.epoch_state.wrote_to is not None:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from agent.decision.election.candidate import with_only_candidate
 from agent.decision.operator.order import OrderKind, OrderRequest
 from agent.simulation.directed.scenario import Scenario, Script
-from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed
+from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed, reconfigure_host
 from agent.simulation.host import Host
 from agent.simulation.losses import NO_SILENT_LOSS
 
@@ -54,6 +55,24 @@ def last_primary_is_restored(scenario: Scenario) -> Script:
     holder.restore(snapshot, with_state=False)
     yield from _reboot_with_an_empty_consul(scenario, holder)
     scenario.world.operator.follow_advice(20.0)
+
+
+@directed("recovered-without-any-state", plan=PAIR_PLAN)
+def no_node_remembers_an_epoch(scenario: Scenario) -> Script:
+    """The primary has continued alone. Its data, Consul and every state directory are lost, and the operator chooses the standby."""
+    yield from scenario.wait_until_stable()
+    holder, standby, witness = scenario.hosts_by_role()
+    yield from _write_without_the_standby(scenario, holder, standby)
+    holder.database.initialised = False
+    for host in scenario.world.voters:
+        host.power_off()
+        scenario.inject_fault("lose_state", host)
+        reconfigure_host(scenario.world, host.name, with_only_candidate(host.spec, holder.name))  # so that the bootstrap waits
+    yield from _reboot_with_an_empty_consul(scenario, holder)
+    scenario.world.operator.run_order(witness, OrderRequest(OrderKind.RECOVER, standby.name))
+    yield 8.0
+    for host in scenario.world.voters:
+        reconfigure_host(scenario.world, host.name, scenario.world.plan.spec)
 
 
 @directed("recovered-while-stopped", plan=PAIR_PLAN)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.decision import conditions
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord
-from agent.decision.operator import order_loss, order_plan
+from agent.decision.operator import order_checks, order_loss, order_plan
 from agent.decision.view import MemberView
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.simulation.losses import NO_SILENT_LOSS
@@ -17,6 +17,13 @@ from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_mem
 def any_member_is_evidence() -> Patch:
     """A plan shows no loss although no member is known to have had the last writes."""
     return patch_everywhere(order_loss._has_the_last_writes, lambda *_: True)
+
+
+@mutant("no-epoch-is-evidence", violates=NO_SILENT_LOSS, schedule="recovered-without-any-state")
+def no_epoch_is_evidence() -> Patch:
+    """A plan shows no loss because no node remembers that the group ever had a leader."""
+    original = order_loss._has_the_last_writes
+    return patch_everywhere(original, lambda ctx, member: not order_checks.highest_epoch(ctx) or original(ctx, member))
 
 
 @mutant("last-primary-is-believed", violates=NO_SILENT_LOSS, schedule="recovered-from-a-snapshot")

@@ -33,6 +33,7 @@ class Cluster(Scheduler):
         self.kill_at_step: tuple[str, int] | None = None
         """The host whose agent is to be killed, and after how many more command steps."""
         self.needs_operator = False
+        self.tests_preconditions = False
         """Whether the rules cannot continue by themselves, so that the operator may use `failover` and `recover`."""
         self.written_wall_s: dict[int, float] = {}
         """The wall time of each write, without any clock error."""

@@ -57,6 +57,7 @@ class Host(Machine):
         self.is_promotion_stuck = False
         """Whether a promotion hangs without finishing or timing out."""
         self.is_out_of_reach = False
+        self.failed_preconditions: set[str] = set()
         """Whether clients and observers cannot reach the healthy service, for example because of a firewall or a wrong route."""
         self.vip_overdue_since_s: float | None = None
         """Since when the VIP has been assigned here without a lease."""

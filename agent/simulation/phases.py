@@ -10,14 +10,14 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from agent.decision.operator.order import OrderKind
-from agent.simulation import disasters, faults, site_faults
+from agent.simulation import disasters, faults, preconditions, site_faults
 from agent.simulation.dead_ends import check_needs_operator
 from agent.simulation.plan import WARM_UP_S, FaultEvent
 from agent.simulation.scheduler import InvariantViolation, TraceLine
 from agent.simulation.world import World
 
 HEALED_WITHIN_S = 90.0
-INJECTORS = {**faults.INJECTORS, **disasters.INJECTORS, **site_faults.INJECTORS}
+INJECTORS = {**faults.INJECTORS, **disasters.INJECTORS, **site_faults.INJECTORS, **preconditions.INJECTORS}
 
 
 @dataclass(frozen=True, slots=True)

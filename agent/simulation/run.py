@@ -23,6 +23,7 @@ from agent.simulation.disasters import with_disaster
 from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.phases import RunResult
 from agent.simulation.plan import Plan
+from agent.simulation.preconditions import with_failed_preconditions
 from agent.simulation.site_faults import with_sites
 from agent.simulation.world import World
 
@@ -71,7 +72,7 @@ def draw(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.P
 
     `drift` is the largest error of a clock's rate, as a fraction.
     """
-    return with_engine(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift))), engine)
+    return with_engine(with_failed_preconditions(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift)))), engine)
 
 
 def run_world(world: World, *, heals: bool = True) -> RunResult:

@@ -31,6 +31,7 @@ from agent.decision.lease import (
 )
 from agent.decision.memory import Memory
 from agent.decision.operator.order import Divergence, NodeEpochState
+from agent.decision.preconditions import PreconditionReport, PreconditionResult
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import (
@@ -398,6 +399,7 @@ class SceneBuilder:
             diverged=Divergence("it has more") if section.pop("diverged", default=False) else None,
             storage=Storage(*section.pop("storage")) if section.has("storage") else None,
             last_write_wall_s=section.pop("last_write_wall_s"),
+            preconditions=_preconditions(name, section.pop("preconditions")),
         )
         section.close()
         return member
@@ -618,3 +620,11 @@ def context(given: Mapping[str, Any] | None = None, at_s: float = 0.0, **memory_
 
 def _logical_slots(names: list[str] | None) -> LogicalSlots | None:
     return None if names is None else LogicalSlots(tuple(names), is_managed=True)
+
+
+def _preconditions(node: str, raw: Mapping[str, Any] | None) -> PreconditionReport | None:
+    """`unfit` is the member against which the node reports a failure. With `has_tested`, it has tested for the first request."""
+    if raw is None:
+        return None
+    failure = PreconditionResult("port", node, "failed", "critical", sentence="it is closed", member=raw.get("unfit", ""))
+    return PreconditionReport((failure,) if failure.member else (), tested_for="i0" if raw.get("has_tested") else "")

@@ -1,0 +1,99 @@
+"""Directed schedules in which preconditions fail. They choose among the candidates, but neither cause nor prevent a failover."""
+
+from __future__ import annotations
+
+from agent.decision.group import Durability
+from agent.decision.view import IntentKind
+from agent.simulation.directed.scenario import Scenario, Script
+from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed
+from agent.simulation.host import Host
+
+PROGRESS = "progress-after-heal"
+ASYNC = default_plan(durability=Durability.ASYNC)
+ONE_CANDIDATE = default_plan(40.0, members=SPEC_WITH_WITNESS.members, witnesses=SPEC_WITH_WITNESS.witnesses)
+
+
+def _leads(scenario: Scenario, host: Host) -> bool:
+    return scenario.record is not None and scenario.record.holder == host.name and host.database.is_serving
+
+
+@directed("unfit-standby", plan=ASYNC)
+def primary_crashes_beside_an_unfit_standby(scenario: Scenario) -> Script:
+    """The primary crashes, and the standby with the best rank is unfit. The other one is promoted."""
+    yield from scenario.wait_until_stable()
+    holder, first, second = scenario.hosts_by_role()
+    scenario.inject_fault("fail_precondition", first)
+    yield 2.0
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "no standby was promoted")
+    yield 1.0
+    scenario.expect(_leads(scenario, second), PROGRESS, "an unfit member was promoted although a fit one was eligible")
+
+
+@directed("unfit-last-candidate", plan=ONE_CANDIDATE)
+def leader_is_lost_beside_an_unfit_candidate(scenario: Scenario) -> Script:
+    """The leader's host is lost, and the only candidate is unfit. It is promoted all the same."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, _ = scenario.hosts_by_role()
+    scenario.inject_fault("fail_precondition", candidate)
+    yield 5.0
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "a failed precondition removed the last candidate")
+
+
+@directed("unfit-candidate-and-a-crash", plan=ONE_CANDIDATE)
+def primary_crashes_beside_an_unfit_candidate(scenario: Scenario) -> Script:
+    """The primary crashes, and the only candidate is unfit. The primary is restarted in place."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, _ = scenario.hosts_by_role()
+    scenario.inject_fault("fail_precondition", candidate)
+    yield 2.0
+    scenario.inject_fault("crash_service", holder)
+    yield 8.0
+    scenario.expect(_leads(scenario, holder), PROGRESS, "an unfit member was promoted although the primary could be restarted")
+
+
+@directed("unfit-sync-standby", plan=default_plan(60.0))
+def synchronous_standby_is_unfit(scenario: Scenario) -> Script:
+    """The synchronous standby is unfit. The other standby replaces it, and takes over when the leader's host is lost."""
+    yield from scenario.wait_until_stable()
+    holder, standby, other = scenario.hosts_by_role()
+    scenario.inject_fault("fail_precondition", standby)
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.sync_set == (other.name,), 36.0)
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "no standby was promoted")
+    yield 1.0
+    scenario.expect(_leads(scenario, other), PROGRESS, "an unfit standby stayed the only candidate")
+
+
+@directed("unfit-successor", plan=default_plan())
+def switchover_to_a_member_that_has_just_become_unfit(scenario: Scenario) -> Script:
+    """A member becomes unfit just after its tests have run, and a switchover to it is requested. The primary keeps serving."""
+    yield from scenario.wait_until_stable()
+    holder, standby, other = scenario.hosts_by_role()
+    scenario.inject_fault("fail_precondition", other)
+    yield 2.01
+    generation = holder.database.generation
+    scenario.inject_fault("fail_precondition", standby)
+    scenario.submit_request(IntentKind.SWITCHOVER, standby.name)
+    yield 8.0
+    scenario.expect(
+        holder.database.generation == generation and _leads(scenario, holder), PROGRESS, "the primary yielded to an unfit member"
+    )
+
+
+@directed("vip-link-lost", plan=default_plan(40.0))
+def vip_links_are_lost(scenario: Scenario) -> Script:
+    """The leader is unfit, and then every VIP loses its link. It hands over only when a candidate's link is back."""
+    yield from scenario.wait_until_stable()
+    holder, standby, other = scenario.hosts_by_role()
+    generation = holder.database.generation
+    scenario.inject_fault("fail_precondition", holder)
+    yield 4.0
+    for host in (standby, other):
+        scenario.inject_fault("lose_vip_link", host, 9.0)
+    yield 2.0
+    scenario.inject_fault("lose_vip_link", holder, 25.0)
+    yield 6.0
+    scenario.expect(holder.database.generation == generation and _leads(scenario, holder), PROGRESS, "a useless failover took place")
+    yield from scenario.expect_other_primary(holder, "the leader kept a VIP that has no link", within_s=8.0)

@@ -41,37 +41,37 @@ class MeasuredCoordinator:
     """Implements Coordinator by delegation. `observer` is called after each request and must not block."""
 
     def __init__(self, inner: Coordinator, clock: Clock, observer: RequestObserver) -> None:
-        self._inner = inner
+        self.inner = inner
         self._clock = clock
         self._observer = observer
 
     @property
     def description(self) -> str:
-        return self._inner.description
+        return self.inner.description
 
     async def identity(self) -> str:
-        return await self._timed(Request.READ, self._inner.identity())
+        return await self._timed(Request.READ, self.inner.identity())
 
     async def open_session(self, name: str) -> str:
-        return await self._timed(Request.SESSION, self._inner.open_session(name))
+        return await self._timed(Request.SESSION, self.inner.open_session(name))
 
     async def session_is_alive(self, session: str) -> bool:
-        return await self._timed(Request.SESSION, self._inner.session_is_alive(session))
+        return await self._timed(Request.SESSION, self.inner.session_is_alive(session))
 
     async def close_session(self, session: str) -> None:
-        await self._timed(Request.SESSION, self._inner.close_session(session))
+        await self._timed(Request.SESSION, self.inner.close_session(session))
 
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:
-        return await self._timed(Request.TRANSACT, self._inner.transact(transaction, timeout_s))
+        return await self._timed(Request.TRANSACT, self.inner.transact(transaction, timeout_s))
 
     async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:
-        return await self._timed(Request.READ, self._inner.read(key_prefix, timeout_s))
+        return await self._timed(Request.READ, self.inner.read(key_prefix, timeout_s))
 
     async def wait(self, key_prefix: str, index: int, timeout_s: float) -> Snapshot:
-        return await self._inner.wait(key_prefix, index, timeout_s)
+        return await self.inner.wait(key_prefix, index, timeout_s)
 
     async def close(self) -> None:
-        await self._inner.close()
+        await self.inner.close()
 
     async def _timed(self, request: Request, call: Awaitable[T]) -> T:
         started = self._clock.now()

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from agent.daemon.parts import Parts
     from agent.monitoring.scheduler import Scheduler
 
+DEFAULT_INTERVAL_S = 20.0
+
 
 class Scope(StrEnum):
     """Where a test runs, and what it may examine."""
@@ -76,6 +78,10 @@ class Context:
         loop = None if self.agent is None else self.agent.parts.groups.get(self.group_name)
         return None if loop is None else loop.view
 
+    @property
+    def is_leader(self) -> bool:
+        return (view := self.view) is not None and view.held_lease is not None
+
 
 @dataclass(frozen=True, slots=True)
 class Observation:
@@ -128,6 +134,8 @@ class Precondition:
     remedy: str
     applies: Callable[[Context], object] = lambda _: True
     """Whether the configuration has anything to test. It is asked once for each configuration."""
+    runs_while: Callable[[Context], object] = lambda _: True
+    """Whether this node has to run the test now. If not, it has no result."""
     rules_out_successor: bool = False
     """Whether a critical failure makes a member unfit to lead: this node, unless the observation names another.
 
@@ -135,7 +143,8 @@ class Precondition:
     """
     needs_agent: bool = False
     """Whether the test can run only in an agent."""
-    every_s: float = 20.0
+    every_s: float = DEFAULT_INTERVAL_S
+    """A test with a longer interval than the default is not repeated more often while it fails, which protects a rate limit."""
     confirm_s: float = 10.0
     """How long a failure must last before it counts. Meanwhile the test is repeated more often."""
 

@@ -25,6 +25,11 @@ class ResultTracker:
         """Whether a failure is younger than `confirm_s`."""
         self._failing_since: dict[str, tuple[Instant, float]] = {}
 
+    def clear(self) -> None:
+        self.results = ()
+        self.is_confirming = False
+        self._failing_since = {}
+
     def record(self, observations: Sequence[Observation], now: Instant, wall_s: float, *, counts_at_once: bool = False) -> None:
         """Replace the results with those of a new run. A run that could not test a subject does not interrupt its failure."""
         latest = {observation.subject: observation for observation in observations or (passed(),)}

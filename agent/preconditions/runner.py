@@ -15,7 +15,7 @@ from agent.decision.preconditions import PreconditionResult, PreconditionState
 from agent.decision.severity import Severity
 from agent.decision.view import View
 from agent.preconditions.catalogue import applicable
-from agent.preconditions.definition import RunningAgent, Scope
+from agent.preconditions.definition import DEFAULT_INTERVAL_S, RunningAgent, Scope
 from agent.preconditions.results import report_of
 from agent.preconditions.testing import Tester
 from agent.toolkit.waiting import cancel_and_wait
@@ -23,6 +23,7 @@ from agent.toolkit.waiting import cancel_and_wait
 FIRST_TEST_WITHIN_S = 3.0
 """The first tests after a start or reload are spread over this time."""
 MIN_INTERVAL_S = 0.5
+FAILING_INTERVAL_S = 5.0
 STOP_TIMEOUT_S = 0.2
 
 
@@ -74,12 +75,10 @@ class PreconditionRunner:
         return tuple(result for result in self.results() if result.group in ("", group))
 
     async def _repeat(self, tester: Tester) -> None:
-        definition = tester.precondition
         await asyncio.sleep(FIRST_TEST_WITHIN_S * self._parts.clock.fraction())
         await self._test(tester)
-        while definition.scope is not Scope.FILE:
-            interval_s = min(definition.every_s, definition.confirm_s / 2) if tester.is_confirming else definition.every_s
-            await asyncio.sleep(max(MIN_INTERVAL_S, interval_s))
+        while tester.precondition.scope is not Scope.FILE:
+            await asyncio.sleep(_interval_s(tester))
             await self._test(tester)
 
     async def _test(self, tester: Tester, *, counts_at_once: bool = False) -> None:
@@ -120,3 +119,12 @@ class PreconditionRunner:
             loop.set_preconditions(
                 report_of((result for result in published if result.group in ("", name)), self._tested_for.get(name, ""))
             )
+
+
+def _interval_s(tester: Tester) -> float:
+    """Return the time until the next run. A failure is confirmed sooner, and so is its repair unless the test is a rare one."""
+    definition = tester.precondition
+    if tester.is_confirming:
+        return max(MIN_INTERVAL_S, min(definition.every_s, definition.confirm_s / 2))
+    is_failing = any(result.defeats_failover for result in tester.results)
+    return min(definition.every_s, FAILING_INTERVAL_S) if is_failing and definition.every_s <= DEFAULT_INTERVAL_S else definition.every_s

@@ -35,6 +35,10 @@ class Tester(ResultTracker):
         """Run the test, and return the results from before it. With `counts_at_once`, a failure needs no confirmation."""
         observations: list[Observation] = []
         async with self._lock:
+            before = self.results
+            if not self.precondition.runs_while(self.context):
+                self.clear()
+                return before
             try:
                 async with asyncio.timeout(TIMEOUT_S):
                     await self._observe(observations)
@@ -42,7 +46,6 @@ class Tester(ResultTracker):
                 observations.append(unknown("", f"the test on {self.context.node} did not finish within {TIMEOUT_S:g} s"))
             except Exception as error:  # noqa: BLE001 - it is logged, and must not end the agent
                 observations.append(self._internal_error(error))
-            before = self.results
             self._record(observations, counts_at_once=counts_at_once or self.precondition.scope is Scope.FILE)
         return before
 

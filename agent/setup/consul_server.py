@@ -31,7 +31,7 @@ POLICY_TEMPLATE = """\
 # Leases, votes, heartbeats and history, and the sessions that hold them:
 key_prefix "{prefix}/" {{ policy = "write" }}
 session_prefix "" {{ policy = "write" }}
-# Only for `quorate status`, which warns about settings that slow Consul down:
+# Only for `quorate status`, which warns about dead servers and about settings that slow Consul down:
 agent_prefix "" {{ policy = "read" }}
 operator = "read"
 """

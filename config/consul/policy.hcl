@@ -21,5 +21,5 @@ agent_prefix "" {
   policy = "read"
 }
 
-# Optional: lets `quorate status` warn if Consul removes servers that are briefly down (cleanup_dead_servers).
+# Optional: lets `quorate status` warn if Consul would not survive the loss of a host, or removes servers that are briefly down.
 operator = "read"

@@ -31,6 +31,12 @@ status() {
     document=$(quorate status "${GROUP:-main}" --output json) && json "$1" <<< "$document"
 }
 
+# fails_precondition NAME: whether the group is degraded, and this critical precondition has failed.
+fails_precondition() {
+    local failures="[each['name'] for each in findings if (each['state'], each['severity']) == ('failed', 'critical')]"
+    prints True status "verdict['level'] == 'fair' and '$1' in $failures"
+}
+
 # recorded REASON EXPRESSION: whether the expression is true of the last `entry` of the history with that reason.
 recorded() {
     local last="[each for each in history['main'] if each['reason'] == '$1'][-1:]"

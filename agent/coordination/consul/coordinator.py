@@ -16,10 +16,12 @@ from dataclasses import replace
 from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import (
+    RaftVoter,
     cleanup_dead_servers,
     get_key,
     list_keys,
     raft_multiplier,
+    raft_voters,
     server_addresses,
     session_exists,
     transaction,
@@ -51,6 +53,7 @@ class ConsulCoordinator:
     def __init__(self, config: ConsulConfig, access: Access, clock: Clock) -> None:
         self._config = config
         self._clock = clock
+        self._access = access
         self._client = ConsulClient(config.urls, access, clock)
         self._sessions = Sessions(self._client, clock.nonce(), f"{config.prefix}/")
         self._raft_multiplier: int | None = None
@@ -123,6 +126,14 @@ class ConsulCoordinator:
     async def servers(self) -> tuple[str, ...]:
         """Return the hosts of the Consul servers."""
         return tuple(address.rpartition(":")[0].strip("[]") for address in await self._client.send(server_addresses(), DEFAULT_TIMEOUT_S))
+
+    async def voters(self) -> tuple[RaftVoter, ...]:
+        """Return the voting servers. This has its own connection, because a refusal would change the address that the lease uses."""
+        client = ConsulClient(self._client.addresses.in_order, self._access, self._clock)
+        try:
+            return await client.send(raft_voters(), DEFAULT_TIMEOUT_S)
+        finally:
+            await client.close()
 
     async def open_session(self, name: str) -> str:
         return await self._sessions.open(name, DEFAULT_TIMEOUT_S)

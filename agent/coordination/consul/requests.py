@@ -223,6 +223,29 @@ def server_addresses() -> Request[tuple[str, ...]]:
     return _get("status/peers", lambda response: tuple(map(str, _parse_json(response))))
 
 
+@dataclass(frozen=True, slots=True)
+class RaftVoter:
+    """A Consul server that counts towards the quorum."""
+
+    identity: str
+    name: str
+    host: str
+    is_healthy: bool
+
+
+def raft_voters() -> Request[tuple[RaftVoter, ...]]:
+    """Build a request for the voting servers as autopilot sees them. It needs the ACL `operator = "read"`."""
+
+    def parse_voters(response: ConsulResponse) -> tuple[RaftVoter, ...]:
+        return tuple(
+            RaftVoter(str(server["ID"]), str(server["Name"]), server["Address"].rpartition(":")[0].strip("[]"), bool(server["Healthy"]))
+            for server in _parse_json(response)["Servers"].values()
+            if server["Status"] in ("leader", "voter")
+        )
+
+    return _get("operator/autopilot/state", parse_voters)
+
+
 def raft_multiplier() -> Request[int | None]:
     """Build a request for the server's raft_multiplier. Its result is None if the agent is not a server or does not report the setting."""
 

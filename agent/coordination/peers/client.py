@@ -107,6 +107,10 @@ class PeerClient:
         finally:
             await cancel_and_wait(*attempts)
 
+    async def ping(self, node: str, group: str, timeout_s: float) -> None:
+        """Raise `PeerError` unless `node` would accept a failsafe request as authentic. The request is empty, and so binds no voter."""
+        await self._send(node, f"/api/v1/peers/{group}/promise", b"{}", timeout_s)
+
     async def exchange(self, node: str, path: str, request: object, reply_type: type[T], timeout_s: float) -> T:
         """Send a request to `node`, and return its reply. Raises `PeerError` if there is no authentic reply."""
         reply = await self._send(node, path, dumps(request), timeout_s)

@@ -1,0 +1,23 @@
+about: >-
+  A Consul server stays down, and then the leader gets a peer key that the others lack. The group works throughout, but every node names
+  what would defeat the next failover, until it is repaired.
+start: {leader: h1, consul_leader: h2}
+group: {durability: sync, lease: {ttl: 20s, renew: 2s}}
+workload: {every: 200ms}
+steps:
+  - {at: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}
+  - {wait: 0s, fault: consul_down, host: h3}
+  - {wait: 20s, host: h2, shell: 'eventually fails_precondition consul_tolerance; quorate status | grep "raft remove-peer -id="'}
+  - {wait: 0s, fault: consul_up, host: h3}
+  - {wait: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}
+  - wait: 0s
+    host: h1
+    shell: |
+      (umask 077; python -c 'import secrets; print(secrets.token_hex(32))' > "$LAB/new-key")
+      mount --bind "$LAB/new-key" "$LAB/secrets/peer"
+  - {wait: 0s, fault: kill_agent, host: h1}
+  - {wait: 10s, host: h2, shell: 'eventually fails_precondition failsafe_voters; quorate status main'}
+  - {wait: 0s, host: h1, shell: 'umount "$LAB/secrets/peer"'}
+  - {wait: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}
+until: whole
+expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true}

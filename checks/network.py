@@ -65,6 +65,8 @@ Every failed lookup counts. Docker forwards the name of a dead container to the 
 SERVFAIL or a timeout.
 """
 INCONCLUSIVE = ALERT_ONLY | {Reason.LOGIN, Reason.TLS_CLIENT, Reason.LOCAL}
+LOGIN_REJECTIONS = frozenset({Reason.LOGIN, Reason.NO_DATABASE, Reason.TLS, Reason.TLS_CLIENT})
+"""The server is running, but this client cannot log in."""
 MAY_STILL_SERVE = (INCONCLUSIVE - {Reason.NO_ROUTE}) | {Reason.FULL}
 """A server that fails a probe for one of these reasons may still serve its clients, so the result is unknown.
 

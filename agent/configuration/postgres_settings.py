@@ -6,8 +6,10 @@ import re
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
+from ipaddress import ip_address
 
 from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
+from agent.configuration.address import is_ip_address, is_local_only
 from agent.configuration.document import Path, Problem
 from agent.configuration.instances import Postgres
 from agent.configuration.model import Group
@@ -54,6 +56,20 @@ def durability_risk(name: str, value: str, *, is_synchronous: bool) -> str:
     if key == "full_page_writes" and word in _OFF:
         return "a power failure can corrupt pages, and a diverged member cannot be rewound"
     return ""
+
+
+def lacks_address(listen_addresses: str, address: str) -> bool:
+    """Return whether a server with this `listen_addresses` certainly does not listen on `address`. Names are not resolved."""
+    entries = filter(None, (entry.strip().strip('"').lower() for entry in listen_addresses.split(",")))
+    return not any(_may_cover(entry, address) for entry in entries)
+
+
+def _may_cover(entry: str, address: str) -> bool:
+    if is_ip_address(entry) and ip_address(entry).is_unspecified:
+        return not is_ip_address(address) or ip_address(entry).version == ip_address(address).version
+    if is_ip_address(entry) and is_ip_address(address):
+        return ip_address(entry) == ip_address(address)
+    return is_local_only(address) or not is_local_only(entry)
 
 
 def parameter_refusal(name: str, value: str) -> str:

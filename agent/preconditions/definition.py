@@ -94,6 +94,8 @@ class Observation:
     severity: Severity | None = None
     consequence: str | None = None
     remedy: str | None = None
+    group: str = ""
+    """The group that it concerns, if the test does not run for one group."""
 
 
 def passed(subject: str = "") -> Observation:
@@ -113,9 +115,10 @@ def failed(
     severity: Severity | None = None,
     consequence: str | None = None,
     remedy: str | None = None,
+    group: str = "",
 ) -> Observation:
     """The precondition does not hold. `sentence` is shown on every node, so it names the node that it is about."""
-    return Observation(PreconditionState.FAILED, subject, sentence, member, severity, consequence, remedy)
+    return Observation(PreconditionState.FAILED, subject, sentence, member, severity, consequence, remedy, group)
 
 
 Test = Callable[[Context], AsyncIterator[Observation] | Iterator[Observation]]

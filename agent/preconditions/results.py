@@ -48,7 +48,7 @@ class ResultTracker:
                 self.context.node,
                 observation.state.value,
                 (observation.severity or self.precondition.severity).value,
-                self.context.group_name,
+                observation.group or self.context.group_name,
                 subject,
                 observation.sentence,
                 since_wall_s=wall_s,

@@ -12,6 +12,7 @@ import structlog
 from agent.decision.preconditions import PreconditionResult
 from agent.preconditions.definition import Context, Observation, Precondition, Scope, unknown
 from agent.preconditions.results import ResultTracker
+from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import shielded
@@ -44,6 +45,8 @@ class Tester(ResultTracker):
                     await self._observe(observations)
             except TimeoutError:
                 observations.append(unknown("", f"the test on {self.context.node} did not finish within {TIMEOUT_S:g} s"))
+            except ConfigurationError as error:
+                observations.append(unknown("", f"the test cannot run on {self.context.node}: {error}"))
             except Exception as error:  # noqa: BLE001 - it is logged, and must not end the agent
                 observations.append(self._internal_error(error))
             self._record(observations, counts_at_once=counts_at_once or self.precondition.scope is Scope.FILE)

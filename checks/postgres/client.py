@@ -192,7 +192,7 @@ _FAILURE_PATTERNS: tuple[tuple[str, Reason, str], ...] = (
     (r"database system is (starting up|in recovery mode|not yet accepting)", Reason.STARTING, _STARTING),
     (r"database system is not accepting", Reason.STARTING, "is in recovery and does not accept connections"),
     (r"database system is shutting down|terminating connection due to", Reason.STOPPING, "is shutting down"),
-    (r"too many clients|remaining connection slots|too many connections", Reason.FULL, "has no free connection slots"),
+    (r"too many clients|remaining connection slots|too many connections|max_wal_senders", Reason.FULL, "has no free connection slots"),
     (r"password authentication failed|no password supplied", Reason.LOGIN, "rejected the login: wrong or missing password"),
     (r"authentication failed|no pg_hba.conf entry|pg_hba.conf rejects", Reason.LOGIN, "rejected the login: {detail}"),
     (r'role ".*" (does not exist|is not permitted)', Reason.LOGIN, "rejected the login: {detail}"),

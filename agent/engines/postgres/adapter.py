@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import shutil
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
@@ -40,9 +40,7 @@ from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.commit_settings import CommitPolicy, CommitSettings
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logical_slots import LogicalSlotKeeper
-from agent.engines.postgres.logins import LoginTarget, login_rejection, standby_logins
 from agent.engines.postgres.managed_settings import ManagedSettings, WantedSettings, wanted_settings
-from agent.engines.postgres.probe import monitor_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
 from agent.engines.postgres.settings import commit_policy, instance_and_upstreams
@@ -85,21 +83,17 @@ class PostgresAdapter:
         fence_budget_s: float,
         clone: Callable[[PostgresSession, Upstream], Copy] | None = None,
         wanted: WantedSettings | None = None,
-        probe_logins: Callable[[], Iterable[LoginTarget]] = tuple,
         *,
         policy: CommitPolicy | None = None,
     ) -> None:
-        """`clone` replaces the base backup of a member that has no data. `probe_logins` yields the logins that probe the other members."""
-        self._probe_logins = probe_logins
+        """`clone` replaces the base backup of a member that has no data."""
         self._clone = clone
         self._instance = instance
         self.data_dir = instance.data_dir
         self._upstreams = upstreams
         self._fence_budget_s = fence_budget_s
         self._session = PostgresSession(instance)
-        self._background_checks = BackgroundPoller(
-            (self._renew_password, self._keep_slots, self._check_logins, self._check_archive), SystemClock()
-        )
+        self._background_checks = BackgroundPoller((self._renew_password, self._keep_slots, self._check_archive), SystemClock())
         self._maintenance_check = BackgroundPoller((self._check_maintenance,), SystemClock())
         self._settings = ManagedSettings(instance, wanted)
         self._commit_settings = CommitSettings(policy)
@@ -233,21 +227,6 @@ class PostgresAdapter:
                     inventory = replace(inventory, has_old_binary=has_old_binary, settings_warning=settings_warning)
                     self._inventory = replace(inventory, has_fallen_back=bool(await self._settings.start_failure()))
                 return next(maintenance_warnings(maintenance), "")
-        return ""
-
-    async def _check_logins(self) -> str:
-        """On a standby, test the logins that it would need for a failover. Return a warning or ""."""
-        if self._last_facts is None or not self._last_facts.in_recovery:
-            return ""
-        for login in standby_logins(self._instance, self._upstreams):
-            if reason := await login_rejection(login):
-                return (
-                    f"this standby could not follow {login.member} after a failover, "
-                    f"because its {login.purpose} login fails there: {reason}"
-                )
-        for login in self._probe_logins():
-            if reason := await login_rejection(login):
-                return f"this standby cannot tell whether {login.member} accepts writes, because its monitor login fails there: {reason}"
         return ""
 
     async def _check_archive(self) -> str:
@@ -434,15 +413,14 @@ def postgres_service(configuration: Configuration, group: str, node: str) -> Pos
     instance, upstreams = instance_and_upstreams(configuration, group, node)
     section = configuration.groups[group]
     wanted = wanted_settings(configuration, group, node)
-    probe_logins = partial(monitor_logins, configuration, group, tuple(upstreams))
     policy = commit_policy(configuration, group, node)
     if section.backups is None or section.backups.clone != "backup":
-        return PostgresAdapter(instance, upstreams, section.lease.fence_budget, wanted=wanted, probe_logins=probe_logins, policy=policy)
+        return PostgresAdapter(instance, upstreams, section.lease.fence_budget, wanted=wanted, policy=policy)
     from actions.postgres.clone import Clone  # noqa: PLC0415 - only a group with backups needs it
     from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - only a group with backups needs it
 
     clone = partial(Clone, stanza_of(configuration, group, node))
-    return PostgresAdapter(instance, upstreams, section.lease.fence_budget, clone, wanted, probe_logins, policy=policy)
+    return PostgresAdapter(instance, upstreams, section.lease.fence_budget, clone, wanted, policy=policy)
 
 
 # ------------------------------------------------------------------ a start that is stuck

@@ -24,7 +24,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.postgres_settings import parameter_path, rules_path, value_text
 from agent.engines.contract import SettingsRefused
 from agent.engines.instances import login_of
-from agent.engines.postgres.logins import LoginTarget, declines_tls, login_rejection, login_target, standby_logins
+from agent.engines.postgres.probe import LoginTarget, declines_tls, login_rejection, login_target, standby_logins
 from agent.engines.postgres.settings import instance_and_upstreams
 from agent.toolkit.hosts import as_network
 from agent.toolkit.text import clean

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from actions.base import ActionError
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream
@@ -15,15 +15,15 @@ from agent.configuration.document import dotted_path
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings, SettingsRefused
 from agent.engines.postgres.commit_settings import CommitPolicy, CommitSettings
-from agent.engines.postgres.logins import LoginTarget, forbidden_settings, login_rejection, standby_logins
 from agent.engines.postgres.managed_settings import validate_parameters, wanted_settings
-from agent.engines.postgres.probe import monitor_logins
+from agent.engines.postgres.probe import LoginTarget, login_rejection, monitor_logins, standby_logins
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
 from agent.engines.postgres.settings import commit_policy, instance_and_upstreams
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
-from checks.postgres.client import connect, query_value
+from checks.postgres.client import Connection, connect, query_value
+from checks.postgres.facts import read_settings
 
 TIMEOUT_S = 5.0
 UNLOGGED_ADVICE = "every failover and switchover empties them. To keep their contents, use ALTER TABLE ... SET LOGGED"
@@ -70,7 +70,7 @@ def _login_targets(
     """Yield a network login for every role on every member, including this node's own server."""
     local = Upstream(node, configuration.nodes[node].address, instance.port)
     yield from standby_logins(instance, {node: local, **upstreams})
-    yield from monitor_logins(configuration, group, configuration.groups[group].members)
+    yield from monitor_logins(configuration, group)
 
 
 def slot_warnings(slots: Iterable[tuple[str, bool]], kept_slots: Collection[str]) -> Iterator[str]:
@@ -114,3 +114,21 @@ async def _validate_local_server(instance: PostgresInstance, policy: CommitPolic
         return Findings((f"the admin login failed: {error.failure.sentence}",))
     except TimeoutError:
         return Findings(warnings=(f"Postgres on this node did not respond within {TIMEOUT_S:g} s",))
+
+
+FORBIDDEN_SETTINGS: Mapping[str, tuple[frozenset[str], str]] = {
+    "wal_level": (frozenset({"minimal"}), "replication is impossible; set wal_level = replica"),
+    "hot_standby": (frozenset({"off"}), "the agent cannot connect to a standby; set hot_standby = on"),
+    "max_wal_senders": (frozenset({"0"}), "standbys cannot connect; set max_wal_senders = 10"),
+}
+"""For each setting, the values that no member may have, and their consequence."""
+
+
+async def forbidden_settings(connection: Connection) -> tuple[str, ...]:
+    """Return a message for each of FORBIDDEN_SETTINGS that the running server has, wherever it was set."""
+    values = await read_settings(connection, tuple(FORBIDDEN_SETTINGS), TIMEOUT_S)
+    return tuple(
+        f"{name} is {values[name]}, so {sentence}"
+        for name, (bad_values, sentence) in FORBIDDEN_SETTINGS.items()
+        if values.get(name) in bad_values
+    )

@@ -1,20 +1,30 @@
-"""Probe another member's PostgreSQL over the network, as the `monitor` role, to see whether it accepts writes."""
+"""Probe another member's PostgreSQL over the network, to see whether it accepts writes, and quorate's logins."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from dataclasses import replace
+import asyncio
+import contextlib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 
 from psycopg.conninfo import make_conninfo
 from pydantic import SecretStr
 
+from actions.instance import Login as Credentials
+from actions.postgres.instance import PostgresInstance, Upstream
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.instances import Login
 from agent.configuration.model import Configuration
 from agent.configuration.secrets import read_login
-from agent.engines.postgres.logins import LoginTarget
-from checks.postgres.client import Target, parse_target
+from agent.engines.instances import login_of
+from agent.toolkit.connections import abort
+from agent.toolkit.resolver import addresses_of
+from checks.base import RunLog
+from checks.network import LOGIN_REJECTIONS, POSTGRES_SSL_REQUEST, Failure, ProbeFailed, Progress, timeout_failure
+from checks.postgres.client import Target, connect, parse_target
 from checks.postgres.write_probe import WriteProbe
+
+LOGIN_TIMEOUT_S = 3.0
 
 
 class PostgresProbe:
@@ -55,8 +65,71 @@ class PostgresProbe:
         return replace(target, password=None if password is None else SecretStr(password))
 
 
-def monitor_logins(configuration: Configuration, group: str, members: Iterable[str]) -> Iterator[LoginTarget]:
-    """Yield the login with which each of `members` is probed."""
+@dataclass(frozen=True, slots=True)
+class LoginTarget:
+    """A login to test: one role on one member's server."""
+
+    member: str
+    credentials: Credentials
+    purpose: str
+    target: Target
+
+
+def login_target(member: str, credentials: Credentials, purpose: str, conninfo: str) -> LoginTarget:
+    """Build the target of a login test. `conninfo` must not contain the password."""
+    return LoginTarget(member, credentials, purpose, parse_target(conninfo))
+
+
+def monitor_logins(configuration: Configuration, group: str) -> Iterator[LoginTarget]:
+    """Yield the login with which each member is probed."""
     probe = PostgresProbe(configuration, group)
-    for name in members:
-        yield LoginTarget(name, postgres_of(configuration.groups[group], name).monitor.user, "monitor", probe.target(name))
+    section = configuration.groups[group]
+    for name in section.members:
+        yield LoginTarget(name, login_of(postgres_of(section, name).monitor), "monitor", probe.target(name))
+
+
+def standby_logins(instance: PostgresInstance, upstreams: Mapping[str, Upstream]) -> Iterator[LoginTarget]:
+    """Yield the logins that this member needs on every other member that may become the leader."""
+    for name, upstream in upstreams.items():
+        conninfo = make_conninfo(instance.remote_conninfo(upstream, instance.replication, None), replication="true")
+        yield login_target(name, instance.replication, "replication", conninfo)
+        if instance.keeps_logical_slots:
+            conninfo = instance.remote_conninfo(upstream, instance.replication, instance.database)
+            yield login_target(name, instance.replication, "slot synchronisation", conninfo)
+        if instance.rewind is not None:
+            yield login_target(name, instance.rewind, "pg_rewind", instance.remote_conninfo(upstream, instance.rewind, instance.database))
+
+
+async def login_failure(login: LoginTarget) -> Failure | None:
+    """Log in with the current password, and return why that failed, or None."""
+    password = await asyncio.to_thread(lambda: login.credentials.password)
+    progress = Progress(RunLog())
+    try:
+        async with asyncio.timeout(LOGIN_TIMEOUT_S):
+            connection = await connect(replace(login.target, password=None if password is None else SecretStr(password)), progress)
+            await connection.close()
+    except ProbeFailed as error:
+        return error.failure
+    except TimeoutError:
+        return timeout_failure(login.target.name, LOGIN_TIMEOUT_S, progress)
+    return None
+
+
+async def login_rejection(login: LoginTarget) -> str:
+    """Return the server's reason for rejecting the login, or "" if it succeeds or the result is unknown."""
+    failure = await login_failure(login)
+    return failure.sentence if failure is not None and failure.reason in LOGIN_REJECTIONS else ""
+
+
+async def declines_tls(target: Target) -> bool:
+    """Return whether the server answers that it does not support TLS."""
+    with contextlib.suppress(OSError):
+        async with asyncio.timeout(LOGIN_TIMEOUT_S):
+            addresses = await addresses_of(target.host)
+            reader, writer = await asyncio.open_connection(addresses[0], target.port)
+            try:
+                writer.write(POSTGRES_SSL_REQUEST)
+                return await reader.read(1) == b"N"
+            finally:
+                abort(writer.transport)
+    return False

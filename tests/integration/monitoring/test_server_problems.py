@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
@@ -17,14 +16,14 @@ from agent.cli.config_commands import _check_consul
 from agent.configuration.loader import parse
 from agent.decision.view import Inventory, ServiceState, ServiceView
 from agent.engines.contract import Findings, Service
-from agent.engines.postgres.adapter import PostgresAdapter, postgres_service
+from agent.engines.postgres.adapter import PostgresAdapter
 from agent.engines.redis.adapter import RedisAdapter
 from agent.reporting.failover_warnings import failover_warnings
 from agent.reporting.setting_warnings import differing_settings, setting_warnings
 from tests.lab.servers.consul.consul import Acl, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
-from tests.servers.postgres import PASSWORDS, oldest_and_newest
+from tests.servers.postgres import oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, shorten_deadline, standby_of
 from tests.servers.redis_member import RedisMember
 from tests.unit.agent.reporting.samples import NOW, leading_view
@@ -210,36 +209,6 @@ async def inventories_of(**services: Service) -> dict[str, Inventory]:
         name: (await wait_for_view(service, lambda observation: observation.inventory)).inventory for name, service in services.items()
     }
     return {name: inventory for name, inventory in inventories.items() if inventory is not None}
-
-
-async def test_standby_warns_if_its_probe_cannot_log_in(pair: Pair, tmp_path: Path) -> None:
-    password_file = tmp_path / "monitor.password"
-    password_file.write_text("before the rotation", encoding="utf-8")
-    servers = {"a": pair.a.server, "b": pair.b.server}
-    document = {
-        "coordination": {"local": {"path": str(tmp_path / "store.db")}},
-        "nodes": {name: {"address": "127.0.0.1", "api": f"127.0.0.1:{8480 + number}"} for number, name in enumerate(servers)},
-        "groups": {
-            "g": {
-                "engine": "postgres",
-                "members": {
-                    name: {"data_dir": str(server.data_dir), "socket_dir": str(server.socket_dir), "port": server.port}
-                    for name, server in servers.items()
-                },
-                "postgres": {
-                    "bin_dir": str(pair.b.server.bin_dir),
-                    "replication": {"user": "replicator", "password": PASSWORDS["replicator"]},
-                    "monitor": {"user": "quorate", "password_file": str(password_file)},
-                },
-            }
-        },
-    }
-    standby = postgres_service(parse(json.dumps(document), "quorate.yaml", {}), "g", "b")
-    async with AsyncExitStack() as stack:
-        stack.push_async_callback(standby.close)
-        view = await wait_for_view(standby, lambda view: view.warning)
-        assert view.state is ServiceState.STANDBY
-        assert view.warning.startswith("this standby cannot tell whether a accepts writes, because its monitor login fails there")
 
 
 async def test_differing_or_pending_postgres_settings_are_reported_without_secrets(pair: Pair) -> None:

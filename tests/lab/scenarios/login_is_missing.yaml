@@ -7,6 +7,6 @@ before: [{host: h2, shell: "sed -i '/replication/d' $(dirname $CONF)/pg_hba.conf
 steps:
   - {at: 1s, host: h1, shell: "quorate config check --node h1 $QUORATE_CONFIG 2>&1 | tee /dev/stderr | grep 'warning: .*replication login to h2.*pg_hba'"}
   - {at: 2s, host: h2, shell: "! quorate config check --node h2 $QUORATE_CONFIG 2> $LAB/said; tee /dev/stderr < $LAB/said | grep 'main: .*replication login.*pg_hba'"}
-  - {at: 3s, host: h3, shell: "until quorate status | grep 'follow h2'; do sleep 0.5; done"}
+  - {at: 3s, host: h3, shell: "until quorate status | grep 'replication login from h. to h2'; do sleep 0.5; done"}
 until: 5s
 expect: {writable_overlap_s_max: 0, all_streaming: true}

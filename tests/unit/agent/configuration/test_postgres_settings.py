@@ -7,6 +7,7 @@ import pytest
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
+from agent.configuration.postgres_settings import lacks_address
 from agent.configuration.restart_only import refuse_restart_only
 from agent.toolkit.errors import ConfigurationError
 
@@ -68,3 +69,23 @@ def test_refused_entry_is_reported_once_with_its_line(group: str, member: str, l
 )
 def test_strict_rules_that_leave_quorate_a_way_in_are_accepted(rules: str) -> None:
     assert len(postgres_of(load(f"pg_hba: [{rules}]").groups["main"], "pg1").pg_hba) == 2
+
+
+@pytest.mark.parametrize(
+    ("value", "address", "is_lacking"),
+    [
+        ("localhost, 192.0.2.11", "192.0.2.12", True),
+        ("localhost, 192.0.2.12", "192.0.2.12", False),
+        ("", "127.0.0.1", True),
+        ("localhost", "127.0.0.1", False),
+        ("localhost", "pg2.example.test", True),
+        ("192.0.2.11", "pg2.example.test", False),
+        ("pg1.example.test", "192.0.2.12", False),
+        ("*", "192.0.2.12", False),
+        ("::", "pg2.example.test", False),
+        ("::", "2001:db8::2", False),
+        ("::", "192.0.2.12", True),
+    ],
+)
+def test_listen_addresses_is_reported_only_if_it_certainly_lacks_the_address(value: str, address: str, is_lacking: bool) -> None:
+    assert lacks_address(value, address) is is_lacking

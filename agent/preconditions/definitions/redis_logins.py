@@ -1,0 +1,52 @@
+"""The connections between the members of a Redis group."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
+from functools import partial
+
+from actions.redis.instance import Address
+from agent.configuration.engine_section import redis_of
+from agent.configuration.redis_tls import redis_context
+from agent.decision.severity import Severity
+from agent.engines.instances import login_of
+from agent.engines.redis.adapter import address_of
+from agent.engines.redis.reader import server_of
+from agent.preconditions.definition import Context, Observation, Scope, precondition
+from agent.preconditions.reachability import TIMEOUT_S, Attempt, observe_members
+from checks.network import Failure, ProbeFailed
+from checks.redis.commands import execute_once
+
+
+@precondition(
+    Scope.VOTER,
+    Severity.CRITICAL,
+    consequence="that member could not be followed or monitored as the primary",
+    remedy="Check its bind setting, firewall and ACL users, and the passwords on both nodes",
+    rules_out_successor=True,
+)
+async def redis_logins(context: Context) -> AsyncIterator[Observation]:
+    """Every node can connect to each candidate, and log in for monitoring and, if quorate has its password, for replication."""
+    async for observation in observe_members(context, _attempts):
+        yield observation
+
+
+def _attempts(context: Context) -> Iterator[Attempt]:
+    group = context.group
+    local = redis_of(group, context.node) if context.node in group.members else None
+    replication = None if local is None else login_of(local.replication)
+    for name in group.members:
+        address = address_of(context.configuration, context.group_name, name, redis_context(local or redis_of(group, name)))
+        yield Attempt(name, "monitor login", partial(_failure, address, "INFO", "cluster"), is_cheap=True)
+        if replication is not None and replication.password is not None:
+            yield Attempt(name, "replication login", partial(_failure, replace(address, login=replication), "REPLCONF", "capa", "eof"))
+
+
+async def _failure(address: Address, *command: str) -> Failure | None:
+    try:
+        await execute_once(await asyncio.to_thread(server_of, address), TIMEOUT_S, *command)
+    except ProbeFailed as error:
+        return error.failure
+    return None

@@ -1,0 +1,151 @@
+"""Tests that this node can connect and log in to the other members of a group, for any engine.
+
+A password login costs up to 20 ms of CPU time. Each run therefore connects to every member, but a standby repeats only one of the logins
+that have succeeded, and other nodes one in every second run. All are repeated before a planned change of leader, and when a member's role
+or access rules have changed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from dataclasses import dataclass
+
+from agent.decision.election.fitness import planned_change
+from agent.decision.election.quorum import is_fresh
+from agent.decision.severity import Severity
+from agent.decision.sites import with_all_heartbeats
+from agent.decision.view import MemberView, ServiceState, View
+from agent.preconditions.definition import Context, Observation, failed, passed, unknown
+from agent.toolkit.hosts import with_port
+from checks.base import RunLog
+from checks.network import LOGIN_REJECTIONS, Failure, ProbeFailed, Progress, Reason, explain_os_error, timeout_failure
+from checks.tcp import try_connect
+
+TIMEOUT_S = 3.0
+_TRANSIENT = frozenset({Reason.STARTING, Reason.STOPPING, Reason.FULL, Reason.LOCAL, Reason.FAILED})
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """One connection or login to a member. `run` returns None if it succeeds."""
+
+    member: str
+    purpose: str
+    run: Callable[[], Awaitable[Failure | None]]
+    is_cheap: bool = False
+
+
+async def connection_failure(host: str, port: int) -> Failure | None:
+    """Connect and disconnect, and return why that failed, or None."""
+    progress = Progress(RunLog())
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            await try_connect(host, port, TIMEOUT_S, progress)
+    except ProbeFailed as error:
+        return error.failure
+    except TimeoutError:
+        return timeout_failure(with_port(host, port), TIMEOUT_S, progress)
+    except OSError as error:
+        return explain_os_error(error, with_port(host, port))
+    return None
+
+
+async def observe_members(context: Context, attempts_of: Callable[[Context], Iterable[Attempt]]) -> AsyncIterator[Observation]:
+    """Yield an observation for each member that may lead. `attempts_of` runs in a thread, once for each configuration."""
+    memory = context.memory
+    configuration = context.configuration
+    if memory.get("configuration") is not configuration:
+        attempts = await asyncio.to_thread(lambda: tuple(attempts_of(context)))
+        memory.update(configuration=configuration, attempts=attempts, succeeded={})
+    memory["runs"] = memory.get("runs", 0) + 1
+    is_standby = context.view is not None and context.view.service.state is ServiceState.STANDBY
+    if memory["succeeded"] and (is_standby or memory["runs"] % 2):
+        del memory["succeeded"][next(iter(memory["succeeded"]))]
+    members = dict.fromkeys(attempt.member for attempt in memory["attempts"])
+    observe = _observe_before_start if context.agent is None else _observe_running
+    for observation in await asyncio.gather(*(observe(context, member) for member in members)):
+        if observation is not None:
+            yield observation
+
+
+async def _observe_before_start(context: Context, name: str) -> Observation | None:
+    """Without heartbeats, only a rejected login proves anything. This node's own server is tested too."""
+    failures = await _failures(context, name, None)
+    rejections = {purpose: failure for purpose, failure in failures.items() if failure.reason in LOGIN_REJECTIONS}
+    return failed(name, _sentence(context.node, name, rejections), member=name) if rejections else None
+
+
+async def _observe_running(context: Context, name: str) -> Observation | None:
+    view = context.view
+    if view is None:
+        return unknown(name, f"the agent on {context.node} is still starting")
+    candidacy = view.group.members.get(name)
+    is_leader = view.lease.record is not None and view.lease.record.holder == name
+    if name == context.node or candidacy is None or not (is_leader or (candidacy.priority > 0 and not candidacy.nofailover)):
+        return None
+    before = _running_member(context, name)
+    if before is None:
+        return unknown(name, f"{context.node} does not test {name} while that is not running normally")
+    rules = None if before.inventory is None else before.inventory.access_rules
+    failures = await _failures(context, name, (before.incarnation, before.state, rules, planned_change(view)))
+    failing = context.memory.setdefault("failing", set())
+    if not failures:
+        failing.discard(name)
+        return passed(name)
+    sentence = _sentence(context.node, name, failures)
+    reasons = {failure.reason for failure in failures.values()}
+    after = _running_member(context, name)
+    may_be_restarting = after is None or after.state is not before.state or _is_in_maintenance(view)
+    if reasons <= _TRANSIENT or (may_be_restarting and not reasons & LOGIN_REJECTIONS):
+        return unknown(name, sentence)
+    failing.add(name)
+    if candidacy.is_in_standby_site or context.node not in view.group.voters:
+        return failed(name, sentence, member="", severity=Severity.WARNING, consequence="a standby site could not follow or take over")
+    return failed(name, sentence, member=name)
+
+
+def _is_in_maintenance(view: View) -> bool:
+    return view.lease.record is not None and view.lease.record.paused and not planned_change(view)
+
+
+def _running_member(context: Context, name: str) -> MemberView | None:
+    """Return the member's heartbeat if it is fresh and shows a server that should accept connections.
+
+    A standby that does not stream may have been started without a port. But one that has failed before stays under test, because it must
+    still be unfit in the election after its primary has died.
+    """
+    view = context.view
+    assert view is not None
+    now = context.clock.now()
+    member = with_all_heartbeats(view, now).members.get(name)
+    if member is None or not is_fresh(member, view.group.renew_s, now) or member.is_shutting_down or member.rebuild is not None:
+        return None
+    if view.group.engine == "service":
+        return None if member.preconditions is None else member  # an agent opens its API shortly after its first heartbeat
+    is_settled = member.receiving or member.is_delayed or name in context.memory.get("failing", ())
+    return member if member.state is ServiceState.PRIMARY or (member.state is ServiceState.STANDBY and is_settled) else None
+
+
+async def _failures(context: Context, name: str, circumstances: object) -> dict[str, Failure]:
+    """Return the failure of each attempt that is due, by purpose. A success holds while `circumstances` stay the same."""
+    succeeded = context.memory["succeeded"]
+    failures = {}
+    for attempt in context.memory["attempts"]:
+        key = (name, attempt.purpose)
+        if attempt.member != name or (circumstances is not None and succeeded.get(key) == circumstances):
+            continue
+        succeeded.pop(key, None)
+        if (failure := await attempt.run()) is not None:
+            failures[attempt.purpose] = failure
+            if failure.reason not in LOGIN_REJECTIONS:
+                break
+        elif not attempt.is_cheap:
+            succeeded[key] = circumstances
+    return failures
+
+
+def _sentence(node: str, name: str, failures: dict[str, Failure]) -> str:
+    purposes = " and ".join(failures)
+    causes = "; ".join(dict.fromkeys(failure.sentence for failure in failures.values()))
+    return f"the {purposes} from {node} to {name} {'fails' if len(failures) == 1 else 'fail'} ({causes})"

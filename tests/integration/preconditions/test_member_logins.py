@@ -17,8 +17,8 @@ from agent.decision.group import Candidacy
 from agent.decision.preconditions import PreconditionReport
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.preconditions import testing
-from agent.preconditions.catalogue import applicable
-from agent.preconditions.definition import RunningAgent
+from agent.preconditions.catalogue import all_preconditions
+from agent.preconditions.definition import Context, RunningAgent
 from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import new_server
 from tests.servers.redis import RedisServer
@@ -43,8 +43,9 @@ class Node:
         view = leading_view()
         self.loop = SimpleNamespace(view=replace(view, group=replace(view.group, engine=engine)))
         agent = cast("RunningAgent", SimpleNamespace(parts=SimpleNamespace(groups={"pg-main": self.loop})))
-        selected = applicable(parse(json.dumps(document), "f", {}), node, ManualClock(), agent)
-        (self.tester,) = (testing.Tester(entry, context) for entry, context in selected if entry.name == name)
+        (definition,) = (entry for entry in all_preconditions() if entry.name == name)
+        context = Context(parse(json.dumps(document), "f", {}), node, ManualClock(), "pg-main", agent)
+        self.tester = testing.Tester(definition, context)
 
     def hears(self, **heartbeat: Any) -> None:
         view = self.loop.view

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict, dataclass
@@ -18,6 +19,7 @@ from actions.base import ActionError, ActionTimeout, ActionTooLate, Guard
 from actions.endpoint import EndpointState, Leader, Superseded
 from actions.ownership import set_owner
 from agent.toolkit import resolver
+from agent.toolkit.capabilities import CAP_CHOWN, is_effective
 from agent.toolkit.files import replacing
 from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
@@ -178,6 +180,21 @@ def _read_text(path: Path) -> str:
         return ""
     except (OSError, UnicodeDecodeError) as error:
         raise ActionError(f"cannot read {path}: {getattr(error, 'strerror', None) or 'not a text file'}") from None
+
+
+def require_replaceable(path: Path) -> None:
+    """Raise ActionError if this process could not replace the file and keep its owner. Blocks.
+
+    Nothing is written, because a proxy may reload whenever its directory changes.
+    """
+    target = path.resolve()
+    if not os.access(target.parent, os.W_OK | os.X_OK, effective_ids=True):
+        raise ActionError(f"cannot write {path}: its directory is missing or not writable")
+    with suppress(FileNotFoundError):
+        status = target.stat()
+        is_own = status.st_uid == os.geteuid() and status.st_gid in (os.getegid(), *os.getgroups(), target.parent.stat().st_gid)
+        if not is_own and not is_effective(CAP_CHOWN):
+            raise ActionError(f"cannot write {path}: it belongs to another user or group")
 
 
 def _write_atomically(path: Path, text: str) -> None:

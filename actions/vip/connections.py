@@ -15,22 +15,17 @@ import os
 import socket
 import struct
 import threading
-from collections.abc import Generator, Iterator
+from collections.abc import Generator
 from pathlib import Path
 
-from actions.netlink_messages import DONE, DUMP, ERROR, error_number, pack_attribute, pack_message, split_attributes, split_messages
+from actions.netlink_messages import error_number, pack_attribute, pack_message, split_attributes, split_messages
+from actions.vip.kernel_requests import MAX_DATAGRAM_BYTES, NETLINK_SOCK_DIAG, TCPDIAG_GETSOCK, dump, open_socket
 from actions.vip.link import Address
 
 MAX_CONNECTIONS = 50_000
-TIMEOUT_S = 2.0
 
-_NETLINK_SOCK_DIAG = 4
 _NETLINK_NETFILTER = 12
-_MAX_DATAGRAM_BYTES = 1 << 16
-_MAX_DATAGRAMS = 10_000
 
-_TCPDIAG_GETSOCK = 18
-"""The older form of the request. It lists both families in one pass, and an IPv4 client may be connected to an IPv6 socket."""
 _SOCK_DESTROY = 21
 _INET_DIAG_REQ_BYTECODE = 1
 _INET_DIAG_BC_S_COND = 7
@@ -70,7 +65,7 @@ def forwarded_connections(address: Address) -> set[bytes]:
         return set()
     request = struct.pack("!BBH", _family(address), 0, 0)
     request += pack_attribute(_CTA_STATUS, _IPS_DST_NAT) + pack_attribute(_CTA_STATUS_MASK, _IPS_DST_NAT)
-    entries = (entry for entry in _dump(_NETLINK_NETFILTER, _CONNTRACK_GET, request) if address.packed in entry)
+    entries = (entry for entry in dump(_NETLINK_NETFILTER, _CONNTRACK_GET, request) if address.packed in entry)
     connections = (connection for connection in map(_tracked_connection, entries) if connection.startswith(address.packed))
     return set(itertools.islice(connections, MAX_CONNECTIONS))
 
@@ -98,7 +93,7 @@ def reset_connections(address: Address, stop: threading.Event) -> int:
     and a kernel with CONFIG_INET_DIAG_DESTROY.
     """
     count = 0
-    with _open(_NETLINK_SOCK_DIAG) as netlink, contextlib.closing(_sockets(address)) as sockets:
+    with open_socket(NETLINK_SOCK_DIAG) as netlink, contextlib.closing(_sockets(address)) as sockets:
         while not stop.is_set() and (batch := list(itertools.islice(sockets, _RESET_BATCH))):
             netlink.send(b"".join(map(_destroy_request, batch)))
             count += len(batch) - _count_closed_meanwhile(netlink)
@@ -115,7 +110,7 @@ def _count_closed_meanwhile(netlink: socket.socket) -> int:
     count = 0
     with contextlib.suppress(BlockingIOError):
         for _ in range(_RESET_BATCH):
-            for _, _, body in split_messages(netlink.recv(_MAX_DATAGRAM_BYTES)):
+            for _, _, body in split_messages(netlink.recv(MAX_DATAGRAM_BYTES)):
                 if (number := error_number(body)) not in (errno.ENOENT, errno.ESTALE):
                     raise OSError(number, os.strerror(number))
                 count += 1
@@ -128,25 +123,7 @@ def _sockets(address: Address) -> Generator[bytes, None, None]:
     size = 4 + len(condition)
     program = struct.pack("=BBH", _INET_DIAG_BC_S_COND, size, size + 4) + condition
     request = struct.pack("=52xII", _OPEN_STATES, 0) + pack_attribute(_INET_DIAG_REQ_BYTECODE, program)
-    yield from itertools.islice(_dump(_NETLINK_SOCK_DIAG, _TCPDIAG_GETSOCK, request), MAX_CONNECTIONS)
-
-
-def _dump(protocol: int, kind: int, request: bytes) -> Iterator[bytes]:
-    with _open(protocol) as netlink:
-        netlink.send(pack_message(kind, DUMP, 1, request))
-        for _ in range(_MAX_DATAGRAMS):
-            for reply_kind, _, body in split_messages(netlink.recv(_MAX_DATAGRAM_BYTES)):
-                if reply_kind in (DONE, ERROR):
-                    if number := error_number(body):
-                        raise OSError(number, os.strerror(number))
-                    return
-                yield body
-
-
-def _open(protocol: int) -> socket.socket:
-    netlink = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
-    netlink.settimeout(TIMEOUT_S)
-    return netlink
+    yield from itertools.islice(dump(NETLINK_SOCK_DIAG, TCPDIAG_GETSOCK, request), MAX_CONNECTIONS)
 
 
 def _family(address: Address) -> socket.AddressFamily:

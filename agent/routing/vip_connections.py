@@ -16,7 +16,8 @@ from typing import TypeVar
 
 import structlog
 
-from actions.vip.connections import MAX_CONNECTIONS, TIMEOUT_S, forwarded_connections, local_connections, reset_connections
+from actions.vip.connections import MAX_CONNECTIONS, forwarded_connections, local_connections, reset_connections
+from actions.vip.kernel_requests import TIMEOUT_S
 from actions.vip.link import Address
 from actions.vip.tickle import tickle
 from agent.routing.connection_lists import ConnectionList, ConnectionUpdate, UpdateReply

@@ -15,6 +15,7 @@ PR_CAP_AMBIENT = 47
 RAISE = 2
 LOWER = 3
 CLEAR_ALL = 4
+CAP_CHOWN = 0
 CAP_KILL = 5
 CAP_NET_ADMIN = 12
 CAP_IPC_LOCK = 14
@@ -30,6 +31,13 @@ CAP_NET_RAW = 13
 CHECK_CAPABILITIES = (CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_KILL, CAP_SETGID, CAP_SETUID, CAP_NET_RAW)
 """The capabilities that a root agent's check worker keeps: to access files, run and kill commands of other users, and ping."""
 _CAPABILITY_VERSION_3 = 0x20080522
+
+
+def is_effective(capability: int) -> bool:
+    """Return whether this thread has a capability, whose number must be below 32."""
+    sets = (ctypes.c_uint32 * 6)()
+    ctypes.CDLL(None).capget((ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0), sets)
+    return bool(sets[0] >> capability & 1)
 
 
 def keep_only(capabilities: tuple[int, ...]) -> None:

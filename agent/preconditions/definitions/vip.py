@@ -1,0 +1,142 @@
+"""Whether a member could hold the group's VIPs, and serve clients on them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import ip_interface
+
+from actions.base import ActionError
+from actions.loading import Package, known_kinds
+from actions.proxies.common import require_replaceable
+from actions.vip.options import KeepalivedVipOptions, Mode, Vip
+from actions.vip.readiness import Address, link_named, link_towards, listening_addresses
+from agent.configuration.engine_section import instance_of
+from agent.configuration.instances import Redis, Service
+from agent.configuration.routing import applies_in, site_of_node, vips_of
+from agent.decision.severity import Severity
+from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
+from agent.toolkit import capabilities
+from agent.toolkit.text import reason_of
+
+NOT_REACHED = "clients would not reach it as the leader"
+CAPABILITIES = {"CAP_NET_ADMIN": capabilities.CAP_NET_ADMIN, "CAP_NET_RAW": capabilities.CAP_NET_RAW}
+
+
+def _vips(context: Context, *modes: Mode) -> list[tuple[Address, Vip]]:
+    """Return the addresses in these modes that this node holds while it leads, each with its options."""
+    site = site_of_node(context.configuration, context.group, context.node)
+    vips = (vip for vip in vips_of(context.group) if vip.options.mode in modes and applies_in(site, vip.options))
+    return [(ip_interface(vip.address).ip, vip.options) for vip in vips]
+
+
+def _vips_with_a_link(context: Context) -> list[tuple[Address, Vip]]:
+    """An address that commands move may exist only in a cloud or a router, unless the entry names an interface."""
+    return [(address, options) for address, options in _vips(context, *Mode) if options.mode is not Mode.EXEC or options.interface]
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.CRITICAL,
+    consequence=NOT_REACHED,
+    remedy="Bring the link up, or correct `interface`",
+    applies=_vips_with_a_link,
+    rules_out_successor=True,
+    every_s=2.0,
+    confirm_s=3.0,
+)
+def vip_link(context: Context) -> Iterator[Observation]:
+    """The interface of each VIP exists, is up and has a carrier."""
+    for address, options in _vips_with_a_link(context):
+        try:
+            yield _link_observation(context.node, address, options)
+        except OSError as error:
+            yield unknown(f"vip {address}", f"{context.node} cannot read the state of its interfaces ({reason_of(error)})")
+
+
+def _link_observation(node: str, address: Address, options: Vip) -> Observation:
+    subject = f"vip {address}"
+    link = link_towards(address) if options.interface is None else link_named(options.interface)
+    if link is not None and link.is_up:
+        return passed(subject) if link.has_carrier else failed(subject, f"{node} has no carrier on {link.name} for the VIP {address}")
+    if options.mode is Mode.EXEC:
+        return unknown(subject, f"{options.interface} is not up on {node}, but the command `up` may attach it")
+    if link is not None:
+        return failed(subject, f"the interface {link.name} for the VIP {address} is down on {node}")
+    if options.interface is not None:
+        return failed(subject, f"{node} has no interface {options.interface} for the VIP {address}")
+    sentence = f"{node} has no interface in the network of the VIP {address}"
+    return unknown(subject, f"{sentence}; set `interface`") if options.mode is Mode.KEEPALIVED else failed(subject, sentence)
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.CRITICAL,
+    consequence="it could not assign the VIP",
+    remedy="Add them to AmbientCapabilities in its systemd unit, or to cap_add in its container, and restart it",
+    applies=lambda context: _vips(context, Mode.NETLINK),
+    rules_out_successor=True,
+    needs_agent=True,
+    every_s=3600.0,
+    confirm_s=0.0,
+)
+def vip_capabilities(context: Context) -> Iterator[Observation]:
+    """An agent that assigns a VIP has CAP_NET_ADMIN and CAP_NET_RAW."""
+    if missing := [name for name, number in CAPABILITIES.items() if not capabilities.is_effective(number)]:
+        yield failed("", f"the agent on {context.node} lacks the capabilities for a VIP ({', '.join(missing)})")
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.CRITICAL,
+    consequence="keepalived would not assign the VIP there",
+    remedy="Give the file and its directory to the agent's user",
+    applies=lambda context: _vips(context, Mode.KEEPALIVED),
+    rules_out_successor=True,
+)
+def vip_track_file(context: Context) -> Iterator[Observation]:
+    """The agent can replace keepalived's `track_file`."""
+    for path in {options.track_file for _, options in _vips(context, Mode.KEEPALIVED) if isinstance(options, KeepalivedVipOptions)}:
+        try:
+            require_replaceable(path)
+        except ActionError as error:
+            yield failed(str(path), f"{context.node} {error}")
+        else:
+            yield passed(str(path))
+
+
+def _port_behind_the_vip(context: Context) -> int | None:
+    """Return the port at which clients of the VIP reach the service, or None if they may reach something else that forwards to it."""
+    instance = instance_of(context.group, context.node)
+    has_proxy = any(getattr(entry, kind) is not None for entry in context.group.follows_leader for kind in known_kinds(Package.PROXIES))
+    is_container = isinstance(instance, Service) and instance.container is not None
+    is_for_discovery = isinstance(instance, Redis) and instance.discovery is not None and instance.discovery.announce == "member"
+    return None if has_proxy or is_container or is_for_discovery or instance.external_port != instance.port else instance.port
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.CRITICAL,
+    consequence="it refuses the clients of the VIP as the leader",
+    remedy="Let it listen on all addresses (Postgres: listen_addresses, Redis: bind), and restart it",
+    applies=lambda context: _vips(context, Mode.NETLINK, Mode.KEEPALIVED) and _port_behind_the_vip(context),
+    rules_out_successor=True,
+    every_s=10.0,
+    confirm_s=5.0,
+)
+def vip_listener(context: Context) -> Iterator[Observation]:
+    """A running service listens on each VIP, or on all addresses."""
+    port = _port_behind_the_vip(context)
+    assert port is not None
+    try:
+        listening = listening_addresses(port)
+    except OSError as error:
+        yield unknown("", f"{context.node} cannot list its sockets ({reason_of(error)})")
+        return
+    if not listening:  # the service is not running, or has its own network namespace
+        return
+    for address, _ in _vips(context, Mode.NETLINK, Mode.KEEPALIVED):
+        if any(local == address or (local.is_unspecified and local.version == address.version) for local in listening):
+            yield passed(f"vip {address}")
+        else:
+            others = ", ".join(sorted(map(str, listening)))
+            yield failed(f"vip {address}", f"the service on {context.node} listens at port {port} on {others}, but not on {address}")

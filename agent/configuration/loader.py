@@ -7,6 +7,7 @@ quote only short values, and only under keys that cannot hold a secret.
 from __future__ import annotations
 
 import codecs
+import hashlib
 import os
 import stat
 from collections.abc import Iterable, Mapping
@@ -41,9 +42,14 @@ def load_with_document(path: Path, environment: Mapping[str, str]) -> tuple[Conf
     return _parse_and_validate(read_text(path), str(path), environment)
 
 
-def parse(text: str, name: str, environment: Mapping[str, str]) -> Configuration:
+def parse(text: str, name: str, environment: Mapping[str, str], *, skip_plugins: bool = False) -> Configuration:
     """Load the configuration from `text`, using `name` as the file name in messages. Raises ConfigurationError with all errors."""
-    return _parse_and_validate(text, name, environment)[0]
+    return _parse_and_validate(text, name, environment, skip_plugins=skip_plugins)[0]
+
+
+def digest_of(text: str) -> bytes:
+    """Return what identifies a version of the file's text."""
+    return hashlib.sha256(text.encode()).digest()
 
 
 def _parse_and_validate(

@@ -27,7 +27,7 @@ import agent
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, group_spec_of, is_in_a_group, local_node_name
 from agent.configuration.host_checks import require_os_users
-from agent.configuration.loader import load
+from agent.configuration.loader import digest_of, parse, read_text
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.host_identity import describe_host
@@ -141,11 +141,9 @@ class App:
         for scope in Scope:
             loop.add_signal_handler(scope.value, self._request_stop, scope)
         loop.add_signal_handler(signal.SIGHUP, self._reload_requested.set)
-        configuration = load(self._path, self._environment, skip_plugins=True)
-        node = local_node_name(configuration, self._node_option, self._environment, socket.gethostname())
-        if not is_in_a_group(configuration, node) and any(is_plugin(entry.type) for entry in configuration.checks.values()):
-            configuration = load(self._path, self._environment)
-        parts = await self._build(seen_from(configuration, node), node)
+        text = read_text(self._path)
+        parts = await self._build(*self._load(text))
+        parts.configuration_digest = digest_of(text)
         gc.freeze()  # these objects are permanent, and scanning them would block lease renewals for 100 ms
         gc.enable()
         try:
@@ -174,6 +172,14 @@ class App:
         self._stopping.set()
 
     # ------------------------------------------------------------------ construction
+
+    def _load(self, text: str) -> tuple[Configuration, str]:
+        """Return the configuration as this node sees it, and the node's name."""
+        configuration = parse(text, str(self._path), self._environment, skip_plugins=True)
+        node = local_node_name(configuration, self._node_option, self._environment, socket.gethostname())
+        if not is_in_a_group(configuration, node) and any(is_plugin(entry.type) for entry in configuration.checks.values()):
+            configuration = parse(text, str(self._path), self._environment)
+        return seen_from(configuration, node), node
 
     async def _build(self, configuration: Configuration, node: str) -> Parts:
         clock = SystemClock()

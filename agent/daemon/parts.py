@@ -45,6 +45,8 @@ class Parts:
     watchdog: WatchdogClient | None
     audit: EventLog
     metrics: Metrics
+    configuration_digest: bytes = b""
+    """Identifies the text from which `configuration` was loaded."""
     tokens: TokenFile | None = None
     peer_keys: AcceptedKeys | None = None
     peers: PeerClient | None = None

@@ -14,9 +14,10 @@ import structlog
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import group_spec_of, is_in_a_group
 from agent.configuration.host_checks import missing_users_and_files
-from agent.configuration.loader import load, locate_problems
+from agent.configuration.loader import digest_of, locate_problems, parse, read_text
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
+from agent.daemon.start_files import unusable_start_files
 from agent.decision.group import GroupSpec
 from agent.engines.contract import SettingsRefused, SupportsSettings
 from agent.group.loop import GroupLoop
@@ -24,6 +25,7 @@ from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.scheduler import ScheduledCheck
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.threads import JobTimeout, Ticket, Worker
+from agent.web.tokens import load_tokens
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:
@@ -44,6 +46,7 @@ class ReloadedConfiguration:
     configuration: Configuration
     groups: Mapping[str, GroupSpec]
     catalogue: tuple[ScheduledCheck, ...]
+    digest: bytes
 
 
 def should_restart(error: ConfigurationError, groups: Mapping[str, GroupLoop], reload_errors: list[str]) -> bool:
@@ -95,7 +98,8 @@ class FileReader:
         """Read the file again. Raise ConfigurationError if it is invalid, or has changes that the running agent cannot apply."""
 
         def load_and_validate(_: Ticket) -> ReloadedConfiguration:
-            configuration = seen_from(load(self.path, self._environment, skip_plugins=self._pool is not None), self._node)
+            text = read_text(self.path)
+            configuration = seen_from(parse(text, str(self.path), self._environment, skip_plugins=self._pool is not None), self._node)
             if self._pool is not None and _needs_plugin_validation(running, configuration, self._node):
                 from agent.monitoring.worker.validation import validate_in_child  # noqa: PLC0415 - not before the first renewal
 
@@ -105,9 +109,13 @@ class FileReader:
             except RestartNeeded:
                 if missing := missing_users_and_files(configuration, self._node):  # an agent that fails to restart would lose its leases
                     raise ConfigurationError(missing) from None
+                if self._node in configuration.nodes and (unusable := unusable_start_files(configuration, self._node)):
+                    raise ConfigurationError(unusable) from None
                 raise
+            if configuration.api.tokens_file is not None:  # an operator who reloads to revoke a token must learn that it still works
+                load_tokens(configuration.api.tokens_file)
             groups = {name: group_spec_of(configuration, name) for name in configuration.groups}
-            return ReloadedConfiguration(configuration, groups, catalogue_of(configuration, self._node, pool=self._pool))
+            return ReloadedConfiguration(configuration, groups, catalogue_of(configuration, self._node, pool=self._pool), digest_of(text))
 
         try:
             return await self._worker.run(load_and_validate, READ_TIMEOUT_S)

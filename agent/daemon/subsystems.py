@@ -24,7 +24,7 @@ from agent.daemon.parts import Parts
 from agent.daemon.reload_result import ReloadResult, write_result
 from agent.daemon.reloading import FileReader, should_restart
 from agent.daemon.status_service import StatusService
-from agent.daemon.wiring import peers_of, tokens_of
+from agent.daemon.wiring import peers_of
 from agent.decision.view import EndpointView
 from agent.engines.contract import SupportsHealthChecks
 from agent.jobs.host import Host
@@ -212,7 +212,6 @@ class Subsystems:
         started_wall_s = parts.clock.wall_s()
         try:
             reloaded = await reader.read(parts.configuration)
-            tokens = await asyncio.to_thread(tokens_of, reloaded.configuration)
             await reader.apply_settings(parts.groups, parts.configuration, reloaded.configuration)
         except ConfigurationError as error:
             parts.metrics.reloaded(parts.clock.wall_s(), is_applied=False)
@@ -221,7 +220,7 @@ class Subsystems:
             await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors or error.problems)))
             return False
         parts.configuration = reloaded.configuration
-        self._access.tokens = tokens
+        parts.configuration_digest = reloaded.digest
         self._reload_errors[:] = ()
         for name, loop in parts.groups.items():
             loop.reconfigure(reloaded.groups[name])

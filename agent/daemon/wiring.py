@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def tokens_of(configuration: Configuration) -> TokenFile | None:
-    """Load the API tokens file, if one is configured, so that a mistake in it is found before any control loop starts."""
+    """Load the API tokens file, if one is configured."""
     from agent.web.tokens import TokenFile  # noqa: PLC0415 - imported only when needed
 
     file = configuration.api.tokens_file

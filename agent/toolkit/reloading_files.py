@@ -19,9 +19,13 @@ log = logging.getLogger(__name__)
 
 
 class ReloadingFile(Generic[T]):
-    """The value that `make` builds from the files. Errors from `make` name the file and the problem, never its contents."""
+    """The value that `make` builds from the files. Errors from `make` name the file and the problem, never its contents.
 
-    def __init__(self, files: Sequence[Path], make: Callable[[], T]) -> None:
+    `fallback` is the value until the files are usable for the first time. It must grant nothing.
+    """
+
+    def __init__(self, files: Sequence[Path], make: Callable[[], T], fallback: T | None = None) -> None:
+        self._fallback = fallback
         self._files = tuple(files)
         self._make = make
         self._cached: tuple[FileSignature, T] | None = None
@@ -30,20 +34,28 @@ class ReloadingFile(Generic[T]):
     def get(self) -> T:
         """Return the value built from the files, building it again if they have changed.
 
-        If `make` fails, the last good value is returned. If there is none yet, the error is raised.
+        If `make` fails, the last good value is returned, or else the fallback. If there is neither, the error is raised.
         """
-        signature = tuple(_file_signature(file) for file in self._files)
+        signature = signature_of(self._files)
         if self._cached is not None and self._cached[0] == signature:
             return self._cached[1]
         try:
-            self._cached = signature, self._make()
+            value = self._make()
         except Exception as error:
-            if self._cached is None:
+            substitute = self._fallback if self._cached is None else self._cached[1]
+            if substitute is None:
                 raise
             if self._warned_signature != signature:
                 self._warned_signature = signature
-                log.warning("%s; the previous contents remain in use", error)
-        return self._cached[1]
+                effect = "the agent continues without it" if self._cached is None else "the previous contents remain in use"
+                log.warning("%s; %s", error, effect)
+            return substitute
+        self._cached = signature, value
+        return value
+
+
+def signature_of(files: Sequence[Path]) -> FileSignature:
+    return tuple(_file_signature(file) for file in files)
 
 
 def _file_signature(file: Path) -> tuple[int, ...] | None:

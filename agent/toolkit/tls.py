@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import open_regular
@@ -21,6 +21,8 @@ from agent.toolkit.reloading_files import ReloadingFile
 
 Pem = Path | bytes
 """PEM data: a file, or the data itself."""
+INTERNAL_ERROR_ALERT = b"\x15\x03\x03\x00\x02\x02\x50"
+"""A TLS record with the fatal alert `internal_error`."""
 
 
 class TlsError(ConfigurationError):
@@ -54,6 +56,12 @@ class Tls:
         system_file = ssl.get_default_verify_paths().cafile if self.verify and self.ca is None else None
         return _shared_context(self, None if system_file is None else Path(system_file))
 
+    def tolerant_context(self) -> ReloadingTlsContext:
+        """Return a context that has no certificate until its files are usable. If it verifies servers, it trusts none until then."""
+        fallback = _new_context(ssl.PROTOCOL_TLS_CLIENT) if self.verify else Tls(verify=False).load()
+        files = [file for file in (self.ca, self.cert, self.key, *self.extra_ca) if isinstance(file, Path)]
+        return ReloadingTlsContext(files, self.load, self.server_name, fallback)
+
     def load(self) -> ssl.SSLContext:
         """Build a new context from the current files, for a blocking socket. The caller must send `server_name`. Raises TlsError."""
         return _client_context(self)
@@ -65,8 +73,11 @@ def _shared_context(tls: Tls, system_file: Path | None) -> ReloadingTlsContext:
     return ReloadingTlsContext(files, tls.load, tls.server_name)
 
 
-def server_context(cert: Path, key: Path, client_ca: Path | None) -> ReloadingTlsContext:
-    """Return a server's context. With `client_ca`, clients must present a certificate. Raises TlsError."""
+def server_context(cert: Path, key: Path, client_ca: Path | None, *, is_tolerant: bool = False) -> ReloadingTlsContext:
+    """Return a server's context. With `client_ca`, clients must present a certificate.
+
+    Raises TlsError, unless `is_tolerant`: then every handshake fails until the files are usable.
+    """
 
     def build() -> ssl.SSLContext:
         context = _new_context(ssl.PROTOCOL_TLS_SERVER)
@@ -76,7 +87,17 @@ def server_context(cert: Path, key: Path, client_ca: Path | None) -> ReloadingTl
             context.verify_mode = ssl.CERT_REQUIRED
         return context
 
-    return ReloadingTlsContext([file for file in (cert, key, client_ca) if file is not None], build)
+    fallback = _RefusingContext(ssl.PROTOCOL_TLS_SERVER) if is_tolerant else None
+    return ReloadingTlsContext([file for file in (cert, key, client_ca) if file is not None], build, fallback=fallback)
+
+
+class _RefusingContext(ssl.SSLContext):
+    """The context of a server without a certificate."""
+
+    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *arguments: Any, **options: Any) -> ssl.SSLObject:
+        """Send an alert first. asyncio would only close the connection, and a probe would take the server for dead."""
+        outgoing.write(INTERNAL_ERROR_ALERT)
+        return super().wrap_bio(incoming, outgoing, *arguments, **options)
 
 
 class ReloadingTlsContext(ssl.SSLContext):
@@ -85,10 +106,16 @@ class ReloadingTlsContext(ssl.SSLContext):
     _current: ReloadingFile[ssl.SSLContext]
     _server_name: str | None
 
-    def __new__(cls, files: Sequence[Path], build: Callable[[], ssl.SSLContext], server_name: str | None = None) -> Self:
-        """Create the context and load its files once. Errors from `build` are raised."""
+    def __new__(
+        cls,
+        files: Sequence[Path],
+        build: Callable[[], ssl.SSLContext],
+        server_name: str | None = None,
+        fallback: ssl.SSLContext | None = None,
+    ) -> Self:
+        """Create the context and load its files once. Without a `fallback`, errors from `build` are raised."""
         context = super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
-        context._current = ReloadingFile(files, build)
+        context._current = ReloadingFile(files, build, fallback)
         context._server_name = server_name
         context.latest()
         return context

@@ -68,8 +68,8 @@ class StateDirectory:
         except OSError:
             holder_pid = os.read(lock_fd, 20).decode("ascii", "replace").strip() or "unknown"
             raise StateDirectoryError(f"another watchdog (pid {holder_pid}) is already using {self.path}") from None
-        os.ftruncate(lock_fd, 0)
-        os.pwrite(lock_fd, b"%d\n" % os.getpid(), 0)
+        with contextlib.suppress(OSError):  # the pid is overwritten in place and is only informative, because the disk may be full
+            os.ftruncate(lock_fd, os.pwrite(lock_fd, b"%d\n" % os.getpid(), 0))
         return lock_fd
 
     def is_still_locked(self) -> bool:

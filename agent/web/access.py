@@ -8,6 +8,8 @@
 - WRITE: a token with the role `operator`, even over loopback. Only without a tokens file is loopback enough, if the kernel confirms that
   the client runs as the agent's user or as root.
 
+If the tokens file has been unusable since the start, READ, ALERT and WRITE are denied to every client.
+
 Loopback proves nothing if a third party can use it. A request through a proxy (Forwarded, X-Forwarded-For, Via) or with a foreign Host name
 (DNS rebinding) is treated as remote. For reads, a browser may send its token as the Basic password. Writes accept only Bearer, so that
 another site cannot use credentials that the browser has cached.
@@ -51,7 +53,7 @@ _WRITE_LEVELS = frozenset({AccessLevel.WRITE, AccessLevel.ALERT})
 
 @dataclass(slots=True)
 class Access:
-    """One agent's access rules. `tokens` is None without a tokens file, and is replaced on reload. `private`: probes need READ."""
+    """One agent's access rules. `tokens` is None without a tokens file. `private`: probes need READ."""
 
     tokens: TokenFile | None = None
     private: bool = False
@@ -64,6 +66,13 @@ class Access:
             return "a peer"
         if level is AccessLevel.HEARTBEAT:
             return "a scheduled job"
+        return await self._authorize_client(request, level)
+
+    async def _authorize_client(self, request: web.Request, level: AccessLevel) -> str:
+        if self.tokens is not None and not self.tokens.is_loaded:
+            if level is AccessLevel.PROBE and is_from_this_host(request):
+                return "this host"
+            raise _unauthorized(level, Role.READ, "the API is closed, because this agent cannot use its tokens file; see its log")
         bearer = self._bearer(request, level)
         role = _ROLES[level]
         if bearer is not None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -21,9 +20,9 @@ from pydantic_core import to_json
 from agent.configuration.address import is_local_only
 from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
-from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, RequestRefused
+from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.text import size_text
-from agent.toolkit.tls import TlsError, server_context
+from agent.toolkit.tls import server_context
 from agent.web import alerts, api, gates, heartbeats, jobs, orders, page, patroni_routes, probes, silences, traffic
 from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection
@@ -241,8 +240,8 @@ class RunningServer:
 
 
 async def serve(app: web.Application, host: str, port: int, tls: ApiTls | None = None) -> RunningServer:
-    """Listen on the address. Raise QuorateError if that is not possible, or ConfigurationError for invalid TLS files."""
-    context = None if tls is None else tls_context(tls)
+    """Listen on the address. Raise QuorateError if that is not possible. While the TLS files are unusable, every handshake fails."""
+    context = None if tls is None else server_context(tls.cert, tls.key, tls.client_ca, is_tolerant=True)
     runner = web.AppRunner(app, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
     loop = asyncio.get_running_loop()
     await runner.setup()
@@ -268,11 +267,3 @@ def _listen_error_message(host: str, port: int, error: OSError) -> str:
     }
     error_number = error.errno or errno.EADDRNOTAVAIL  # newer versions of asyncio omit the errno in this case
     return f"cannot listen on {host} port {port}: {reasons.get(error_number) or error.strerror or error}"
-
-
-def tls_context(tls: ApiTls) -> ssl.SSLContext:
-    """Return the server's TLS context. Raise ConfigurationError with a message that names the invalid file."""
-    try:
-        return server_context(tls.cert, tls.key, tls.client_ca)
-    except TlsError as error:
-        raise ConfigurationError((f"api.tls: {error}",)) from None

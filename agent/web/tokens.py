@@ -73,6 +73,11 @@ class Tokens:
 
     entries: tuple[tuple[bytes, Bearer], ...]
 
+    @property
+    def is_loaded(self) -> bool:
+        """A usable file has at least one token."""
+        return bool(self.entries)
+
     def bearer_of(self, token: str) -> Bearer | None:
         """Return the token's owner, or None. It takes as long for a wrong token as for a right one."""
         token_hash = hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
@@ -84,11 +89,16 @@ class Tokens:
 
 
 class TokenFile:
-    """The tokens of a file that may change. The constructor raises ConfigurationError if the file is unusable."""
+    """The tokens of a file that may change. There are none until it has been usable."""
 
     def __init__(self, path: Path) -> None:
-        self._file = ReloadingFile((path,), partial(load_tokens, path))
+        self._file = ReloadingFile((path,), partial(load_tokens, path), Tokens(()))
         self._file.get()
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the file is usable, or has been."""
+        return self._file.get().is_loaded
 
     def bearer_of(self, token: str) -> Bearer | None:
         """Return the token's owner according to the last usable version of the file, or None."""

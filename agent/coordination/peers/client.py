@@ -21,9 +21,9 @@ from agent.coordination.peers.signing import MAC_HEADER, PEER_HEADER, STAMP_HEAD
 from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
-from agent.toolkit.errors import ConfigurationError, PeerError
+from agent.toolkit.errors import PeerError
 from agent.toolkit.http_session import open_session
-from agent.toolkit.tls import Tls, TlsError
+from agent.toolkit.tls import ReloadingTlsContext, Tls
 from agent.toolkit.waiting import cancel_and_wait
 
 T = TypeVar("T")
@@ -54,16 +54,13 @@ class _UnknownKey(PeerError):
     """The other agent does not know the key that signed the request."""
 
 
-def peer_tls_context(tls: ApiTls) -> ssl.SSLContext:
+def peer_tls_context(tls: ApiTls) -> ReloadingTlsContext:
     """Return the TLS context for connections to other agents. The peer key proves their identity, not the name in a certificate.
 
-    With `client_ca`, both sides must present a certificate from that CA. The files are reloaded when they change. Raises ConfigurationError
-    with a single line if they cannot be loaded now.
+    With `client_ca`, both sides must present a certificate from that CA. The files are reloaded when they change. Until they
+    are usable, only connections that need no certificate succeed.
     """
-    try:
-        return Tls(tls.client_ca, tls.client_ca is not None, tls.cert, tls.key, verify_name=False).context()
-    except TlsError as error:
-        raise ConfigurationError((f"api.tls: {error}",)) from None
+    return Tls(tls.client_ca, tls.client_ca is not None, tls.cert, tls.key, verify_name=False).tolerant_context()
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ all nodes have the new one. Keys never appear in a message, a log or a repr.
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -66,10 +67,10 @@ def load_peer_keys(file: Path) -> PeerKeys:
 
 
 class PeerKeyFile:
-    """The keys in a file that is reloaded when it changes. Raises ConfigurationError with a single line if the first load fails."""
+    """The keys in a file that is reloaded when it changes. Until it is usable, the only key is a random one that no peer has."""
 
     def __init__(self, file: Path, clock: Clock) -> None:
-        self._file = ReloadingFile((file,), partial(load_peer_keys, file))
+        self._file = ReloadingFile((file,), partial(load_peer_keys, file), PeerKeys((os.urandom(MIN_KEY_LENGTH),)))
         self._clock = clock
         self._current = self._file.get().keys
         self._removed_at: dict[bytes, Instant] = {}

@@ -312,8 +312,6 @@ def _lock_directory(path: Path) -> int:
         raise write_error(path, error) from error
     try:
         fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        os.ftruncate(lock_fd, 0)
-        os.pwrite(lock_fd, f"{os.getpid()}\n".encode(), 0)
     except BlockingIOError:
         holder = os.pread(lock_fd, 32, 0).decode("ascii", "replace").strip()
         os.close(lock_fd)
@@ -322,4 +320,14 @@ def _lock_directory(path: Path) -> int:
     except OSError as error:
         os.close(lock_fd)
         raise write_error(path, error) from error
+    _write_pid(lock_fd)
     return lock_fd
+
+
+def _write_pid(lock_fd: int) -> None:
+    """Overwrite the pid in place, which needs no free space on most file systems. Only `config reload` and messages depend on it."""
+    length = 0
+    with contextlib.suppress(OSError):
+        length = os.pwrite(lock_fd, f"{os.getpid()}\n".encode(), 0)
+    with contextlib.suppress(OSError):
+        os.ftruncate(lock_fd, length)

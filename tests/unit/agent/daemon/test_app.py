@@ -257,17 +257,14 @@ async def test_token_removed_from_its_file_is_no_longer_accepted(config: Path) -
 
 
 @pytest.mark.extended
-async def test_missing_user_or_file_is_reported_before_the_agent_starts(config: Path) -> None:
+async def test_missing_user_is_reported_before_the_agent_starts(config: Path) -> None:
     text = config.read_text()
     group = "\n  g: {engine: postgres, members: {pg1: {data_dir: /d, socket_dir: /s, os_user: postgrs}}}\n"
     unknown_user = config.parent / "strange.yaml"
-    tokens = config.parent / "tokens.yaml"
     unknown_user.write_text(text + "groups:" + group)
-    tokens.write_text(text + "api: {tokens_file: /none/tokens.yaml}\n")
-    async with running_agent(unknown_user, "--node", "pg1", name="a") as first, running_agent(tokens, "--node", "pg1", name="b") as second:
-        assert (await first.wait_for_exit(), await second.wait_for_exit()) == (78, 78)
-        assert first.lines() == ["groups.g.postgres.os_user: system user postgrs does not exist on this host"]
-        assert second.lines() == ["cannot read /none/tokens.yaml: No such file or directory"]
+    async with running_agent(unknown_user, "--node", "pg1") as agent:
+        assert await agent.wait_for_exit() == 78
+        assert agent.lines() == ["groups.g.postgres.os_user: system user postgrs does not exist on this host"]
 
 
 @pytest.mark.extended

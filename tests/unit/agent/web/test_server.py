@@ -15,10 +15,10 @@ from structlog.testing import capture_logs
 
 from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
-from agent.toolkit.errors import ConfigurationError, QuorateError
+from agent.toolkit.errors import QuorateError
 from agent.web import connections, server
 from agent.web.access import Access
-from agent.web.server import make_app, serve, tls_context
+from agent.web.server import make_app, serve
 from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 
@@ -180,18 +180,22 @@ async def test_client_certificate_is_required_when_client_ca_is_set(tls: tuple[A
             await https(port, without_certificate)
 
 
-def test_bad_tls_file_raises_one_configuration_error(tls: tuple[ApiTls, trustme.CA], tmp_path: Path) -> None:
-    configured, _ = tls
-    garbage = tmp_path / "garbage.pem"
-    garbage.write_text("no pem")
-    for change, pattern in (
-        ({"key": tmp_path / "nowhere.pem"}, "No such file"),
-        ({"cert": garbage}, f"api.tls: .*certificate from {garbage}"),
-        ({"client_ca": garbage}, f"api.tls: .*CA certificates from {garbage}"),
-    ):
-        with pytest.raises(ConfigurationError, match=pattern) as raised:
-            tls_context(configured.model_copy(update=change))
-        assert len(raised.value.problems) == 1
+@pytest.mark.parametrize("key", ["cert", "key", "client_ca"])
+async def test_port_sends_an_alert_until_its_tls_files_are_usable(tls: tuple[ApiTls, trustme.CA], tmp_path: Path, key: str) -> None:
+    configured, ca = tls
+    ca.cert_pem.write_to_path(str(tmp_path / "clients.pem"))
+    configured = configured.model_copy(update={"client_ca": tmp_path / "clients.pem"})
+    client = ssl.create_default_context()
+    ca.configure_trust(client)
+    ca.issue_cert("client.example.test").configure_cert(client)
+    file = getattr(configured, key)
+    content = file.read_bytes()
+    file.write_text("no pem")
+    async with serving(FakeAgent(), tls=configured) as port:
+        with pytest.raises(aiohttp.ClientSSLError):  # with any other error, a service's probe would take the agent for dead
+            await https(port, client)
+        file.write_bytes(content)
+        assert await https(port, client) == 200
 
 
 @pytest.mark.parametrize("iterations", range(6))

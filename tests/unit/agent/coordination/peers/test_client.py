@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -20,7 +21,7 @@ from agent.coordination.peers.signing import STAMP_TTL_S, PeerVerifier
 from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.reporting.metrics import Metrics
 from agent.toolkit.codec import dumps
-from agent.toolkit.errors import ConfigurationError, PeerError
+from agent.toolkit.errors import PeerError
 from agent.web.access import Access
 from agent.web.peers import PeerHandlers
 from agent.web.server import make_app, serve
@@ -269,7 +270,8 @@ async def test_certificate_from_another_ca_is_refused(tmp_path: Path) -> None:
             await peer_client.request_promise("pg2", REQUEST, 5.0)
 
 
-def test_invalid_certificate_is_a_configuration_error(tmp_path: Path) -> None:
-    (tmp_path / "x").write_text("nothing")
-    with pytest.raises(ConfigurationError, match=r"api\.tls"):
-        peer_tls_context(ApiTls(cert=tmp_path / "x", key=tmp_path / "x"))
+def test_unusable_tls_files_do_not_weaken_the_verification_of_peers(tmp_path: Path) -> None:
+    file = tmp_path / "x"
+    file.write_text("nothing")
+    contexts = [peer_tls_context(ApiTls(cert=file, key=file, client_ca=ca)).latest() for ca in (None, file)]
+    assert [(context.verify_mode, context.get_ca_certs()) for context in contexts] == [(ssl.CERT_NONE, []), (ssl.CERT_REQUIRED, [])]

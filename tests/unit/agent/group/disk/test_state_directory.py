@@ -3,6 +3,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import resource
 import stat
 import subprocess
 import sys
@@ -109,11 +110,16 @@ def test_unusable_state_directory_raises_a_storage_error(path: Path, tmp_path: P
         StateDirectory.open(path, WRITER)
 
 
-def test_lock_file_on_a_full_disk_raises_a_storage_error(path: Path) -> None:
-    path.mkdir()
-    (path / "agent.lock").symlink_to("/dev/full")
-    with pytest.raises(StorageError, match=r"cannot write .*agent\.lock"):
+def test_directory_is_locked_although_the_disk_is_full(path: Path) -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (0, hard))
+    try:
+        first = StateDirectory.open(path, WRITER)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
+    with pytest.raises(AlreadyRunning):
         StateDirectory.open(path, WRITER)
+    first.close()
 
 
 # ---------------------------------------------------------------------------------------------------- saving and loading

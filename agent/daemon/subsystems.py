@@ -49,6 +49,7 @@ from agent.routing.vip_builder import addresses_to_reset
 from agent.routing.vip_connections import VipConnections
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.open_files import raise_open_files_limit
 from agent.traffic.context import TrafficContext
 from agent.traffic.service import Traffic
 from agent.web.access import Access
@@ -94,6 +95,7 @@ class Subsystems:
         """Start all subsystems. The HTTP server starts last."""
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
+        raise_open_files_limit()
         self._watch_vip_connections()
         await self._build_endpoints()
         await self._start_discovery()

@@ -6,6 +6,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from ipaddress import ip_interface
 
+import structlog
+
 from agent.configuration.discovery import discovery_of
 from agent.configuration.engine_section import redis_of
 from agent.configuration.instances import Discovery
@@ -15,6 +17,12 @@ from agent.decision.view import View
 from agent.engines.redis.discovery.server import DiscoveryServer
 from agent.engines.redis.discovery.topology import Address, Layout, Topology, topology_of
 from agent.toolkit.clock import Clock
+from agent.toolkit.open_files import open_files_limit
+
+log = structlog.get_logger()
+
+RESERVED_FILES = 512
+"""The descriptors that Sentinel clients cannot use: 320 for the API's connections, and the rest for the agent's own work."""
 
 
 def start_servers(configuration: Configuration, node: str, views: Mapping[str, Callable[[], View]], clock: Clock) -> list[DiscoveryServer]:
@@ -25,7 +33,21 @@ def start_servers(configuration: Configuration, node: str, views: Mapping[str, C
         if (settings := discovery_of(group, node)) is not None:
             _, masters = by_port.setdefault(settings.port, (settings, {}))
             masters[settings.master] = partial(_read_topology, view, layout_of(configuration, group, node, settings), clock)
-    return [DiscoveryServer(node, settings, masters) for settings, masters in by_port.values()]
+    max_clients = clients_per_port(open_files_limit(), len(by_port))
+    return [DiscoveryServer(node, _limited(settings, max_clients), masters) for settings, masters in by_port.values()]
+
+
+def clients_per_port(max_files: int, ports: int) -> int:
+    """Return how many clients each port may have. A limit that is too low for the reserve still leaves an eighth to them."""
+    return max(max_files - RESERVED_FILES, max_files // 8) // max(1, ports)
+
+
+def _limited(settings: Discovery, max_clients: int) -> Discovery:
+    if settings.max_connections <= max_clients:
+        return settings
+    sentence = f"the Sentinel port {settings.port} accepts only {max_clients} clients; raise the agent's hard limit of open files"
+    log.warning("discovery.limited", sentence=sentence)
+    return settings.model_copy(update={"max_connections": max_clients})
 
 
 def _read_topology(view: Callable[[], View], layout: Layout, clock: Clock) -> Topology:

@@ -7,7 +7,7 @@ import pytest
 from agent.configuration.discovery import discovery_of
 from agent.configuration.loader import parse
 from agent.decision.view import Observation, ServiceState, ServiceView
-from agent.engines.redis.discovery.builder import layout_of
+from agent.engines.redis.discovery.builder import clients_per_port, layout_of
 from agent.engines.redis.discovery.topology import Address, Layout, topology_of
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.reporting.samples import NOW, leading_view
@@ -72,3 +72,7 @@ def test_groups_share_a_port_only_with_different_names_and_the_same_login() -> N
     for settings, cause in (("{master: one}", "same master name"), ("{master: two, password: x}", "another `password`")):
         with pytest.raises(ConfigurationError, match=rf"^f:15: groups\.jobs\.redis\.discovery: .*{cause}"):
             parse(FILE + SECOND_GROUP % settings, "f", {})
+
+
+def test_sentinel_ports_share_the_open_files_that_the_agent_does_not_need() -> None:
+    assert [clients_per_port(1024, 1), clients_per_port(1024, 2), clients_per_port(256, 1)] == [512, 256, 32]

@@ -9,19 +9,18 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import binascii
 import json
 import math
-import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import datetime
 from pathlib import Path
 
 from pydantic import Field, SecretStr, TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as parsed
 
+from agent.toolkit.certificates import certificates_in
 from agent.toolkit.files import open_regular
 from agent.toolkit.masking import remember
 from agent.toolkit.tls import Pem
@@ -156,12 +155,6 @@ async def _run_plugin(target: str, access: Access, command: CredentialCommand, p
     )
 
 
-_PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")
-_SEQUENCE = 0x30
-_VERSION = 0xA0
-_UTC_TIME = 0x17
-_GENERAL_TIME = 0x18
-_FIELDS_BEFORE_VALIDITY = 3
 """The serial number, the signature algorithm and the issuer."""
 
 
@@ -198,43 +191,4 @@ def _is_timestamp(value: float) -> bool:
 
 def expiry_of_certificate(pem: bytes) -> float | None:
     """Return when the first certificate in a PEM text expires, as a Unix time, or None if it cannot be parsed."""
-    match = _PEM.search(pem)
-    if match is None:
-        return None
-    try:
-        return _not_after(base64.b64decode(match[1]))
-    except (ValueError, IndexError, binascii.Error):
-        return None
-
-
-def _not_after(der: bytes) -> float:
-    """Return the notAfter field of a DER certificate as a Unix time.
-
-    The structure is Certificate { tbsCertificate { version?, serial, algorithm, issuer, validity { notBefore, notAfter } ... } ... }.
-    """
-    _, certificate, _ = _element(der)
-    _, signed, _ = _element(certificate)
-    tag, _, rest = _element(signed)
-    signed = rest if tag == _VERSION else signed
-    for _ in range(_FIELDS_BEFORE_VALIDITY):
-        _, _, signed = _element(signed)
-    tag, validity, _ = _element(signed)
-    if tag != _SEQUENCE:
-        raise ValueError("the certificate has no validity field")
-    _, _, rest = _element(validity)
-    tag, encoded, _ = _element(rest)
-    pattern = {_UTC_TIME: "%y%m%d%H%M%SZ", _GENERAL_TIME: "%Y%m%d%H%M%SZ"}.get(tag, "no time")
-    return datetime.strptime(encoded.decode("ascii"), pattern).replace(tzinfo=UTC).timestamp()
-
-
-def _element(der: bytes) -> tuple[int, bytes, bytes]:
-    """Return the tag and content of the first DER element, and the bytes after it. Raises ValueError or IndexError if truncated."""
-    tag = der[0]
-    length = der[1]
-    start = 2
-    if length & 0x80:
-        start += length & 0x7F
-        length = int.from_bytes(der[2:start], "big")
-    if len(der) < start + length:
-        raise ValueError("truncated")
-    return tag, der[start : start + length], der[start + length :]
+    return next((certificate.not_after_wall_s for certificate in certificates_in(pem)), None)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 import psycopg
 
 from actions.base import ActionError
+from actions.postgres.certificates import CertificateRenewal
 from actions.postgres.instance import PostgresInstance, Upstream
 from actions.postgres.member_slots import drop_oversized_slots, reserve_wal
 from actions.postgres.replication import drop_abandoned_slots
@@ -43,6 +44,7 @@ class Upkeep:
         self._data_bytes = data_bytes
         self._clock = clock
         self._session = PostgresSession(instance)
+        self._certificates = CertificateRenewal(instance)
         self._poller = BackgroundPoller((self._run,), clock)
         self._view = ServiceView(ServiceState.UNKNOWN)
         self._timeline_seen: tuple[int, Instant] | None = None
@@ -89,11 +91,16 @@ class Upkeep:
                 self._checkpointed_timeline = timeline
                 if needs_checkpoint:
                     await self._request_checkpoint()
+            await self._renew_certificates()
             free_bytes = await self._free_wal_bytes()
             if await drop_oversized_slots(self._session, free_bytes, self._data_bytes() or free_bytes):
                 await self._request_checkpoint()  # which frees the space
         finally:
             await self._session.disconnect()
+
+    async def _renew_certificates(self) -> None:
+        with contextlib.suppress(psycopg.Error):
+            await self._certificates.reload_if_changed(self._session)
 
     async def _request_checkpoint(self) -> None:
         """Start an immediate checkpoint. It continues when the statement times out."""
@@ -101,6 +108,7 @@ class Upkeep:
             await self._session.rows("CHECKPOINT", once=True)
 
     async def _maintain_standby(self) -> None:
+        await self._renew_certificates()
         await drop_abandoned_slots(self._session)
         upstream = self._upstreams.get(self._view.upstream or "")
         others = [node for node in self._upstreams if node != self._view.upstream]

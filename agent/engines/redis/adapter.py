@@ -15,6 +15,7 @@ from typing import NamedTuple
 from actions.base import ActionAbandoned, ActionError, CancellableWait, Guard
 from actions.instance_process import runs_old_binary
 from actions.redis import files
+from actions.redis.certificates import CertificateRenewal
 from actions.redis.diverged_files import keep_files
 from actions.redis.files import HistoryEntry
 from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
@@ -107,6 +108,7 @@ class RedisAdapter:
         self._reader = RedisReader(instance, nodes, self._resolve_timeline)
         self._peer_key_file = peer_key_file
         self._inventory: Inventory | None = None
+        self._certificates = CertificateRenewal(instance)
         self._resync = ResyncForecast(instance, SystemClock())
         self._background_checks = BackgroundPoller((self._read_inventory,), SystemClock())
 
@@ -133,6 +135,7 @@ class RedisAdapter:
         has_old_binary = await asyncio.to_thread(runs_old_binary, self.main_pid(), self._instance.program)
         warning = "" if inventory is None else await self._resync.warning()
         self._inventory = None if inventory is None else replace(inventory, switchover_warning=warning, has_old_binary=has_old_binary)
+        await self._certificates.reload_if_changed()
         return ""
 
     def _record_external_replica(self) -> None:

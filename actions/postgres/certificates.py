@@ -1,0 +1,51 @@
+"""Makes Postgres load renewed TLS files, which it reads only at a start or reload."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable
+from pathlib import Path
+
+from actions.postgres.instance import PostgresInstance
+from actions.postgres.session import PostgresSession
+from agent.toolkit.reloading_files import FileSignature, signature_of
+from agent.toolkit.threads import in_thread
+
+_SETTINGS = ("ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file")
+_FILES = "SELECT name, current_setting(name) FROM unnest(%s::text[]) AS name WHERE current_setting('ssl')::bool"
+
+
+async def tls_files(instance: PostgresInstance, session: PostgresSession) -> dict[str, Path]:
+    """Return the file of each TLS setting that is in use."""
+    return {str(name): instance.data_dir / file for name, file in await session.rows(_FILES, (list(_SETTINGS),)) if file}
+
+
+class CertificateRenewal:
+    """Watches the TLS files of one instance."""
+
+    def __init__(self, instance: PostgresInstance) -> None:
+        self._instance = instance
+        self._seen: FileSignature | None = None
+
+    async def reload_if_changed(self, session: PostgresSession) -> None:
+        """Reload once for each change, also if it was made before the agent started. Raises the errors of `PostgresSession.rows`.
+
+        Postgres keeps its previous certificate if the files are unusable.
+        """
+        files = tuple((await tls_files(self._instance, session)).values())
+        if not files:
+            return
+        signature, changed_wall_s = await in_thread(lambda: (signature_of(files), _last_change_wall_s(files)), "TLS files")
+        if self._seen is None:
+            await session.rows("SELECT pg_reload_conf() WHERE pg_conf_load_time() < to_timestamp(%s)", (changed_wall_s,))
+        elif signature != self._seen:
+            await session.rows("SELECT pg_reload_conf()")
+        self._seen = signature
+
+
+def _last_change_wall_s(files: Iterable[Path]) -> float:
+    changes = [0.0]
+    for file in files:
+        with contextlib.suppress(OSError):
+            changes += [file.stat().st_ctime, file.lstat().st_ctime]
+    return max(changes)

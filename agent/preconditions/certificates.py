@@ -1,0 +1,100 @@
+"""When a certificate is due for renewal, and whether a server uses the one in its file."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+
+from agent.decision.severity import Severity
+from agent.decision.view import ServiceState
+from agent.preconditions.definition import Context, Observation, failed, passed, unknown
+from agent.toolkit.certificates import Certificate, parse_certificate, read_certificates
+from agent.toolkit.tls import Tls, TlsError
+
+DAY_S = 86400.0
+WARNING_S = 14 * DAY_S
+SHORT_LIFETIME_S = 60 * DAY_S
+SHORT_WARNING_SHARE = 0.1
+"""A certificate with a shorter lifetime is renewed by a tool, usually before this share of its lifetime is left."""
+CRITICAL_SHARE = 1 / 7
+"""The last part of the warning period, normally two days."""
+RELOAD_GRACE_S = 60.0
+"""How long the agent has to make a server load a changed file."""
+HANDSHAKE_TIMEOUT_S = 2.0
+HANDSHAKE_ERRORS = (OSError, ValueError, TlsError)
+_RUNNING = (ServiceState.PRIMARY, ServiceState.STANDBY)
+
+
+def expiry(context: Context, subject: str, what: str, certificate: Certificate, *, is_verified: bool = True) -> Observation:
+    """Judge the remaining validity of the certificate that `what` names. It is never critical if no member verifies it."""
+    lifetime_s = certificate.not_after_wall_s - certificate.not_before_wall_s
+    warning_s = WARNING_S if lifetime_s >= SHORT_LIFETIME_S else SHORT_WARNING_SHARE * lifetime_s
+    remaining_s = certificate.not_after_wall_s - context.clock.wall_s()
+    if remaining_s > warning_s:
+        return passed(subject)
+    date = f"{datetime.fromtimestamp(certificate.not_after_wall_s, UTC):%Y-%m-%d %H:%M} UTC"
+    severity = Severity.CRITICAL if is_verified and remaining_s <= CRITICAL_SHARE * warning_s else Severity.WARNING
+    return failed(subject, f"{what} {'expires' if remaining_s > 0 else 'expired'} on {date}", severity=severity)
+
+
+def file_expiry(context: Context, file: Path, *, is_ca: bool) -> Iterator[Observation]:
+    """Judge a chain by the certificate that expires first, and a CA file by the last, because it may keep CAs that were replaced."""
+    try:
+        certificates = sorted(read_certificates(file), key=lambda certificate: certificate.not_after_wall_s)
+    except OSError as error:
+        yield unknown(str(file), f"{context.node} cannot read {file} ({error.strerror})")
+        return
+    if certificates:
+        what = f"the {'CA ' if is_ca else ''}certificate in {file} on {context.node}"
+        yield expiry(context, str(file), what, certificates[-1 if is_ca else 0])
+
+
+def file_in_use(context: Context, server: str, served: Certificate, file: Path) -> Observation:
+    """Judge whether this node's server has loaded the certificate in `file`."""
+    subject = str(file)
+    try:
+        is_recent = abs(context.clock.wall_s() - file.stat().st_ctime) < RELOAD_GRACE_S
+        is_served = is_recent or served in read_certificates(file)
+    except FileNotFoundError:
+        is_served = False
+    except OSError as error:
+        return unknown(subject, f"{context.node} cannot read {file} ({error.strerror})")
+    if is_served:
+        return passed(subject)
+    return failed(
+        subject,
+        f"{server} on {context.node} serves another certificate than the one in {file}",
+        severity=Severity.WARNING,
+        consequence="the renewal is not in effect, and the server may not start again",
+        remedy="Check the file, its key and their permissions. The server's log has the cause",
+    )
+
+
+def is_server_running(context: Context) -> bool:
+    """Without an agent, the server's state is unknown, and it is assumed to run."""
+    return context.agent is None or (context.view is not None and context.view.service.state in _RUNNING)
+
+
+def served_certificate(host: str, port: int, tls: Tls, request: bytes = b"", consent: bytes = b"") -> Certificate | None:
+    """Return the certificate that a server presents. It blocks, and raises one of HANDSHAKE_ERRORS. Nothing is verified.
+
+    `request` is sent before the handshake. A server that does not answer it with `consent` has no TLS, and the result is None.
+    """
+    with socket.create_connection((host, port), HANDSHAKE_TIMEOUT_S) as connection:
+        if request:
+            connection.sendall(request)
+            if connection.recv(len(consent)) != consent:
+                return None
+        client = Tls(verify=False, cert=tls.cert, key=tls.key).context().latest()
+        with client.wrap_socket(connection, server_hostname=tls.server_name or host) as secured:
+            der = secured.getpeercert(binary_form=True)
+            with contextlib.suppress(OSError):
+                secured.unwrap()  # or the server would log an error
+    return parse_certificate(der or b"")
+
+
+def no_handshake(context: Context, subject: str, server: str, error: Exception) -> Observation:
+    return unknown(subject, f"{context.node} cannot get the certificate of {server} ({getattr(error, 'strerror', None) or error})")

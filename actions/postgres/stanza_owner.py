@@ -62,17 +62,29 @@ async def other_owner(stanza: Stanza, repository: Repository, local_claim: Claim
 
 async def write_claim(stanza: Stanza, number: int, claim: Claim) -> None:
     """Archive the claim in one repository. The member's data directory must hold the stanza's cluster. Raises ActionError."""
+    await _archive(stanza, number, OWNER_FILE, dumps(claim))
+
+
+async def verify_write_access(stanza: Stanza, number: int) -> None:
+    """Archive a small file that nothing reads, and that replaces this member's previous one. Raises ActionError.
+
+    Its name is neither that of WAL nor of a history file, so restores and the search for holes ignore it.
+    """
+    await _archive(stanza, number, f"quorate.{stanza.instance.node}.access", b"quorate tests with this file that a member can archive.\n")
+
+
+async def _archive(stanza: Stanza, number: int, name: str, content: bytes) -> None:
     try:
         with tempfile.TemporaryDirectory(prefix="quorate-") as directory:
-            file = Path(directory, OWNER_FILE)
-            await asyncio.to_thread(_write, file, claim, stanza.instance.owner_uid)
+            file = Path(directory, name)
+            await asyncio.to_thread(_write, file, content, stanza.instance.owner_uid)
             await stanza.push(file, number)
     except OSError as error:
         raise ActionError(f"cannot create a temporary file: {error}") from error
 
 
-def _write(file: Path, claim: Claim, owner_uid: int) -> None:
-    file.write_bytes(dumps(claim))
+def _write(file: Path, content: bytes, owner_uid: int) -> None:
+    file.write_bytes(content)
     if os.geteuid() == 0:
         for path in (file, file.parent):
             set_path_owner(path, owner_uid)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
 import json
 import os
@@ -112,6 +113,11 @@ class Restic:
             await self.identity(number)
         except NoRepository:
             await self._run(number, ("init",), READ_TIMEOUT_S)
+
+    async def verify_write_access(self, number: int) -> None:
+        """Take and release a shared lock, which is a file in the repository. Another process's lock leaves the question open."""
+        with contextlib.suppress(Locked):
+            await self._run(number, ("cat", "config"), READ_TIMEOUT_S)
 
     async def identity(self, number: int) -> str:
         """Return the random ID that the repository got when it was created."""

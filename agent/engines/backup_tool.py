@@ -84,6 +84,10 @@ class BackupTool(ABC):
         """Return why this member could not use the repository after a failover, or "" if it could. Not called on the leader."""
         return ""
 
+    async def write_problem(self, number: int) -> str:  # noqa: ARG002 - for subclasses
+        """Write something harmless to a repository that this member can read. Return why that failed, or "". Not called on the leader."""
+        return ""
+
     async def archive_lag_s(self, now_wall_s: float) -> float | None:  # noqa: ARG002 - for subclasses
         """Return how long the oldest unarchived file has waited. Called on the leader."""
         return None

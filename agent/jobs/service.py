@@ -91,6 +91,11 @@ class Jobs:
         """Return the last known status of the backups, without any I/O."""
         return tuple(check.status for _, check in sorted(self._backup_checks.items()))
 
+    def backup_problem(self, group: str) -> str | None:
+        """Return the `member_problem` of the group's backup check, or None if it has not started."""
+        check = self._backup_checks.get(group)
+        return None if check is None else check.member_problem
+
     async def stop(self) -> None:
         await self._sync_backup_checks([])
         if self._loading is not None:

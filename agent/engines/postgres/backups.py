@@ -24,7 +24,15 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
 from actions.postgres.pgbackrest import OTHER_CLUSTER, EarlierBackup, Repository, Stanza
 from actions.postgres.session import PostgresSession, error_summary
-from actions.postgres.stanza_owner import OWNER_FILE, OWNER_TIMEOUT_S, RENEW_INTERVAL_S, Claim, other_owner, write_claim
+from actions.postgres.stanza_owner import (
+    OWNER_FILE,
+    OWNER_TIMEOUT_S,
+    RENEW_INTERVAL_S,
+    Claim,
+    other_owner,
+    verify_write_access,
+    write_claim,
+)
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.backup_tool import BackupTool, Repair, Requirement, incomplete_warning
@@ -200,6 +208,8 @@ class PostgresBackups(BackupTool):
                     return False
                 if repository.problem:
                     raise ActionError(f"repository {repository.number}: {repository.problem}")
+                if problem := await self.write_problem(repository.number):
+                    raise ActionError(f"{self.node} cannot write to repository {repository.number}: {problem}")
             return True
         await self._stanza.create()
         await self._stanza.check()
@@ -310,6 +320,13 @@ class PostgresBackups(BackupTool):
     async def access_problem(self, number: int) -> str:
         repository = await self._stanza.info(number)
         return repository.problem if repository.has_stanza else "it has no stanza here; a directory must be shared by all members"
+
+    async def write_problem(self, number: int) -> str:
+        try:
+            await verify_write_access(self._stanza, number)
+        except ActionError as error:
+            return str(error)
+        return ""
 
     async def archive_lag_s(self, now_wall_s: float) -> float | None:
         since_wall_s = await asyncio.to_thread(archive_gaps.waiting_since_wall_s, self._instance.data_dir)

@@ -72,6 +72,7 @@ class RedisBackups(BackupTool):
         for number in self._restic.numbers():
             try:
                 await self._restic.initialise(number)
+                await self._restic.verify_write_access(number)
             except ActionError as error:
                 failures.append(f"repository {number}: {error}")
         if failures:

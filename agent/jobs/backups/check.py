@@ -19,7 +19,7 @@ from agent.jobs.control import JobControl
 from agent.jobs.host import Host
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
-from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.restarting import keep_running
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
@@ -30,6 +30,8 @@ POLL_S = 0.5
 INSPECT_INTERVAL_S = 60.0
 INSPECT_RETRY_S = 5.0
 """The interval between inspections while this member is not set up correctly, or its server does not respond."""
+WRITE_TEST_INTERVAL_S = 300.0
+"""A test that has failed is repeated at each inspection instead."""
 RESTART_DELAY_S = 60.0
 STOP_TIMEOUT_S = 1.0
 
@@ -62,6 +64,11 @@ class BackupCheck:
             return report.status
         sentence = f"{report.status.node} no longer reports; the group has no primary, or the coordinator is unreachable"
         return replace(report.status, status=Status.UNKNOWN.value, sentence=sentence, archive_lag_s=None)
+
+    @property
+    def member_problem(self) -> str | None:
+        """Why this member could not archive or back up as the leader: empty if it could, and None until it has been inspected."""
+        return self._problem
 
     async def start(self) -> None:
         await self._cancel()
@@ -148,22 +155,41 @@ class BackupCheck:
             )
 
     async def _inspect(self, tool: BackupTool) -> None:
+        written_at: dict[int, Instant] = {}
         while True:
             delay_s = INSPECT_RETRY_S
             with contextlib.suppress(ActionError):
                 unmet = await tool.unmet_requirements()
-                self._problem = (
-                    f"{unmet[0].problem} (see: quorate backup setup {self._group})" if unmet else await self._access_problem(tool)
-                )
-                delay_s = INSPECT_RETRY_S if self._problem else INSPECT_INTERVAL_S
+                problem = f"{unmet[0].problem} (see: quorate backup setup {self._group})" if unmet else await self._access_problem(tool)
+                self._problem = problem or await self._write_problem(tool, written_at)
+                delay_s = INSPECT_RETRY_S if problem else INSPECT_INTERVAL_S
             await asyncio.sleep(delay_s)
+
+    def _leaders_repositories(self) -> list[int]:
+        """Return the numbers of the repositories that the leader can read, unless this node is the leader."""
+        status = self.status
+        return [repository.number for repository in status.repositories if not repository.problem and status.node != self._host.node]
 
     async def _access_problem(self, tool: BackupTool) -> str:
         """Return why this member cannot use a repository that the leader can read, or an empty string if it can use them all."""
-        status = self.status
-        for repository in status.repositories if status.node != self._host.node else ():
-            if not repository.problem and (problem := await tool.access_problem(repository.number)):
-                return f"cannot use repository {repository.number}: {problem}"
+        for number in self._leaders_repositories():
+            if problem := await tool.access_problem(number):
+                return f"cannot use repository {number}: {problem}"
+        return ""
+
+    async def _write_problem(self, tool: BackupTool, written_at: dict[int, Instant]) -> str:
+        """Write to each repository that is due according to `written_at`, and return the first problem or an empty string."""
+        for number in self._leaders_repositories():
+            now = self._host.clock.now()
+            if number in written_at and observer_elapsed_s(written_at[number], now) < WRITE_TEST_INTERVAL_S:
+                continue
+            problem = await tool.write_problem(number)
+            if problem and not self._problem:  # a single failed request raises no alarm
+                await asyncio.sleep(INSPECT_RETRY_S)
+                problem = await tool.write_problem(number)
+            if problem:
+                return f"cannot write to repository {number}: {problem}"
+            written_at[number] = now
         return ""
 
     async def _serve_requests(self, tool: BackupTool) -> None:

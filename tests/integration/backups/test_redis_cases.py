@@ -203,6 +203,20 @@ async def test_retention_works_despite_the_lock_of_a_killed_restic(tmp_path: Pat
         await wait_for_backup_status(group, "healthy", [remaining["cache"][:8]])
 
 
+async def test_setup_fails_in_a_repository_that_can_only_be_read(tmp_path: Path) -> None:
+    repositories = ResticRepositories(tmp_path)
+    async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys()) as group:
+        await quorate(group, "backup", "setup", "cache", "--node", "r1")
+        locks = repositories.paths[0] / "locks"
+        locks.rmdir()
+        locks.symlink_to(tmp_path / "missing")  # permissions would not stop root
+        await quorate(group, "backup", "setup", "cache", "--node", "r2", code=1)
+        locks.unlink()
+        locks.mkdir()
+        await quorate(group, "backup", "setup", "cache", "--node", "r2")
+        assert list(locks.iterdir()) == []
+
+
 async def test_missing_restic_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     instance = RedisInstance(node="r1", data_dir=tmp_path, log_file=tmp_path, config_file=tmp_path, local=Address("", 0))

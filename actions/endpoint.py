@@ -62,6 +62,10 @@ class RateLimited(ActionError):
         self.wait_s = wait_s
 
 
+class AccessUnknown(Exception):
+    """It cannot be told whether an update would be permitted. The text is a one-line message."""
+
+
 OptionsT = TypeVar("OptionsT", bound=BaseModel)
 
 
@@ -98,6 +102,14 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
         Call `guard.permit()` immediately before each write. If the system supports compare-and-set, the write carries the leader's epoch
         and raises `Superseded` if a newer epoch is stored there.
         """
+
+    async def verify_access(self, candidate: Leader) -> None:  # noqa: ARG002 - for subclasses
+        """Raise ActionError if this node could not point the route to `candidate`, which is itself, or AccessUnknown.
+
+        It proves write access as far as the system allows, with one request to each server, and changes nothing. Every member calls it
+        regularly, without a lease and without an epoch.
+        """
+        raise AccessUnknown("its type has no test")
 
     async def close(self) -> None:
         """Close the connections that are kept between polls."""

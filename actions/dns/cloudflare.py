@@ -12,15 +12,22 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import BaseModel, Field
 
 from actions.base import ActionError
-from actions.dns.http_api import HttpApi
+from actions.dns.http_api import HttpApi, error_detail
 from actions.dns.options import ZonedOptions
 from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, group_records, normalise_value
+from actions.endpoint import AccessUnknown, Leader
 from actions.proxies.options import BaseUrl
 from actions.secret_file import read_credential
+from agent.toolkit.http_response import SUCCESS_STATUSES
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.tls_options import TlsOptions
 
 AUTOMATIC_TTL = 1
+UNUSED_RECORD_ID = "0" * 32
+MALFORMED_TOKEN = 6003
+NO_SUCH_ZONE = 7003
+NO_SUCH_RECORD = 81044
+"""These three are error codes of the API."""
 
 
 class CloudflareOptions(ZonedOptions, TlsOptions):
@@ -103,6 +110,16 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
         deletes = [{"id": record_id} for change in changes if change.before is not None for record_id in change.before.provider_ids]
         posts = [self._record_body(change.key, value, change.after) for change in changes if change.after for value in change.after.values]
         await self._api.request_json("POST", f"{self._records_path}/batch", {"deletes": deletes, "posts": posts})
+
+    async def verify_access(self, candidate: Leader) -> None:  # noqa: ARG002 - the token applies to all names
+        """Delete a record that does not exist, which only a token that may write gets to know."""
+        response = await self._api.request("POST", f"{self._records_path}/batch", {"deletes": [{"id": UNUSED_RECORD_ID}]})
+        errors = response.body.get("errors") if isinstance(response.body, dict) else None
+        codes = {error.get("code") for error in errors or () if isinstance(error, dict)}
+        if response.status in SUCCESS_STATUSES or NO_SUCH_RECORD in codes:
+            return
+        sentence = f"Cloudflare returned HTTP {response.status}{error_detail(response.body)}"
+        raise ActionError(sentence) if codes & {MALFORMED_TOKEN, NO_SUCH_ZONE} else AccessUnknown(sentence)
 
     def _record_body(self, key: RecordKey, value: str, records: Records) -> dict[str, object]:
         if key.type is RecordType.TXT:

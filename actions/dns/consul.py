@@ -18,7 +18,7 @@ from actions.dns.http_api import HttpApi
 from actions.dns.options import DnsOptions
 from actions.dns.zone import leader_addresses
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Superseded
-from actions.proxies.consul_client import current_token_header
+from actions.proxies.consul_client import UNUSED_INDEX, current_token_header
 from actions.proxies.options import ConsulAccess
 
 NODE = "quorate"
@@ -30,6 +30,7 @@ EPOCH_KEY = "quorate-epoch"
 LEADER_KEY = "quorate-node"
 """The keys in the service's metadata."""
 CONFLICT = 409
+SET_NODE = {"Node": {"Verb": "set", "Node": {"Node": NODE, "Address": NODE_ADDRESS, "Meta": {"external-node": "true"}}}}
 
 
 class ConsulOptions(DnsOptions, ConsulAccess):
@@ -101,14 +102,23 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
         operations = [operation for name, instances in current.items() for operation in self._service_operations(name, instances, leader)]
         if operations:
             guard.permit()
-            node = {"Node": {"Verb": "set", "Node": {"Node": NODE, "Address": NODE_ADDRESS, "Meta": {"external-node": "true"}}}}
-            response = await self._api.request("PUT", "/v1/txn", [node, *operations])
+            response = await self._api.request("PUT", "/v1/txn", [SET_NODE, *operations])
             if response.status == CONFLICT:
                 _check_epoch(self.name, leader, {name: await self._read_instances(name) for name in current})
                 raise ActionError(f"cannot update {self.name}: another client changed it concurrently, or the token lacks write permission")
             if not isinstance(response.body, dict) or response.body.get("Errors"):
                 raise ActionError(f"Consul rejected the update with HTTP {response.status}")
         await self._reconcile_queries(guard)
+
+    async def verify_access(self, candidate: Leader) -> None:
+        """Send a transaction that cannot commit. Consul checks all permissions before it compares an index."""
+        names = self._options.names
+        operations = [_operation("cas", name, self._desired_instances(name, candidate)[0], UNUSED_INDEX) for name in names]
+        response = await self._api.request("PUT", "/v1/txn", [SET_NODE, *operations])
+        if response.status != CONFLICT:
+            raise ActionError(f"Consul returned HTTP {response.status}")
+        if "Permission denied" in str(response.body):
+            raise ActionError(f"the token may not write the node {NODE} and the service {', '.join(names)} in Consul")
 
     async def close(self) -> None:
         await self._api.close()

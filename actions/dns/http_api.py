@@ -16,6 +16,7 @@ from actions.endpoint import RateLimited
 from actions.url_rotation import UrlRotation
 from agent.toolkit.http_response import SUCCESS_STATUSES
 from agent.toolkit.text import as_suffix
+from agent.toolkit.threads import in_thread
 
 if TYPE_CHECKING:
     import aiohttp
@@ -56,7 +57,7 @@ class HttpApi:
         from actions.http_exchange import Request, exchange_in_session  # noqa: PLC0415 - validating a configuration must not import aiohttp
         from agent.toolkit.http_session import open_session  # noqa: PLC0415 - likewise
 
-        headers = {**self._headers(), **({} if body is None else {"Content-Type": "application/json"})}
+        headers = {**await in_thread(self._headers, "file"), **({} if body is None else {"Content-Type": "application/json"})}
         target = f"{path}{'?' if query else ''}{urlencode(query or {})}"
         text = "" if body is None else json.dumps(body)
         session = self._session = self._session or open_session()

@@ -15,6 +15,7 @@ from actions.base import ActionError
 from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
 from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, normalise_value, zone_file_values
+from actions.endpoint import Leader
 from actions.proxies.options import BaseUrl
 from actions.secret_file import read_credential
 from agent.toolkit.option_types import AbsolutePath
@@ -88,6 +89,10 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
         if zone.get("kind") in PRIMARY_ZONE_KINDS:
             # Otherwise the server checks for new serials only once a minute. Notifications may be disabled, so the status is ignored.
             await self._api.request("PUT", f"{path}/notify")
+
+    async def verify_access(self, candidate: Leader) -> None:  # noqa: ARG002 - the key applies to all names
+        """Read from the zone. A key that may read may also write, and even an empty change could raise the zone's serial."""
+        await self.read((self._epoch_key,))
 
     async def close(self) -> None:
         await self._api.close()

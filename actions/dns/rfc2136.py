@@ -12,6 +12,7 @@ from pydantic import BaseModel
 
 from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.zone import Change, DnsEndpoint, RecordKey, RecordSets, ServerRecords
+from actions.endpoint import Leader
 
 
 class Rfc2136(DnsEndpoint[Rfc2136Options]):
@@ -47,3 +48,7 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
 
     async def write(self, changes: tuple[Change, ...]) -> None:
         await self._servers.write(changes)
+
+    async def verify_access(self, candidate: Leader) -> None:
+        """Delete records that do not exist. Unlike prerequisites, they are subject to the key's policy for each name and type."""
+        await self._servers.delete(self._unused_records(candidate))

@@ -35,6 +35,7 @@ from agent.toolkit.masking import remember
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.secrets import read_small_file
 from agent.toolkit.text import reason_of
+from agent.toolkit.threads import in_thread
 
 QUERY_TIMEOUT_S = 3.0
 UPDATE_TIMEOUT_S = 5.0
@@ -134,6 +135,16 @@ class ZoneServers:
             for name in (change.key.name for change in changes if _adds_alias(change)):
                 await self._refuse_other_records(name)
             raise ConcurrentUpdate
+        self._require_success(answer)
+
+    async def delete(self, record_sets: RecordSets) -> None:
+        """Delete exactly these records on the primary. It is not an error if they do not exist."""
+        update = dns.update.UpdateMessage(self._zone, keyring=await in_thread(self._keyring, "file"))
+        for key, records in record_sets.items():
+            update.delete(dns.name.from_text(key.name), key.type.value, *zone_file_values(key.type, records))
+        self._require_success(await _exchange(self._primary, update, UPDATE_TIMEOUT_S))
+
+    def _require_success(self, answer: dns.message.Message) -> None:
         if answer.rcode() != dns.rcode.NOERROR:
             reason = RCODE_MESSAGES.get(answer.rcode(), f"rejected the update: {dns.rcode.to_text(answer.rcode())}")
             raise ActionError(f"{self._options.server} {reason}")

@@ -5,12 +5,24 @@ This is a compare-and-set: if the records have changed in the meantime, the dele
 
 from __future__ import annotations
 
+import contextlib
 from typing import ClassVar
 
 from pydantic import BaseModel
 
 from actions.dns.route53_options import Route53Options
-from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, normalise_value, zone_file_values
+from actions.dns.zone import (
+    Change,
+    ConcurrentUpdate,
+    DnsEndpoint,
+    RecordKey,
+    Records,
+    RecordSets,
+    RecordType,
+    normalise_value,
+    zone_file_values,
+)
+from actions.endpoint import Leader
 
 
 class Route53(DnsEndpoint[Route53Options]):
@@ -68,7 +80,7 @@ class Route53(DnsEndpoint[Route53Options]):
             {"Action": action, "ResourceRecordSet": self._record_set(change.key, records, health_check)}
             for change in changes
             for action, records, health_check in (
-                ("DELETE", change.before, change.before.provider_ids[0] if change.before else ""),
+                ("DELETE", change.before, change.before.provider_ids[0] if change.before and change.before.provider_ids else ""),
                 ("CREATE", change.after, self._options.health_check or ""),
             )
             if records is not None
@@ -76,6 +88,11 @@ class Route53(DnsEndpoint[Route53Options]):
         await self._client.call(
             lambda client: client.change_resource_record_sets(HostedZoneId=self._options.zone_id, ChangeBatch={"Changes": batch})
         )
+
+    async def verify_access(self, candidate: Leader) -> None:
+        """Delete records that do not exist. Route 53 rejects the batch as invalid only after it has authorised it."""
+        with contextlib.suppress(ConcurrentUpdate):
+            await self.write(tuple(Change(key, records, None) for key, records in self._unused_records(candidate).items()))
 
     def _record_set(self, key: RecordKey, records: Records, health_check: str) -> dict[str, object]:
         values = records.provider_ids[1:] or zone_file_values(key.type, records)  # a deletion must repeat the spelling that was read

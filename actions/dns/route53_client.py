@@ -7,7 +7,7 @@ from typing import Any
 
 import boto3
 from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
 
 from actions.base import ActionError
 from actions.dns.route53_options import Route53Options
@@ -21,6 +21,7 @@ THROTTLING_CODES = frozenset({"Throttling", "ThrottlingException", "PriorRequest
 THROTTLE_DELAY_S = 5.0
 MAX_MESSAGE_LENGTH = 200
 CONFLICT_CODE = "InvalidChangeBatch"
+OUTDATED_KEY_CODES = frozenset({"InvalidClientTokenId", "SignatureDoesNotMatch", "ExpiredToken"})
 
 
 class Route53Client:
@@ -47,9 +48,18 @@ class Route53Client:
                 raise ConcurrentUpdate(str(error.response["Error"].get("Message", ""))[:MAX_MESSAGE_LENGTH]) from None
             if code in THROTTLING_CODES:
                 raise RateLimited("Route 53 is rate limiting requests", THROTTLE_DELAY_S) from None
+            if code in OUTDATED_KEY_CODES:
+                await self._forget_credentials()
             raise ActionError(f"Route 53 rejected the request: {code}") from None
         except BotoCoreError as error:
+            if isinstance(error, NoCredentialsError):
+                await self._forget_credentials()
             raise ActionError(f"the request to Route 53 failed ({type(error).__name__})") from None
+
+    async def _forget_credentials(self) -> None:
+        """Discard the client, because boto3 reads a credentials file only once."""
+        await self.close()
+        self._client = None
 
     async def close(self) -> None:
         """Close the client's connections."""

@@ -37,6 +37,9 @@ class RecordType(StrEnum):
 
 TARGET_TYPES = (RecordType.A, RecordType.AAAA, RecordType.CNAME)
 
+UNUSED_VALUES = {RecordType.A: "192.0.2.0", RecordType.AAAA: "100::", RecordType.CNAME: "quorate.invalid", RecordType.TXT: "access test"}
+"""Values that no real record has, so that deleting them changes nothing."""
+
 
 class RecordKey(NamedTuple):
     """The key of a record set: the fully qualified name without the final dot, and the type."""
@@ -136,6 +139,11 @@ class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
     @abc.abstractmethod
     async def write(self, changes: tuple[Change, ...]) -> None:
         """Apply the changes in order and atomically. Raises ConcurrentUpdate if it detects a change since the records were read."""
+
+    def _unused_records(self, candidate: Leader) -> RecordSets:
+        """Return records that do not exist, with the names and types that an update for `candidate` writes."""
+        keys = (key for key, records in self._desired_records(candidate).items() if records is not None)
+        return {key: Records(frozenset({UNUSED_VALUES[key.type]}), self._options.ttl) for key in keys}
 
     def _desired_records(self, leader: Leader) -> dict[RecordKey, Records | None]:
         """Return the record sets that route clients to this leader. None means that the set must not exist."""

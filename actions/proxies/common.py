@@ -11,7 +11,7 @@ import json
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -115,6 +115,10 @@ class AtomicFile:
         """Replace the content. Raises ActionError if the file cannot be written."""
         await self._within_deadline(lambda: _write_atomically(self.path, text))
 
+    async def verify_access(self) -> None:
+        """Raise ActionError if `write` would not be permitted."""
+        await self._within_deadline(lambda: require_replaceable(self.path))
+
     async def _within_deadline(self, access: Callable[[], T]) -> T:
         if self._running is not None and not self._running.done():  # its caller was cancelled or timed out
             await asyncio.wait({self._running}, timeout=self._timeout_s)
@@ -153,12 +157,21 @@ class MarkedFile:
         Raises Superseded if the file records a newer epoch, and ActionError if quorate did not write the file or it cannot be written.
         """
         content, mark = await self.read()
-        check_epoch(leader, mark, str(self.path))
-        if content.strip() and mark is None:
-            raise ActionError(f"{self.path} was not written by quorate. Configure a dedicated file, which does not have to exist yet")
+        self._check_author(leader, content, mark)
         if content != self.text(leader, body):
             guard.permit()
             await self._file.write(self.text(leader, body))
+
+    async def verify_access(self, candidate: Leader) -> None:
+        """Raise ActionError if `update` would fail in the candidate's epoch, which is newer than any in the file."""
+        content, mark = await self.read()
+        self._check_author(candidate if mark is None else replace(candidate, epoch=mark.epoch), content, mark)
+        await self._file.verify_access()
+
+    def _check_author(self, leader: Leader, content: str, mark: UpdateMark | None) -> None:
+        check_epoch(leader, mark, str(self.path))
+        if content.strip() and mark is None:
+            raise ActionError(f"{self.path} was not written by quorate. Configure a dedicated file, which does not have to exist yet")
 
 
 async def resolve_host(host: str, timeout_s: float) -> frozenset[str]:

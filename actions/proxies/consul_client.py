@@ -21,11 +21,14 @@ from actions.url_rotation import UrlRotation
 from agent.toolkit.consul_api import is_filtered_by_acls, token_header
 from agent.toolkit.http_response import SUCCESS_STATUSES, HttpResponse
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 
 CONFLICT = 409
 FORBIDDEN = 403
 ATTEMPTS = 3
 """How many times a write is tried if its compare-and-set fails."""
+UNUSED_INDEX = 1 << 52
+"""An index that Consul never reaches, so that a compare-and-set with it fails."""
 
 T = TypeVar("T")
 Operation = dict[str, dict[str, Any]]
@@ -83,6 +86,11 @@ class ConsulRoutingClient:
             raise CasConflict
         self._parse_response(response)
 
+    async def verify_write(self, operations: Sequence[Operation]) -> None:
+        """Send a transaction that compares with UNUSED_INDEX. Consul checks all its permissions first, and then applies nothing."""
+        with contextlib.suppress(CasConflict):
+            await self.write(operations)
+
     def _access_denied(self) -> ActionError:
         return ActionError(f"{self._name} denied access: the token is invalid or lacks a permission")
 
@@ -101,12 +109,11 @@ class ConsulRoutingClient:
 
         options = self._options
         text = "" if body is None else json.dumps(body)
+        headers = await in_thread(lambda: current_token_header(options), "file")
 
         async def send(url: str) -> HttpResponse:
             self._name = f"Consul at {url}"
-            return await exchange(
-                self._name, Request(method, f"{url}{path}", text, tls=options.client_tls), current_token_header(options), options.timeout
-            )
+            return await exchange(self._name, Request(method, f"{url}{path}", text, tls=options.client_tls), headers, options.timeout)
 
         return await self._urls.send(send)
 

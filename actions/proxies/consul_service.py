@@ -15,7 +15,7 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.common import UpdateMark, check_epoch, port_of
-from actions.proxies.consul_client import ConsulRoutingClient, Operation, retry_cas
+from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation, retry_cas
 from actions.proxies.options import ConsulConfig, Port
 from agent.toolkit.hosts import with_port
 
@@ -79,6 +79,9 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
     async def update(self, leader: Leader, guard: Guard) -> None:
         if other_nodes := await retry_cas(lambda: self._update_once(leader, guard), f"Consul service {self._options.name}"):
             raise ActionError(self._foreign_instances_message(other_nodes))
+
+    async def verify_access(self, candidate: Leader) -> None:
+        await self._client.verify_write(self._registration(candidate, UNUSED_INDEX))
 
     async def _update_once(self, leader: Leader, guard: Guard) -> tuple[str, ...]:
         """Update the instance if necessary, and return the other nodes that have a service of the same name."""

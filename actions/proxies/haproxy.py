@@ -19,7 +19,7 @@ from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.common import read_all, request_deadline, split_socket, update_all
 from actions.proxies.options import EndpointOptions, Identifier, Socket
-from agent.toolkit.text import clean
+from agent.toolkit.text import as_suffix, clean
 
 RESPONSE_LIMIT_BYTES = 1 << 20
 _MAINT = 0x01 | 0x02 | 0x20
@@ -103,6 +103,17 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
     async def update(self, leader: Leader, guard: Guard) -> None:
         await update_all(self._update_one(socket, leader, guard) for socket in self._options.sockets)
 
+    async def verify_access(self, candidate: Leader) -> None:
+        await update_all(self._verify_one(socket, candidate) for socket in self._options.sockets)
+
+    async def _verify_one(self, socket: str, candidate: Leader) -> None:
+        backend = self._options.backend
+        async with request_deadline(label_of(socket), self._options.timeout):
+            level, _, state = (await send_commands(socket, "show cli level", f"show servers state {backend}")).partition("\n")
+        if level != "admin":
+            raise ActionError(f"{label_of(socket)} does not grant `level admin`{as_suffix(level)}")
+        self._evaluate(socket, _servers_in(state, socket, backend), self._server_of(candidate))  # raises if it has no such server
+
     async def _read_one(self, socket: str, leader: Leader) -> EndpointState:
         async with request_deadline(label_of(socket), self._options.timeout):
             return self._evaluate(socket, await read_servers(socket, self._options.backend), self._server_of(leader))
@@ -154,7 +165,10 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
 
 
 async def read_servers(socket: str, backend: str) -> tuple[Server, ...]:
-    response = await send_commands(socket, f"show servers state {backend}")
+    return _servers_in(await send_commands(socket, f"show servers state {backend}"), socket, backend)
+
+
+def _servers_in(response: str, socket: str, backend: str) -> tuple[Server, ...]:
     try:
         return parse_servers(response)
     except (ValueError, KeyError):

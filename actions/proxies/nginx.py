@@ -17,6 +17,7 @@ the leader.
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import Callable, Mapping
 from enum import StrEnum
 from hashlib import sha256
@@ -42,6 +43,7 @@ from actions.proxies.options import Command, EndpointOptions, Port
 from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 
 RESPONSE_LIMIT_BYTES = 4096
 POLL_S = 0.05
@@ -174,6 +176,14 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         if free[0] not in reports or not self._is_loaded(leader, reports):
             timeout_message = f"nginx did not load {self._options.path} within {self._options.timeout:g} s (see its error log)"
             raise ActionError(f"{timeout_message}; {self._describe(reports)}")
+
+    async def verify_access(self, candidate: Leader) -> None:
+        """Only a reload could prove that a reload is permitted, so its program merely has to exist."""
+        port_of(candidate, self._options.port)
+        await self._file.verify_access(candidate)
+        program = self._options.reload[0]
+        if await in_thread(lambda: shutil.which(program), "file") is None:
+            raise ActionError(f"the reload command {program} does not exist or is not executable")
 
     # ------------------------------------------------------------------ the file
 

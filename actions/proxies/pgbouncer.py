@@ -115,6 +115,17 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
             await self._file.update(leader, self._body(leader), guard)
         await update_all(self._update_one(socket, leader, guard) for socket in self._options.consoles)
 
+    async def verify_access(self, candidate: Leader) -> None:
+        """A file of `prepared` is on PgBouncer's host, and cannot be tested without loading it."""
+        if self._file is not None:
+            await self._file.verify_access(candidate)
+        await update_all(map(self._verify_one, self._options.consoles))
+
+    async def _verify_one(self, socket: str) -> None:
+        async with self._console(socket) as console:
+            if not await console.is_admin(self._options.user):
+                raise ActionError(f"{self._options.user} is not in the admin_users of {console.name}")
+
     def _body(self, leader: Leader) -> str:
         target = f"host={leader.address} port={port_of(leader, self._options.port)}"
         lines = (f"{name} = {target} {self._options.settings.get(name, '')}".rstrip() for name in self._options.databases)

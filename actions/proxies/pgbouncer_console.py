@@ -18,6 +18,7 @@ from actions.proxies.common import request_deadline, split_socket
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from actions.secret_file import read_credential
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 
 SOCKET_NAME = ".s.PGSQL."
 SHOW_STATE_VERSION = (1, 19)
@@ -56,6 +57,11 @@ class Console:
             return None
         return any(row["value"] == "yes" for row in await self.execute("SHOW STATE") if row["key"] in {"paused", "suspended"})
 
+    async def is_admin(self, user: str) -> bool:
+        """Return whether the user, who has logged in, may also change something. One of `stats_users` may only read."""
+        settings = {row["key"]: str(row["value"]) for row in await self.execute("SHOW CONFIG")}
+        return user == "pgbouncer" or settings["auth_type"] == "any" or user in settings["admin_users"].replace(",", " ").split()
+
     @property
     def version(self) -> tuple[int, ...]:
         """The version from the startup message, such as (1, 18, 0) for `1.18.0/bouncer`."""
@@ -81,7 +87,7 @@ async def open_console(options: PgBouncerOptions, socket: str) -> AsyncIterator[
     """Connect to the console at `socket`. Raises ActionError if the connection fails."""
     directory, _, number = socket.rpartition(f"/{SOCKET_NAME}")
     host, port = (directory, int(number)) if directory else split_socket(socket)
-    password = read_credential("password_file", options.password_file)
+    password = await in_thread(lambda: read_credential("password_file", options.password_file), "file")
     name = f"PgBouncer at {socket}"
     try:
         async with request_deadline(name, options.timeout):

@@ -21,7 +21,7 @@ from pydantic import AfterValidator, BaseModel, Field, JsonValue, model_validato
 from actions.base import Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, port_of
-from actions.proxies.consul_client import ConsulRoutingClient, Operation, kv_operation, retry_cas
+from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation, kv_operation, retry_cas
 from actions.proxies.options import ConsulConfig, EndpointOptions, KeyPrefix, Port
 from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
@@ -117,6 +117,10 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         await retry_cas(lambda: self._update_once(leader, guard), f"Consul key {self._epoch_key}")
+
+    async def verify_access(self, candidate: Leader) -> None:
+        address = _server_address(self._options, candidate)
+        await self._client.verify_write([kv_operation("cas", key, address, UNUSED_INDEX) for key in (self._epoch_key, self._server_key())])
 
     async def _update_once(self, leader: Leader, guard: Guard) -> None:
         index, mark, keys = await self._read()
@@ -215,6 +219,10 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         await self._file.update(leader, self._body(leader), guard)
+
+    async def verify_access(self, candidate: Leader) -> None:
+        port_of(candidate, self._options.port)
+        await self._file.verify_access(candidate)
 
     def _body(self, leader: Leader) -> str:
         """Return the configuration as JSON, which is valid YAML."""

@@ -70,6 +70,9 @@ class UnavailableEndpoint(LeaderEndpoint[BaseModel]):
     async def update(self, leader: Leader, guard: Guard) -> None:  # noqa: ARG002
         raise ActionError(self._sentence)
 
+    async def verify_access(self, candidate: Leader) -> None:  # noqa: ARG002
+        raise ActionError(self._sentence)
+
 
 def local_leader(configuration: Configuration, group: str, node: str) -> Leader:
     """Return how clients reach the group's service on this node. The epoch is filled in at each election."""

@@ -156,6 +156,24 @@ async def test_wrong_secret_changes_nothing_and_is_not_in_the_error(harness: Dns
     assert await asyncio.to_thread(harness.resolve) == set(ADDRESSES["pg1"])
 
 
+async def test_access_is_verified_without_a_change(harness: DnsHarness, endpoint: LeaderEndpoint) -> None:
+    await endpoint.verify_access(SECOND)
+    assert (await endpoint.read_state(SECOND)).epoch is None
+    await endpoint.update(FIRST, GUARD)
+    await wait_until_current(endpoint, FIRST)
+    for candidate in (FIRST, SECOND, Leader("pg-main", 0, "e1", "192.0.2.99", 5432, "east")):
+        await endpoint.verify_access(candidate)
+    assert (await endpoint.read_state(FIRST)).is_current
+    assert await asyncio.to_thread(harness.resolve) == set(ADDRESSES["pg1"])
+
+
+async def test_access_is_not_verified_with_a_wrong_secret(harness: DnsHarness) -> None:
+    unauthorized = harness.endpoint(secret="d3JvbmctYnV0LXdlbGwtZm9ybWVk")
+    with pytest.raises(ActionError):
+        await unauthorized.verify_access(SECOND)
+    await unauthorized.close()
+
+
 async def test_unreachable_provider_causes_a_one_line_error(harness: DnsHarness) -> None:
     harness.stop()
     endpoint = harness.endpoint()

@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from importlib import import_module
 from inspect import isabstract
 
@@ -181,6 +182,13 @@ async def test_update_with_an_older_epoch_is_rejected_as_superseded(harness: Pro
         await harness.endpoint().update(older, GUARD)
     assert await is_current(harness.endpoint(), newer)
     assert harness.reached_node() == "pg2"
+
+
+async def test_access_is_verified_without_a_change(harness: ProxyHarness) -> None:
+    leader = await point_to(harness, "pg1")
+    await harness.endpoint().verify_access(replace(harness.leader("pg2"), epoch=0))
+    assert await is_current(harness.endpoint(), leader)
+    await wait_for_clients(harness, "pg1")
 
 
 async def test_unresponsive_proxy_causes_a_one_line_timeout_error(harness: ProxyHarness) -> None:

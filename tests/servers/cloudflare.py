@@ -41,7 +41,7 @@ class Cloudflare:
             self.busy -= 1
             return web.json_response({"success": False}, status=429, headers={"Retry-After": "7"})
         if not request.path.startswith(f"/zones/{ZONE_ID}/dns_records"):
-            return _api_response(404, error="Could not route to the zone")
+            return _api_response(404, error="Could not route to the zone", code=7003)
         if request.method == "GET":
             return _api_response(200, [r for r in self.records.values() if r["name"] == request.query["name"]])
         return self._batch(await request.json())
@@ -52,7 +52,7 @@ class Cloudflare:
         for change in batch.get("deletes", ()):
             if self.records.pop(change["id"], None) is None:
                 self.records = before
-                return _api_response(400, error="Record does not exist.")
+                return _api_response(400, error="Record does not exist.", code=81044)
         for change in batch.get("posts", ()):
             if change["ttl"] != 1 and change["ttl"] < 60:
                 self.records = before
@@ -65,8 +65,8 @@ class Cloudflare:
         return _api_response(200, {})
 
 
-def _api_response(status: int, result: object = None, error: str = "") -> web.Response:
-    errors = [{"code": 10000, "message": error}] if error else []
+def _api_response(status: int, result: object = None, error: str = "", code: int = 10000) -> web.Response:
+    errors = [{"code": code, "message": error}] if error else []
     return web.json_response({"success": not error, "errors": errors, "messages": [], "result": result}, status=status)
 
 

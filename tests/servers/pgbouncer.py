@@ -25,6 +25,7 @@ unix_socket_dir = {folder}
 auth_type = scram-sha-256
 auth_file = {folder}/users.txt
 admin_users = quorate
+stats_users = postgres
 pool_mode = {mode}
 server_login_retry = 1
 """

@@ -65,6 +65,16 @@ async def test_shipped_policy_is_sufficient_and_required(kind: str, consul: Cons
 
 
 @KINDS
+async def test_access_is_verified_only_for_a_token_that_may_write(kind: str, consul: ConsulCluster, token_file: Path) -> None:
+    await endpoint(kind, consul, token_file).verify_access(leader(1))
+    token_file.write_text(consul.create_token(POLICY.read_text(encoding="utf-8").replace('"write"', '"read"')), encoding="utf-8")
+    reader = endpoint(kind, consul, token_file)
+    assert (await reader.read_state(leader(1))).epoch is None
+    with pytest.raises(ActionError, match="denied access"):
+        await reader.verify_access(leader(1))
+
+
+@KINDS
 async def test_newer_of_two_concurrent_leaders_wins(kind: str, consul: ConsulCluster, token_file: Path) -> None:
     overtaken = 0
     for epoch in range(1, 60, 2):

@@ -102,6 +102,17 @@ async def test_missing_token_file_and_unreachable_consul_are_reported(tmp_path: 
     await endpoint.close()
 
 
+@pytest.mark.slow
+@pytest.mark.extended
+async def test_access_is_not_verified_for_a_token_that_may_only_read(tmp_path: Path) -> None:
+    with loopback_cluster(require_part("Consul"), servers=1, acl=Acl()) as cluster:
+        token = cluster.create_token('node "quorate" {policy="write"} service "db" {policy="read"}')
+        endpoint = ConsulHarness(cluster, tmp_path).endpoint(secret=token)
+        with pytest.raises(ActionError, match="may not write"):
+            await endpoint.verify_access(FIRST)
+        await endpoint.close()
+
+
 # ------------------------------------------------------------------ harness for tests/contract
 
 

@@ -1,0 +1,107 @@
+"""Whether a member could point the group's DNS records and proxies to itself."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+
+from actions.base import ActionError
+from actions.endpoint import AccessUnknown, AnyEndpoint, Leader, RateLimited
+from agent.configuration.routing import applies_in, site_of_node
+from agent.decision.election.fitness import planned_change
+from agent.decision.preconditions import PreconditionState
+from agent.decision.severity import Severity
+from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
+from agent.routing.endpoint_builder import build_endpoints, local_leader
+from agent.toolkit.background_import import import_in_thread
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+INTERVAL_S = 40.0
+"""The time between two requests for one route. Three members then send 270 an hour. The runs in between use the last result."""
+CONFIRM_S = 15.0
+TIMEOUT_S = 6.0
+
+
+@dataclass(slots=True)
+class _Route:
+    """One DNS entry or proxy, and its last test. The entries of one DNS provider share its rate limit, so each is tested less often."""
+
+    endpoint: AnyEndpoint
+    interval_s: float
+    last: Observation | None = None
+    tested_at: Instant | None = None
+    failing_since: Instant | None = None
+
+    def is_due(self, now: Instant) -> bool:
+        if self.tested_at is None:
+            return True
+        is_unconfirmed = self.failing_since is not None and observer_elapsed_s(self.failing_since, self.tested_at) < CONFIRM_S
+        return is_unconfirmed or observer_elapsed_s(self.tested_at, now) >= self.interval_s
+
+    async def test(self, candidate: Leader, now: Instant) -> None:
+        self.last = await _observe(self.endpoint, candidate)
+        self.tested_at = now
+        self.failing_since = (self.failing_since or now) if self.last.state is PreconditionState.FAILED else None
+
+
+def _has_routes(context: Context) -> bool:
+    site = site_of_node(context.configuration, context.group, context.node)
+    entries = (entry for entry in context.group.follows_leader if entry.vip is None and entry.hook is None)
+    return any(options is not None and applies_in(site, options) for entry in entries for _, options in entry)
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.CRITICAL,
+    consequence="clients would stay on the old leader after a failover to it",
+    remedy="Correct its credentials or permissions, or let it reach the server",
+    applies=_has_routes,
+    rules_out_successor=True,
+    every_s=10.0,
+    confirm_s=CONFIRM_S,
+)
+async def routing_access(context: Context) -> AsyncIterator[Observation]:
+    """Each member could update every DNS record and proxy."""
+    if context.memory.get("configuration") is not context.configuration:
+        await import_in_thread("actions.http_exchange")
+        context.memory.update(routes=await asyncio.to_thread(_build_routes, context), configuration=context.configuration)
+    routes: list[_Route] = context.memory["routes"]
+    change = "" if context.view is None else planned_change(context.view)
+    is_new_change = change not in ("", context.memory.get("change"))
+    candidate = local_leader(context.configuration, context.group_name, context.node)
+    now = context.clock.now()
+    await asyncio.gather(*(route.test(candidate, now) for route in routes if is_new_change or route.is_due(now)))
+    context.memory["change"] = change
+    for route in routes:
+        assert route.last is not None
+        is_general = route.last.state is PreconditionState.FAILED and _fails_on_the_leader(context, route.endpoint.name)
+        yield replace(route.last, severity=Severity.WARNING, member="") if is_general else route.last
+
+
+def _build_routes(context: Context) -> list[_Route]:
+    groups = (group for group in context.configuration.groups.values() if context.node in group.members)
+    providers = [entry.dns.provider for group in groups for entry in group.follows_leader if entry.dns is not None]
+    endpoints = build_endpoints(context.group_name, context.group, site_of_node(context.configuration, context.group, context.node))
+    return [_Route(endpoint, INTERVAL_S * max(1, providers.count(getattr(endpoint, "kind", "")))) for endpoint in endpoints]
+
+
+async def _observe(endpoint: AnyEndpoint, candidate: Leader) -> Observation:
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            await endpoint.verify_access(candidate)
+    except (AccessUnknown, RateLimited) as error:
+        return unknown(endpoint.name, f"{candidate.node} cannot test {endpoint.name} ({error})")
+    except (ActionError, TimeoutError) as error:
+        reason = str(error) or f"no response within {TIMEOUT_S:g} s"
+        return failed(endpoint.name, f"{candidate.node} could not update {endpoint.name} ({reason})")
+    finally:
+        await endpoint.close()
+    return passed(endpoint.name)
+
+
+def _fails_on_the_leader(context: Context, name: str) -> bool:
+    """Return whether the leader's own requests for this route fail. Refusing a switchover would then not help any client."""
+    view = context.view
+    leader = None if view is None or view.lease.record is None else view.members.get(view.lease.record.holder)
+    return leader is not None and any(route.name == name and route.here is None and route.sentence for route in leader.endpoints)

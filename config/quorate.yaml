@@ -297,7 +297,7 @@ preconditions:                         # the regular tests of the next failover;
   accept:                              # failures that are intended. They no longer degrade a group, or affect the choice of a leader
     - name: vip_link
       group: pg-main                   # default: all groups
-      node: pg3                        # default: all nodes
+      node: pg2                        # default: all nodes
       subject: vip 192.0.2.100         # default: all subjects
       why: its second network card is on order
 

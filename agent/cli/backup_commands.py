@@ -242,7 +242,7 @@ def _require_backups_configured(configuration: Configuration, group: str) -> Non
 
 
 def _backup_tool(configuration: Configuration, group: str, node: str) -> BackupTool:
-    from agent.configuration.host_checks import require_os_users  # noqa: PLC0415 - slow, and not always needed
+    from agent.configuration.host_needs import require_os_users  # noqa: PLC0415 - slow, and not always needed
     from agent.engines.backup_tool import backup_tool_of  # noqa: PLC0415 - slow, and not always needed
 
     require_os_users(configuration, node)

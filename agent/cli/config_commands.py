@@ -22,17 +22,16 @@ from agent.cli.options import ConfigOption, NodeOption, echo, echo_json, echo_st
 from agent.configuration.effective import effective_configuration
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, has_sites
-from agent.configuration.host_checks import host_problems, missing_users_and_files
 from agent.configuration.loader import load, load_with_document
 from agent.configuration.model import Configuration
-from agent.configuration.notification_files import missing_apprise_errors, notification_file_problems
+from agent.configuration.notification_files import missing_apprise_errors
 from agent.configuration.schema import schema as schema_of_file
-from agent.configuration.warnings import configuration_warnings, value_warnings
+from agent.configuration.secrets import value_warnings
 from agent.daemon.reload_result import WAIT_TIMEOUT_S, request_reload
-from agent.engines.contract import Findings
-from agent.engines.parts import parts_of
+from agent.decision.preconditions import PreconditionState
+from agent.decision.severity import Severity
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, UsageError
+from agent.toolkit.errors import ConfigurationError, CoordinationError, UsageError
 
 app = typer.Typer(help="Validate, reload or show the configuration.", no_args_is_help=True)
 
@@ -67,33 +66,22 @@ def check(
     failsafe mode), are warnings on standard error. Without --node no other file is opened, so any host can validate the file. If
     groups span sites, it also says what the loss of each site would mean.
 
-    With --node, run it as root or as the agent's user. It then warns about obstacles to the first start, such as a port in use or a missing
-    program or privilege. It logs in with each role to each member's running database (a failure on another member is a warning), and
-    verifies that Consul accepts the node's token.
+    With --node, run it as root or as the agent's user. It then also tests the preconditions that need no agent, and warns about obstacles
+    to the first start, such as a port in use or a missing program. It logs in with each role to each member's running database (a
+    failure on another member is a warning), and verifies that Consul accepts the node's token.
 
     Example: quorate config check --node pg1 /etc/quorate/quorate.yaml
     """
     file = _configuration_path(file, config)
     configuration, document = load_with_document(file, os.environ)
     node_name = None if node is None else local_node(configuration, node)
-    host_warnings = () if node_name is None else (*host_problems(configuration, node_name), *notification_file_problems(configuration))
-    for warning in (
-        *configuration_warnings(configuration),
-        *value_warnings(document),
-        *missing_apprise_errors(configuration),
-        *host_warnings,
-    ):
+    warnings, errors = asyncio.run(precondition_messages(configuration, node_name or ""))
+    for warning in (*value_warnings(document), *missing_apprise_errors(configuration), *warnings):
         echo_stderr(f"{file}: warning: {warning}")
     if has_sites(configuration):
         _report_sites(file, configuration, queries_consul=node_name is not None)
-    if node_name is not None:
-        if missing := missing_users_and_files(configuration, node_name):
-            raise ConfigurationError(missing)
-        findings = _check_servers(seen_from(configuration, node_name), node_name)
-        for warning in findings.warnings:
-            echo_stderr(f"{file}: warning: {warning}")
-        if findings.errors:
-            raise ConfigurationError(findings.errors)
+    if errors:
+        raise ConfigurationError(errors)
     echo(f"{file} is valid ({_summary(configuration)})")
 
 
@@ -110,7 +98,7 @@ def _report_sites(file: Path, configuration: Configuration, *, queries_consul: b
 
 
 async def _consul_servers(configuration: Configuration) -> tuple[str, ...]:
-    """Return the Consul servers, or an empty tuple if Consul is unreachable, which `_check_consul` reports."""
+    """Return the Consul servers, or an empty tuple if Consul is unreachable, which `consul_permissions` reports."""
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - only where Consul is configured
     from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
@@ -129,49 +117,27 @@ def _configuration_path(argument: Path | None, option: Path | None) -> Path:
     return argument or option or Path(os.environ.get("QUORATE_CONFIG") or DEFAULT_FILE)
 
 
-def _check_servers(configuration: Configuration, node: str) -> Findings:
-    """Check this node's access to Consul and to the servers of every group that it is a member of."""
-    groups = [name for name, group in configuration.groups.items() if node in group.members and not group.has_external_failover]
-    validators = {name: parts_of(configuration, name).validate for name in groups}
+async def precondition_messages(configuration: Configuration, node: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the warnings and the errors of the file and, unless it is empty, the node.
 
-    async def check_all() -> list[Findings]:
-        """Run the checks sequentially, because a group's check may change the effective user."""
-        consul_findings = [await _check_consul(configuration, node, site) for site in consul_sites(configuration) or (None,)]
-        return [
-            *consul_findings,
-            *[await validate(configuration, name, node) for name, validate in validators.items() if validate is not None],
-        ]
-
-    all_findings = asyncio.run(check_all())
-    return Findings(
-        tuple(fault for findings in all_findings for fault in findings.errors),
-        tuple(warning for findings in all_findings for warning in findings.warnings),
-    )
-
-
-async def _check_consul(configuration: Configuration, node: str, site: str | None = None) -> Findings:
-    """Check the node's Consul permissions.
-
-    A denied token is an error. An unreachable Consul is only a warning, because an agent can start without it.
+    The tests run one at a time, because one may change the effective user.
     """
-    if configuration.coordination.consul is None:
-        return Findings()
-    from agent.coordination.consul.permissions import check_permissions  # noqa: PLC0415 - only where Consul is configured
-    from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
+    from agent.preconditions.catalogue import applicable  # noqa: PLC0415 - slow, and the other subcommands do not need it
+    from agent.preconditions.testing import run_once  # noqa: PLC0415 - the same
 
-    key = "coordination.consul" if site is None else f"coordination.consul.sites.{site}"
-    coordinator = await open_coordinator(configuration, SystemClock(), site)
-    try:
-        for name, group in configuration.groups.items():
-            if not group.has_external_failover and (node in group.members or node in group.witnesses):
-                await check_permissions(coordinator, name, node)
-    except CoordinationRefused as error:
-        return Findings(errors=(f"{key}: {error}. Use a valid ACL token with the policy in config/consul/policy.hcl",))
-    except CoordinationError as error:
-        return Findings(warnings=(f"{key}: {error}",))
-    finally:
-        await coordinator.close()
-    return Findings()
+    warnings: dict[str, None] = {}
+    errors: dict[str, None] = {}
+    for definition, context in applicable(seen_from(configuration, node) if node else configuration, node, SystemClock()):
+        if (definition.in_check or definition.severity) is Severity.INFO:
+            continue
+        for result in await run_once(definition, context):
+            prefix = f"group {result.group}: " if result.group else ""
+            if result.state == PreconditionState.FAILED:
+                is_error = definition.in_check is Severity.CRITICAL and result.member in ("", node)
+                (errors if is_error else warnings)[prefix + result.line] = None
+            elif result.state == PreconditionState.UNKNOWN:
+                warnings[prefix + result.note] = None
+    return tuple(warnings), tuple(errors)
 
 
 @app.command()

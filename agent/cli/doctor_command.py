@@ -3,112 +3,131 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from typing import Annotated
 
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.doctor_findings import Finding, Topic, configuration_findings, status_findings
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json, require_known
-from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
+from agent.decision.preconditions import PreconditionResult, PreconditionState
+from agent.decision.severity import Severity
+from agent.preconditions.catalogue import all_preconditions, applicable
+from agent.preconditions.definition import Precondition
+from agent.preconditions.testing import run_once
 from agent.reporting.status import EXIT_CODES, Level, StatusDocument, from_json
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.errors import CoordinationError
 from agent.toolkit.text import pluralise
 
 MAX_PARALLEL_REQUESTS = 16
-MIN_CONSUL_SERVERS = 3
 
 app = typer.Typer()
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A result that has not passed. `sentence` says what is wrong and what follows from it, or why the test could not run."""
+
+    topic: str
+    sentence: str
+    remedy: str
+    is_critical: bool
+    """Data or the service would be lost in an ordinary failure."""
+    name: str
+    state: str
 
 
 @client_command(app)
 def doctor(
     *,
     options: ClientOptions,
-    ignore: Annotated[list[str] | None, typer.Option("--ignore", metavar="TOPIC", help="Accept this risk. Repeatable.")] = None,
+    ignore: Annotated[
+        list[str] | None, typer.Option("--ignore", metavar="TOPIC", help="Accept this topic or precondition. Repeatable.")
+    ] = None,
     offline: Annotated[bool, typer.Option("--offline", help="Examine only the file, without contacting the agents or Consul.")] = False,
 ) -> None:
     """Show whether the setup is ready for production.
 
     Examines the configuration, every agent and Consul, and changes nothing. Each finding has its consequence and its remedy. The exit code
-    is 0 without findings, 1 with warnings, and 2 if a finding is critical.
+    is 0 without findings, 1 with warnings, and 2 if a finding is critical. What is accepted or could not be tested is listed, but does
+    not count.
 
     Example: quorate doctor --ignore async_durability
     """
+    definitions = {entry.name: entry for entry in all_preconditions()}
     ignored = set(ignore or ())
     for topic in ignored:
-        require_known("topic", topic, [known.value for known in Topic])
+        require_known("topic", topic, sorted({*definitions, *(entry.topic for entry in definitions.values() if entry.topic)}))
     configuration = options.configuration()
-    found = [*configuration_findings(configuration)]
-    if not offline:
-        found += _agent_findings(configuration, options.client(configuration))
-        found += asyncio.run(_consul_findings(configuration))
-    findings = sorted((finding for finding in dict.fromkeys(found) if finding.topic not in ignored), key=lambda f: not f.is_critical)
+    statuses = None if offline else _statuses(configuration, options.client(configuration))
+    results = (*asyncio.run(_own_results(configuration, statuses)), *_reported_results(statuses or {}))
+    listed = [finding for finding in _findings(results, definitions) if not ignored & {finding.topic, finding.name}]
+    findings = sorted((finding for finding in listed if finding.state == PreconditionState.FAILED), key=lambda f: not f.is_critical)
+    notes = [finding for finding in listed if finding.state != PreconditionState.FAILED]
     if options.output is Output.JSON:
-        echo_json({"ready": not findings, "findings": [asdict(finding) for finding in findings]})
+        echo_json({"ready": not findings, "findings": [*map(asdict, findings)], "notes": [*map(asdict, notes)]})
     else:
-        for line in _lines(findings, offline=offline):
+        for line in _lines(findings, notes, offline=offline):
             echo(line)
     if findings:
         raise typer.Exit(EXIT_CODES[Level.BAD if findings[0].is_critical else Level.FAIR])
 
 
-def _lines(findings: list[Finding], *, offline: bool) -> Iterator[str]:
+def _lines(findings: list[Finding], notes: list[Finding], *, offline: bool) -> Iterator[str]:
     for finding in findings:
         yield f"{'critical' if finding.is_critical else 'warning'} [{finding.topic}] {finding.sentence}"
         yield f"  {finding.remedy}"
+    for note in notes:
+        yield f"{'accepted' if note.state == PreconditionState.ACCEPTED else 'not tested'} [{note.name}] {note.sentence}"
     if findings:
         yield f"{pluralise(len(findings), 'finding')}. To accept a risk, add --ignore TOPIC"
     else:
         yield "no findings in the file; the agents and Consul were not examined" if offline else "no findings"
 
 
-def _agent_findings(configuration: Configuration, client: ApiClient) -> Iterator[Finding]:
-    def read(node: str) -> StatusDocument | Finding:
+def _statuses(configuration: Configuration, client: ApiClient) -> dict[str, StatusDocument | str]:
+    def read(node: str) -> StatusDocument | str:
         try:
             return from_json(client.only(node).get("/api/v1/status").body)
         except (NoAgentReachable, Refused) as error:
-            sentence = f"node {node} could not be examined: {error}"
-            return Finding(Topic.AGENT_UNREACHABLE, sentence, "Start its agent, or pass --token-file", is_critical=True)
+            return str(error)
 
     with ThreadPoolExecutor(MAX_PARALLEL_REQUESTS) as pool:
-        results = dict(zip(configuration.nodes, pool.map(read, configuration.nodes), strict=True))
-    yield from (result for result in results.values() if isinstance(result, Finding))
-    yield from status_findings(configuration, {node: result for node, result in results.items() if isinstance(result, StatusDocument)})
+        return dict(zip(configuration.nodes, pool.map(read, configuration.nodes), strict=True))
 
 
-async def _consul_findings(configuration: Configuration) -> list[Finding]:
-    if configuration.coordination.consul is None:
-        return []
-    return [finding for site in consul_sites(configuration) or (None,) for finding in await _examine_consul(configuration, site)]
+async def _own_results(configuration: Configuration, statuses: Mapping[str, StatusDocument | str] | None) -> list[PreconditionResult]:
+    tests = applicable(configuration, "", SystemClock(), statuses=statuses)
+    return [result for results in await asyncio.gather(*(run_once(*test) for test in tests)) for result in results]
 
 
-async def _examine_consul(configuration: Configuration, site: str | None) -> list[Finding]:
-    from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - only where Consul is configured
-    from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
+def _reported_results(statuses: Mapping[str, StatusDocument | str]) -> Iterator[PreconditionResult]:
+    """Yield each agent's own results, and then those that it has heard from others, which this host may be unable to reach."""
+    documents = [status for status in statuses.values() if isinstance(status, StatusDocument)]
+    yield from (result for document in documents for result in document.preconditions)
+    yield from (result for document in documents for group in document.groups for result in group.findings)
 
-    name = "Consul" if site is None else f"Consul in {site}"
-    coordinator = await open_coordinator(configuration, SystemClock(), site)
-    assert isinstance(coordinator, ConsulCoordinator)
-    try:
-        servers = await coordinator.servers()
-        setting_warnings = await coordinator.setting_warnings()
-        is_open = await coordinator.is_readable_without_token()
-    except CoordinationError as error:
-        return [Finding(Topic.CONSUL_UNREACHABLE, f"{name} could not be examined: {error}", "Run this on a node", is_critical=True)]
-    finally:
-        await coordinator.close()
-    findings = [Finding(Topic.CONSUL_TIMING, warning, "Use the settings in docs/install.md#consul") for warning in setting_warnings]
-    if len(servers) < MIN_CONSUL_SERVERS:
-        sentence = f"{name} has {pluralise(len(servers), 'server')}, so no failover is possible while one is down"
-        findings.append(Finding(Topic.CONSUL_SERVERS, sentence, "Run three servers, on separate hosts", is_critical=True))
-    if is_open:
-        sentence = f"{name} answers requests without a token, so anyone who can reach it can cause a failover"
-        findings.append(Finding(Topic.CONSUL_ACLS, sentence, "Enable ACLs (docs/security.md#consul-with-access-control-and-tls)"))
-    return findings
+
+def _findings(results: tuple[PreconditionResult, ...], definitions: Mapping[str, Precondition]) -> list[Finding]:
+    """Return the results that have not passed, each once. A newer agent may report a precondition that is not defined here."""
+    findings: dict[tuple[str, ...], Finding] = {}
+    for result in results:
+        if result.state == PreconditionState.PASSED:
+            continue
+        definition = definitions.get(result.name)
+        is_critical = Severity.CRITICAL in (result.severity, None if definition is None else definition.in_doctor)
+        finding = Finding(
+            topic=result.name if definition is None else definition.topic or result.name,
+            sentence=f"group {result.group}: {result.problem}" if result.group else result.problem,
+            remedy=result.remedy or "See docs/preconditions.md",
+            is_critical=is_critical and result.state == PreconditionState.FAILED,
+            name=result.name,
+            state=result.state,
+        )
+        is_same_everywhere = definition is not None and not definition.scope.is_published
+        findings.setdefault((result.name, result.group, result.subject, "" if is_same_everywhere else result.node), finding)
+    return list(dict.fromkeys(findings.values()))

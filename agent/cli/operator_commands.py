@@ -53,7 +53,7 @@ from agent.configuration.group_spec import group_spec_of
 from agent.configuration.model import Configuration
 from agent.coordination.intents import StoredIntent
 from agent.decision.command import IntentOutcome
-from agent.reporting.setting_warnings import REPORT_PERIODS
+from agent.reporting.inventories import REPORT_PERIODS
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked

@@ -481,6 +481,11 @@ class Configuration(Section):
     """A primary and a secondary Kubernetes cluster (cloudspace) for `quorate ha-status`. Default: none."""
     _by_site: dict[str, Configuration] = PrivateAttr(default_factory=dict)
 
+    @property
+    def groups_with_a_lease(self) -> dict[str, Group]:
+        """The groups that quorate fails over itself."""
+        return {name: group for name, group in self.groups.items() if not group.has_external_failover}
+
     def in_site(self, site: str | None) -> Configuration:
         """Return the variant of the configuration in which checks and client routing inherit the Consul connection of this site."""
         return self._by_site.get(site or "", self)

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from pydantic import BaseModel, SecretStr
 
-from agent.configuration.document import Tree
+from agent.configuration.document import Document, Tree, dotted_path
 from agent.configuration.instances import Login
 from agent.configuration.model import CheckEntry
 from agent.toolkit import masking
@@ -51,6 +51,16 @@ def secrets_in(section: object) -> Iterator[str]:
             yield _revealed(value)
         elif isinstance(value, str):
             yield from masking.secrets_in_text(value)
+
+
+def value_warnings(document: Document) -> Iterator[str]:
+    """Yield a warning for each secret that contains `$$`, which the loader reads as a single dollar sign."""
+    for path, location in document.locations.items():
+        if "$$" in (location.raw_text or "") and any(isinstance(step, str) and is_secret_key(step) for step in path):
+            yield (
+                f"line {location.line}: {dotted_path(path)}: `$$` is read as one dollar sign. Write `$$$$` for two, "
+                "or put the secret in a file"
+            )
 
 
 def masked(tree: Tree, key: str = "") -> Tree:

@@ -26,7 +26,7 @@ import structlog
 import agent
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, group_spec_of, is_in_a_group, local_node_name
-from agent.configuration.host_checks import require_os_users
+from agent.configuration.host_needs import require_os_users
 from agent.configuration.loader import digest_of, parse, read_text
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator

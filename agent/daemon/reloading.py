@@ -13,7 +13,7 @@ import structlog
 
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import group_spec_of, is_in_a_group
-from agent.configuration.host_checks import missing_users_and_files
+from agent.configuration.host_needs import missing_users_and_files
 from agent.configuration.loader import digest_of, locate_problems, parse, read_text
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
@@ -21,14 +20,6 @@ from agent.decision.view import ServiceView
 from agent.toolkit.errors import QuorateError
 from agent.watchdog.deadline import Target, TargetKind
 from checks.base import Status
-
-
-@dataclass(frozen=True, slots=True)
-class Findings:
-    """The result of validating a configuration against running servers: errors on this node, and warnings. One line each."""
-
-    errors: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
 
 
 @runtime_checkable

@@ -5,12 +5,12 @@ An engine's client library is imported only if a group uses that engine.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
-from agent.engines.contract import Findings, LeaderProbe, Service
+from agent.engines.contract import LeaderProbe, Service
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
@@ -28,8 +28,6 @@ class EngineParts:
     """Builds the adapter of the instance that a node runs. It takes the configuration, the group and the node."""
     probe: Callable[[Configuration, str], LeaderProbe]
     """Builds the probe that tests a group's leader over the network."""
-    validate: Callable[[Configuration, str, str], Awaitable[Findings]] | None = None
-    """Validates the configuration of a group and a node against the running servers."""
     hand_back: Callable[[Configuration, str, str], Coroutine[None, None, str]] | None = None
     """Returns a node's server to manual control, and describes the state that it is left in."""
 
@@ -37,10 +35,9 @@ class EngineParts:
 def _postgres() -> EngineParts:
     from agent.engines.postgres.adapter import postgres_service  # noqa: PLC0415 - import psycopg only if there is a Postgres group
     from agent.engines.postgres.leave import hand_back  # noqa: PLC0415 - loaded on demand
-    from agent.engines.postgres.preflight import validate  # noqa: PLC0415 - loaded on demand
     from agent.engines.postgres.probe import PostgresProbe  # noqa: PLC0415 - loaded on demand
 
-    return EngineParts(postgres_service, PostgresProbe, validate, hand_back)
+    return EngineParts(postgres_service, PostgresProbe, hand_back)
 
 
 def _redis() -> EngineParts:
@@ -52,10 +49,9 @@ def _redis() -> EngineParts:
 
 def _service() -> EngineParts:
     from agent.engines.service.adapter import plain_service  # noqa: PLC0415 - loaded on demand
-    from agent.engines.service.preflight import validate  # noqa: PLC0415 - loaded on demand
     from agent.engines.service.probe import ServiceProbe  # noqa: PLC0415 - loaded on demand
 
-    return EngineParts(plain_service, ServiceProbe, validate)
+    return EngineParts(plain_service, ServiceProbe)
 
 
 ENGINES: Mapping[str, Callable[[], EngineParts]] = {"postgres": _postgres, "redis": _redis, "service": _service}

@@ -16,7 +16,7 @@ from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobU
 from agent.jobs.record import KeySegment, Step
 from agent.jobs.restart_rules import unshared_changes
 from agent.reporting.group_status import is_streaming
-from agent.reporting.setting_warnings import REPORT_PERIODS, inventories
+from agent.reporting.inventories import REPORT_PERIODS, inventories
 from agent.reporting.status import GroupStatus
 from agent.toolkit.background_poller import POLL_INTERVAL_S
 from agent.toolkit.units import format_elapsed

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 
 from agent.decision.view import Inventory, RedisAccess
-from agent.reporting.access_warnings import different_users
-from agent.reporting.setting_warnings import differing_settings
+from agent.reporting.inventories import different_users, differing_settings
 
 
 def unshared_changes(leader: str, changed: Collection[str], names: Collection[str], members: Mapping[str, Inventory]) -> Iterator[str]:

@@ -21,7 +21,7 @@ from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Placement, Step
 from agent.jobs.restart import AGENT_WAIT_S, POLL_S, STEP_TIMEOUT_S, RestartResults, RestartSteps, SharedParameters
 from agent.reporting.group_status import has_primary, is_streaming
-from agent.reporting.setting_warnings import restart_reason
+from agent.reporting.inventories import restart_reason
 from agent.reporting.status import GroupStatus
 from agent.toolkit.waiting import shielded
 

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import importlib
 import pkgutil
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from agent.configuration.model import Configuration
 from agent.configuration.routing import vips_of
 from agent.preconditions import definitions
 from agent.preconditions.definition import Context, Precondition, RunningAgent, Scope
+from agent.reporting.status import StatusDocument
 from agent.toolkit.clock import Clock
 
 OPTIONAL_SUBJECTS = frozenset({"postgres", "redis", "service", "sentinel", "consul", "vip"})
@@ -36,9 +37,16 @@ def _preconditions_in(name: str) -> Iterator[Precondition]:
 
 
 def applicable(
-    configuration: Configuration, node: str, clock: Clock, agent: RunningAgent | None = None
+    configuration: Configuration,
+    node: str,
+    clock: Clock,
+    agent: RunningAgent | None = None,
+    statuses: Mapping[str, StatusDocument | str] | None = None,
 ) -> tuple[tuple[Precondition, Context], ...]:
-    """Return each precondition that `node` tests, once for each group that it concerns. Without a node, only the file is tested."""
+    """Return each precondition that `node` tests, once for each group that it concerns.
+
+    Without a node, only the file is tested, and whatever `doctor` examines if there are `statuses`.
+    """
     subjects = {
         name: {"", group.engine, *(["vip"] if vips_of(group) else [])}
         for name, group in configuration.groups.items()
@@ -49,12 +57,16 @@ def applicable(
     for subject, module in _modules():
         groups = [name for name in subjects if subject in subjects[name] | shared]
         for entry in _preconditions_in(module) if groups or subject in shared else ():
-            contexts = (Context(configuration, node, clock, name, agent) for name in _groups_in_scope(entry, configuration, node, groups))
-            selected += [(entry, context) for context in contexts if (agent or not entry.needs_agent) and entry.applies(context)]
+            is_elsewhere = entry.only_in_check if agent else entry.needs_agent
+            if is_elsewhere or (entry.scope is Scope.DOCTOR and statuses is None):
+                continue
+            names = _groups_in_scope(entry, configuration, node, groups)
+            contexts = (Context(configuration, node, clock, name, agent, statuses=statuses or {}) for name in names)
+            selected += [(entry, context) for context in contexts if entry.applies(context)]
     return tuple(selected)
 
 
 def _groups_in_scope(entry: Precondition, configuration: Configuration, node: str, groups: list[str]) -> list[str]:
-    if entry.scope is Scope.FILE or (entry.scope is Scope.NODE and node):
+    if entry.scope in (Scope.FILE, Scope.DOCTOR) or (entry.scope is Scope.NODE and node):
         return [""]
     return [name for name in groups if entry.scope is not Scope.MEMBER or node in configuration.groups[name].members]

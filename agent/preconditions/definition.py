@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from agent.configuration.model import Configuration, Group
 from agent.decision.preconditions import PreconditionState
@@ -21,7 +21,9 @@ from agent.toolkit.clock import Clock
 if TYPE_CHECKING:
     from agent.daemon.parts import Parts
     from agent.monitoring.scheduler import Scheduler
+    from agent.reporting.status import StatusDocument
 
+T = TypeVar("T")
 DEFAULT_INTERVAL_S = 20.0
 
 
@@ -38,11 +40,13 @@ class Scope(StrEnum):
     """For each group, on its members."""
     COMPARISON = "comparison"
     """For each group, whenever its status is built. It compares what the nodes have reported, and does no I/O."""
+    DOCTOR = "doctor"
+    """Only in `quorate doctor`, on any host. It examines the agents' status, or Consul."""
 
     @property
     def is_published(self) -> bool:
         """Whether the other nodes need the results, because they cannot determine them themselves."""
-        return self not in (Scope.FILE, Scope.COMPARISON)
+        return self not in (Scope.FILE, Scope.COMPARISON, Scope.DOCTOR)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +71,15 @@ class Context:
     """None if a command runs the test, as before the first start."""
     memory: dict[str, Any] = field(default_factory=dict)
     """Whatever the test wants to keep until its next run."""
+    statuses: Mapping[str, StatusDocument | str] = field(default_factory=dict)
+    """In `quorate doctor`, each agent's status, or why it could not be read."""
+
+    def once(self, build: Callable[[Context], T]) -> T:
+        """Return the result of `build`, which is called once for each configuration."""
+        configuration = self.configuration
+        if self.memory.get(build.__name__, (None,))[0] is not configuration:
+            self.memory[build.__name__] = configuration, build(self)
+        return cast("T", self.memory[build.__name__][1])
 
     @property
     def group(self) -> Group:
@@ -131,9 +144,9 @@ class Precondition:
     test: Test
     scope: Scope
     severity: Severity
-    """Critical: the next failover would fail. Warning: it would be slower or lose something. Info: advice, which only `doctor` shows."""
+    """Critical: the next failover would fail. Warning: it would be slower or lose something. Info: advice, which `status` does not show."""
     consequence: str
-    """A clause that follows "so"."""
+    """A clause that follows "so". It and the remedy are empty only if the sentence comes from elsewhere, and includes them."""
     remedy: str
     applies: Callable[[Context], object] = lambda _: True
     """Whether the configuration has anything to test. It is asked once for each configuration."""
@@ -146,6 +159,14 @@ class Precondition:
     """
     needs_agent: bool = False
     """Whether the test can run only in an agent."""
+    only_in_check: bool = False
+    """Whether only `config check --node` runs the test."""
+    in_check: Severity | None = None
+    """Critical: a failure of the node itself is an error in `config check`. Warning: that command shows it although it is advice."""
+    in_doctor: Severity | None = None
+    """Critical: `doctor` counts a failure as critical although it is advice."""
+    topic: str = ""
+    """The topic of its findings in `doctor`, if a release has called it something other than its name."""
     every_s: float = DEFAULT_INTERVAL_S
     """A test with a longer interval than the default is not repeated more often while it fails, which protects a rate limit."""
     confirm_s: float = 10.0

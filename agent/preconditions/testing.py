@@ -10,7 +10,8 @@ from itertools import islice
 import structlog
 
 from agent.decision.preconditions import PreconditionResult
-from agent.preconditions.definition import Context, Observation, Precondition, Scope, unknown
+from agent.decision.severity import Severity
+from agent.preconditions.definition import Context, Observation, Precondition, Scope, failed, unknown
 from agent.preconditions.results import ResultTracker
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import clean
@@ -46,7 +47,9 @@ class Tester(ResultTracker):
             except TimeoutError:
                 observations.append(unknown("", f"the test on {self.context.node} did not finish within {TIMEOUT_S:g} s"))
             except ConfigurationError as error:
-                observations.append(unknown("", f"the test cannot run on {self.context.node}: {error}"))
+                if self.precondition.scope is Scope.DOCTOR:
+                    raise
+                observations.append(self._unusable_file(error))
             except Exception as error:  # noqa: BLE001 - it is logged, and must not end the agent
                 observations.append(self._internal_error(error))
             self._record(observations, counts_at_once=counts_at_once or self.precondition.scope is Scope.FILE)
@@ -74,6 +77,12 @@ class Tester(ResultTracker):
             observations = [self._internal_error(error)]
         self._record(observations, counts_at_once=True)
 
+    def _unusable_file(self, error: ConfigurationError) -> Observation:
+        """A file that the test needs is unusable. In an agent, other tests report that."""
+        if self.context.agent is None and self.precondition.in_check is Severity.CRITICAL:
+            return failed("", str(error), consequence="", remedy="")
+        return unknown("", f"the test cannot run on {self.context.node}: {error}")
+
     def _internal_error(self, error: Exception) -> Observation:
         observation = unknown("", f"internal error in the agent on {self.context.node} ({type(error).__name__}); see its log")
         if all(result.sentence != observation.sentence for result in self.results):
@@ -86,3 +95,10 @@ class Tester(ResultTracker):
             for entry in observations[:MAX_SUBJECTS]
         ]
         self.record(masked, self.context.clock.now(), self.context.clock.wall_s(), counts_at_once=counts_at_once)
+
+
+async def run_once(precondition: Precondition, context: Context) -> tuple[PreconditionResult, ...]:
+    """Run a test for a command, which cannot wait for a failure to be confirmed."""
+    tester = Tester(precondition, context)
+    await tester.run(counts_at_once=True)
+    return tester.results

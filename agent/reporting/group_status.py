@@ -14,9 +14,8 @@ from agent.decision.replication.durability import SyncWait
 from agent.decision.sites import is_standby_site_reachable, view_for_display
 from agent.decision.view import EndpointView, MemberView, ServiceState, View, VipState, VipView
 from agent.decision.wording import state_text
-from agent.reporting.failover_warnings import failover_warnings
+from agent.reporting.inventories import differing_settings, inventories
 from agent.reporting.orders import order_status
-from agent.reporting.setting_warnings import differing_settings, inventories, setting_warnings
 from agent.reporting.status import (
     FailsafeStatus,
     FenceStatus,
@@ -49,7 +48,6 @@ def build_group_status(
     record = view.lease.record
     observed_lease = view.lease.observed_lease
     leader, epoch = leadership(view, now)
-    reported = inventories(view, now)
     return GroupStatus(
         name=view.group.name,
         engine=view.group.engine,
@@ -80,8 +78,8 @@ def build_group_status(
         left_out=()
         if record is None
         else tuple(name for name in record.excluded_nodes if name in view.group.voters or view.standby_site is None),
-        warnings=(*_site_warnings(view, now), *failover_warnings(view, leader, now), *setting_warnings(view.group.name, reported)),
-        differing_settings=tuple(differing_settings(reported)),
+        warnings=_site_warnings(view, now),
+        differing_settings=tuple(differing_settings(inventories(view, now))),
         max_lag_bytes=None if view.group.engine == "service" else view.group.max_lag_bytes,
         is_strict=view.group.is_strict and view.group.durability is Durability.SYNC,
     )

@@ -24,6 +24,7 @@ from agent.configuration.model import FollowsLeaderEntry
 from agent.configuration.schema import field_docstrings, schema
 from agent.decision.severity import Severity
 from agent.preconditions.catalogue import all_preconditions
+from agent.preconditions.definition import Precondition
 from agent.reporting.metric_table import TABLE as METRICS
 from checks.base import AnyCheck, Level
 from checks.loading import known_kinds, load_kind
@@ -96,8 +97,18 @@ def metric_table() -> str:
 def precondition_table(severity: Severity) -> str:
     """Return a table of the preconditions that have this severity by default."""
     entries = sorted((entry for entry in all_preconditions() if entry.severity is severity), key=lambda entry: entry.name)
-    rows = (f"| `{entry.name}` | {entry.description} | {entry.consequence} | {entry.remedy} |\n" for entry in entries)
-    return "| name | what must be true | otherwise | remedy |\n| --- | --- | --- | --- |\n" + "".join(rows)
+    columns = ("name", "what must be true", "otherwise", "remedy", *(["shown by"] if severity is Severity.INFO else []))
+    rows = (columns, ("---",) * len(columns), *(_precondition_row(entry)[: len(columns)] for entry in entries))
+    return "".join(f"| {' | '.join(row)} |\n" for row in rows)
+
+
+def _precondition_row(entry: Precondition) -> tuple[str, ...]:
+    name = f"`{entry.name}`" + (f" (topic `{entry.topic}`)" if entry.topic else "")
+    check = "`config check --node`" if entry.only_in_check else "`config check`"
+    commands = {"`doctor`": entry.in_doctor or Severity.WARNING} if not entry.only_in_check else {}
+    commands |= {check: entry.in_check} if entry.in_check else {}
+    shown_by = ", ".join(f"{command} (critical)" if level is Severity.CRITICAL else command for command, level in commands.items())
+    return name, entry.description, entry.consequence or "see the message", entry.remedy or "see the message", shown_by
 
 
 def command_reference() -> str:

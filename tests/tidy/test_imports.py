@@ -133,7 +133,7 @@ EDGES = {
     "agent.cli": ("agent.__main__",),
 }
 """Which packages may import each outermost package. The daemon imports the web server, and the command line imports the daemon."""
-SHARED_EDGE_MODULES = ("agent.daemon.group_operations", "agent.daemon.parts", "agent.daemon.wiring")
+SHARED_EDGE_MODULES = ("agent.daemon.group_operations", "agent.daemon.parts", "agent.daemon.start_files", "agent.daemon.wiring")
 """The modules of those packages that ALLOWED_IMPORTS alone restricts."""
 
 

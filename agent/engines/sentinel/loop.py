@@ -20,12 +20,12 @@ from agent.coordination.intents import StoredIntent
 from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
 from agent.decision.situation import SentinelSituation
-from agent.decision.view import EndpointView, IntentKind, VipView
+from agent.decision.view import EndpointView, IntentKind, RedisAccess, VipView
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.routing import FollowerSettings, SentinelFollower
 from agent.engines.sentinel.rules import Choice, SentinelView, Verdict, evaluate
 from agent.engines.sentinel.servers import RedisServers
-from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
+from agent.engines.sentinel.status import SentinelSnapshot, access_of, explanation_of, serves_of, status_of, writes_of
 from agent.engines.sentinel.switchover import Switchover
 from agent.engines.sentinel.watch import SentinelWatch
 from agent.reporting.events import EventLog
@@ -237,6 +237,9 @@ class SentinelLoop:
         now = self._clock.now()
         self._writes = next_availability(self._writes, writes_of(snapshot, now))
         return status_of(snapshot, self._writes, now)
+
+    def access(self) -> dict[str, RedisAccess]:
+        return access_of(self._snapshot())
 
     def explain(self) -> Explanation:
         """Explain which replica Sentinel would promote now."""

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 
 from agent.decision.view import EndpointView, RedisAccess, ServiceState, VipState, VipView
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, Verdict, newest_view, rank_members
-from agent.reporting.access_warnings import access_warnings
 from agent.reporting.explanation import Explanation, RuleHeld
 from agent.reporting.status import FenceStatus, GroupStatus, MemberStatus, Role, SentinelStatus, VipStatus, WritesStatus
 from agent.reporting.usable_roles import UsableRoles
@@ -73,11 +72,16 @@ def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instan
 def _warnings(snapshot: SentinelSnapshot) -> Iterator[str]:
     if snapshot.switchover_loss:
         yield f"a switchover loses about 10 s of acknowledged writes, because {snapshot.switchover_loss}"
+
+
+def access_of(snapshot: SentinelSnapshot) -> dict[str, RedisAccess]:
+    """Return the ACL users and modules of the master, and then of each eligible replica. Empty if the master's are unknown."""
     leader = snapshot.verdict.leader
     access = {snapshot.members[address]: server_access for address, server_access in snapshot.access.items()}
-    if leader is not None and leader in access:
-        eligible, _ = rank_members(snapshot.views, snapshot.verdict.choice, snapshot.members)
-        yield from access_warnings(leader, access[leader], {name: access[name] for name in sorted(eligible) if name in access})
+    if leader is None or leader not in access:
+        return {}
+    eligible, _ = rank_members(snapshot.views, snapshot.verdict.choice, snapshot.members)
+    return {name: access[name] for name in (leader, *sorted(eligible)) if name in access}
 
 
 def writes_of(snapshot: SentinelSnapshot, now: Instant) -> WriteObservation:

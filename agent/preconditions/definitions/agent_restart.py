@@ -10,7 +10,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from agent.configuration.engine_section import seen_from
-from agent.configuration.host_checks import require_os_users
+from agent.configuration.host_needs import require_os_users
 from agent.configuration.loader import digest_of, parse, read_text
 from agent.configuration.model import Configuration
 from agent.daemon.start_files import Need, start_files

@@ -20,6 +20,7 @@ from agent.preconditions.reachability import Attempt, connection_failure, observ
     consequence="that member could not be followed or monitored as the primary",
     remedy="Check its listen_addresses, firewall and pg_hba.conf, and the passwords on both nodes",
     rules_out_successor=True,
+    in_check=Severity.CRITICAL,
 )
 async def postgres_logins(context: Context) -> AsyncIterator[Observation]:
     """Every node can connect to each candidate, and log in for monitoring, replication, rewind and slot synchronisation."""

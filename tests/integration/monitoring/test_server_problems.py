@@ -5,28 +5,27 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
 from actions.postgres.instance import slot_name
 from actions.redis import lifecycle as redis_lifecycle
-from agent.cli.config_commands import _check_consul
+from agent.cli.config_commands import precondition_messages
 from agent.configuration.loader import parse
 from agent.decision.view import Inventory, ServiceState, ServiceView
-from agent.engines.contract import Findings, Service
+from agent.engines.contract import Service
 from agent.engines.postgres.adapter import PostgresAdapter
 from agent.engines.redis.adapter import RedisAdapter
-from agent.reporting.failover_warnings import failover_warnings
-from agent.reporting.setting_warnings import differing_settings, setting_warnings
+from agent.reporting.inventories import differing_settings
 from tests.lab.servers.consul.consul import Acl, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.postgres import oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, shorten_deadline, standby_of
 from tests.servers.redis_member import RedisMember
-from tests.unit.agent.reporting.samples import NOW, leading_view
+from tests.unit.agent.preconditions.running import compare_inventories
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 POLICY = Path(__file__).parents[3] / "config" / "consul" / "policy.hcl"
@@ -110,19 +109,20 @@ async def test_redis_may_load_for_longer_than_start_timeout(redis_binary: Path) 
 async def test_config_check_tests_the_consul_token() -> None:
     with loopback_cluster(require_part("Consul"), servers=1, acl=Acl()) as cluster:
 
-        async def check(token: str) -> Findings:
+        async def check(token: str) -> tuple[str, ...]:
             text = f"""
                 coordination: {{consul: {{url: "{cluster.urls[0]}", token: "{token}"}}}}
                 nodes: {{r1: {{}}}}
                 groups: {{cache: {{engine: redis, members: {{r1: {{}}}}, redis: {{data_dir: /data, config_file: /redis.conf}}}}}}
             """
-            return await _check_consul(parse(text, "f", {}), "r1")
+            _, errors = await precondition_messages(parse(text, "f", {}), "r1")
+            return errors
 
         policy = POLICY.read_text(encoding="utf-8")
-        assert await check(cluster.create_token(policy)) == Findings()
-        (read_only,) = (await check(cluster.create_token(policy.replace('"write"', '"read"')))).errors
+        assert await check(cluster.create_token(policy)) == ()
+        (read_only,) = await check(cluster.create_token(policy.replace('"write"', '"read"')))
         assert "Permission denied" in read_only
-        (expired,) = (await check("aaaaaaaa-aaaa-4aaa-8aaa-aaaaaaaaaaaa")).errors
+        (expired,) = await check("aaaaaaaa-aaaa-4aaa-8aaa-aaaaaaaaaaaa")
         assert "ACL not found" in expired
 
 
@@ -191,13 +191,8 @@ async def test_slots_and_hba_rules_that_only_the_primary_has_are_reported(pair: 
     before = rules.read_text(encoding="utf-8")
     added = "# a comment\nhost replication backup 127.0.0.9/32 trust\nhost all shop 127.0.0.9/32 scram-sha-256\n"
     rules.write_text(added + before, encoding="utf-8")
-    view = leading_view()
-    members = dict(view.members)
-    for name, service in (("pg1", pair.primary), ("pg2", pair.standby)):
-        members[name] = replace(
-            members[name], inventory=(await wait_for_view(service, lambda observation: observation.inventory)).inventory
-        )
-    assert [warning.partition(". ")[0] for warning in failover_warnings(replace(view, members=members), "pg1", NOW)] == [
+    inventories = await inventories_of(a=pair.primary, b=pair.standby)
+    assert [sentence for _, sentence in compare_inventories("postgres", *inventories.values())] == [
         "logical replication slot debezium is lost if pg2 is promoted",
         "physical replication slot barman is lost if pg2 is promoted",
         "pg_hba.conf differs between pg1 and pg2 (only on pg1: line 3)",
@@ -223,12 +218,12 @@ async def test_differing_or_pending_postgres_settings_are_reported_without_secre
         await eventually_async(lambda server=server: server.psql("SHOW work_mem") != "4MB")
     inventories = await inventories_of(a=pair.primary, b=pair.standby)
     a, b = (server.psql("SHOW work_mem") for server in changes)
-    assert setting_warnings("g", inventories) == (
-        "b needs a restart to apply max_files_per_process. Run `quorate restart g --pending`",
-        "archive_command differs between members (a: value 1; b: value 2)",
-        "synchronous_commit differs between members (a: remote_write; b: default)",
-        f"work_mem differs between members (a: {a}; b: {b})",
-    )
+    assert compare_inventories("postgres", *inventories.values()) == [
+        ("pending_restart", "pg2 needs a restart to apply max_files_per_process"),
+        ("same_settings", "archive_command differs between members (pg1: value 1; pg2: value 2)"),
+        ("same_settings", "synchronous_commit differs between members (pg1: remote_write; pg2: default)"),
+        ("same_settings", f"work_mem differs between members (pg1: {a}; pg2: {b})"),
+    ]
     assert "hunter2" not in repr(inventories)
     pair.b.server.stop()
     assert (await wait_for_view(pair.standby, lambda observation: observation.state is ServiceState.DOWN)).inventory is None

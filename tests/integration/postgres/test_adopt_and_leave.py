@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 from actions.postgres.instance import slot_name
+from agent.cli.config_commands import precondition_messages
 from agent.configuration.loader import load
 from agent.engines.postgres.leave import hand_back
-from agent.engines.postgres.preflight import validate
 from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import new_server, standby_of
+from tests.unit.agent.preconditions.running import failures
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 CONFIG = """
@@ -49,15 +50,46 @@ def write_config(directory: Path, pair: tuple[PostgresServer, PostgresServer], e
     return directory / "quorate.yaml"
 
 
-async def test_config_check_warns_of_a_slot_that_a_failover_would_lose(pair: tuple[PostgresServer, PostgresServer], tmp_path: Path) -> None:
+async def test_config_check_names_each_problem_of_the_server_until_it_is_repaired(
+    pair: tuple[PostgresServer, PostgresServer], tmp_path: Path
+) -> None:
+    async def problems(extra: str = "") -> list[tuple[str, str]]:
+        found = await failures(load(write_config(tmp_path, pair, extra), {}), "a", "postgres_setup")
+        return [(result.name, result.subject) for result in found]
+
+    assert await problems() == []
     for name in ("archive", slot_name("b")):
         pair[0].psql(f"SELECT pg_create_physical_replication_slot('{name}')")
-    report = await validate(load(write_config(tmp_path, pair), {}), "main", "a")
-    (warning,) = [line for line in report.warnings if "slot" in line]
-    assert warning.startswith("group main: replication slot archive ")
-    assert "`keep_slots`" in warning
-    with_keep_slots = await validate(load(write_config(tmp_path, pair, KEEP_SLOTS), {}), "main", "a")
-    assert not [line for line in with_keep_slots.warnings if "slot" in line]
+    assert await problems() == [("existing_slots", "archive")]
+    for extra, name in (
+        ("admin: {user: quorate}", "postgres_admin"),
+        ("parameters: {work_mem: lots}", "valid_parameters"),
+        ("logical_slots: failover\n    durability: sync", "slot_synchronisation"),
+    ):
+        assert [found for found, _ in await problems(f"{KEEP_SLOTS}      {extra}\n")] == [name]
+    pair[0].psql("CREATE UNLOGGED TABLE scratch ()")
+    pair[0].psql("ALTER SYSTEM SET hot_standby = off")
+    pair[0].psql("ALTER SYSTEM SET full_page_writes = off")
+    pair[0].stop()
+    pair[0].start()
+    assert await problems(KEEP_SLOTS) == [("replication_settings", "hot_standby"), ("logged_tables", ""), ("durable_settings", "")]
+    pair[0].psql("DROP TABLE scratch")
+    pair[0].psql("ALTER SYSTEM RESET ALL")
+    pair[0].stop()
+    pair[0].start()
+    assert await problems(KEEP_SLOTS) == []
+
+
+async def test_config_check_fails_only_for_the_nodes_own_server(pair: tuple[PostgresServer, PostgresServer], tmp_path: Path) -> None:
+    configuration = load(write_config(tmp_path, pair), {})
+    before, _ = await precondition_messages(configuration, "a")
+    pair[1].stop()
+    pair[0].psql("ALTER ROLE replicator NOLOGIN")
+    warnings, (error,) = await precondition_messages(configuration, "a")
+    assert ("from a to a" in error, warnings) == (True, before)
+    warnings, errors = await precondition_messages(configuration, "b")
+    assert errors == ()
+    assert [sum(text in warning for warning in warnings) for text in ("from b to a", "not tested [postgres_admin]")] == [1, 1]
 
 
 async def test_standby_promoted_after_leave_waits_for_no_sync_standby(pair: tuple[PostgresServer, PostgresServer], tmp_path: Path) -> None:

@@ -11,13 +11,13 @@ import pytest
 
 from actions.redis.instance import Address
 from actions.redis.session import connected
-from agent.decision.view import RedisAccess
+from agent.decision.view import Inventory, RedisAccess
 from agent.engines.redis.inventory import read_access
-from agent.reporting.access_warnings import access_warnings
 from tests.integration.redis.test_failover import run_cli, wait_for_output
 from tests.plugins.left_out import require_part
 from tests.servers.redis import RedisServer
 from tests.servers.redis_group import running_redis_group
+from tests.unit.agent.preconditions.running import compare_inventories
 
 pytestmark = pytest.mark.slow
 
@@ -31,7 +31,7 @@ async def access_of(server: RedisServer, rules: str, key: bytes | None = b"key")
 
 
 def findings(primary: RedisAccess, replica: RedisAccess) -> list[str]:
-    return [warning.partition(". ")[0] for warning in access_warnings("a", primary, {"b": replica})]
+    return [sentence for _, sentence in compare_inventories("redis", Inventory(redis=primary), Inventory(redis=replica))]
 
 
 async def test_acl_differences_are_reported_but_reordered_rules_are_not() -> None:
@@ -42,9 +42,9 @@ async def test_acl_differences_are_reported_but_reordered_rules_are_not() -> Non
         assert findings(primary, await access_of(server, "reset +set +get ~b ~a >two >one on")) == []
         for change, kind in (("<two", "passwords"), ("off", "rules"), ("-set", "rules"), ("~c", "rules"), ("(~c +get)", "rules")):
             replica = await access_of(server, f"{rules} {change}")
-            assert findings(primary, replica) == [f"ACL users differ between a and b (different {kind}: shop)"]
+            assert findings(primary, replica) == [f"ACL users differ between pg1 and pg2 (different {kind}: shop)"]
         assert findings(replace(primary, modules=("ReJSON 20609",)), primary) == [
-            "modules differ between a and b (only on a: ReJSON 20609)"
+            "modules differ between pg1 and pg2 (only on pg1: ReJSON 20609)"
         ]
 
         for key in (None, b"another key"):
@@ -54,7 +54,7 @@ async def test_acl_differences_are_reported_but_reordered_rules_are_not() -> Non
 
         server.do("ACL", "SETUSER", "default", "-acl|list")
         (finding,) = findings(primary, await access_of(server, rules))
-        assert finding.startswith("cannot compare the ACL users of b")
+        assert finding.startswith("cannot compare the ACL users of pg2")
 
 
 @pytest.mark.extended

@@ -23,6 +23,7 @@ from tests.integration.redis.test_sentinel import CONFIG, Environment, running_e
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.sentinel import MASTER
+from tests.unit.agent.preconditions.running import comparisons
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
@@ -154,5 +155,5 @@ async def test_missing_permissions_warn_of_write_loss_before_and_after_a_switcho
 async def test_status_reports_an_acl_user_that_a_replica_lacks(env: Environment) -> None:
     for server in env.redis.servers[:2]:
         server.do("ACL", "SETUSER", "shop", "on", ">hunter2")
-    expected = ["ACL users differ between n0 and n2 (only on n0: shop)"]
-    await eventually_async(lambda: [warning.partition(". ")[0] for warning in env.loops["eye"].status().warnings] == expected)
+    expected = [("same_users", "ACL users differ between n0 and n2 (only on n0: shop)")]
+    await eventually_async(lambda: comparisons("sentinel", sentinel=env.loops["eye"]) == expected)

@@ -51,7 +51,7 @@ def test_check_with_node_reports_files_missing_on_this_host() -> None:
     three_hosts_config = str(CONFIG / "examples/postgres-three-hosts/quorate.yaml")
     error = runner.invoke(app, ["check", "--node", "edge1", three_hosts_config]).exception
     assert isinstance(error, ConfigurationError)
-    assert "api.peer_key_file: cannot read /etc/quorate/peer.key: No such file or directory" in error.problems
+    assert any("/etc/quorate/peer.key (api.peer_key_file: No such file or directory)" in problem for problem in error.problems)
 
 
 @pytest.mark.parametrize(

@@ -8,14 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.doctor_findings import status_findings
 from agent.configuration.loader import parse
+from agent.decision.preconditions import PreconditionResult
+from agent.preconditions.definition import Context
+from agent.preconditions.definitions.advice import health
+from agent.preconditions.testing import run_once
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobKindStatus, JobsStatus
 from agent.reporting.status import WatchdogStatus
 from tests.lab.servers.consul.consul import Acl, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.unit.agent.cli.conftest import Run
+from tests.unit.agent.reporting.samples import ManualClock
 from tests.unit.agent.web.fake_agent import FakeAgent
 
 READY = """\
@@ -35,6 +39,11 @@ groups:
     backups: {pgbackrest: {stanza: main}}
     postgres: {data_dir: /var/lib/postgresql/main, socket_dir: /run/postgresql}
 """
+RELEASED_TOPICS = (
+    *("agent_unreachable", "async_durability", "configuration", "consul_acls", "consul_servers", "consul_timing", "consul_unreachable"),
+    *("health", "local_coordinator", "missing_fence", "no_backup", "no_drill", "no_failover_candidate", "no_notification", "no_peer_key"),
+    *("status_warning", "too_few_voters", "watchdog_privileges"),
+)
 
 
 def topics(quorate: Run, file: Path, *options: str) -> tuple[int, list[str]]:
@@ -93,11 +102,32 @@ def test_risks_that_the_agents_report_are_found(quorate: Run, config: Path, fake
     assert reported() == {"agent_unreachable", "no_failover_candidate", "status_warning", "watchdog_privileges", "no_drill"}
 
 
-def test_failing_backup_is_found_although_the_first_node_is_not_in_the_group(fake_agent: FakeAgent) -> None:
+async def test_failing_backup_is_found_although_the_first_node_is_not_in_the_group(fake_agent: FakeAgent) -> None:
     outside = replace(fake_agent.document, node="edge", groups=(), check_verdicts=(), watchdog=None)
     member = replace(outside, node="pg1", backups=(BackupStatus("main", "pgbackrest", "pg1", 1.0, "unhealthy", "there is no backup"),))
-    findings = status_findings(parse(READY, "f", {}), {"edge": outside, "pg1": member})
-    assert [(finding.topic, finding.is_critical) for finding in findings] == [("health", True)]
+    results = await run_once(health, Context(parse(READY, "f", {}), "", ManualClock(), statuses={"edge": outside, "pg1": member}))
+    assert [(result.state, result.severity) for result in results] == [("failed", "critical")]
+
+
+def test_the_agents_results_are_listed_once_and_only_failures_count(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
+    slot = PreconditionResult("physical_slots", "pg1", "failed", "warning", "pg-main", "barman", "it is lost", "", "Keep it")
+    login = PreconditionResult("postgres_logins", "pg2", "failed", "critical", "pg-main", "pg1", "it fails", "", "Repair it")
+    unknown = PreconditionResult("of_a_newer_agent", "pg1", "unknown", "critical", sentence="it could not run")
+    accepted = PreconditionResult("os_user", "pg1", "accepted", "critical", sentence="it is missing")
+    (group,) = fake_agent.document.groups
+    fake_agent.document = replace(
+        fake_agent.document,
+        groups=(replace(group, failover_possible=True, verdict=None, warnings=(slot.line,), findings=(login, slot, accepted)),),
+        check_verdicts=(),
+        preconditions=(slot, unknown, accepted, replace(login, node="pg1", state="passed")),
+    )
+    others = [f"--ignore={topic}" for topic in RELEASED_TOPICS if topic != "status_warning"]
+    assert topics(quorate, config, *others) == (2, ["postgres_logins", "status_warning"])
+    assert topics(quorate, config, *others, "--ignore=postgres_logins") == (1, ["status_warning"])
+    for ignored in ("status_warning", "physical_slots"):
+        result = quorate("doctor", "--config", config, "--output", "json", *others, "--ignore=postgres_logins", f"--ignore={ignored}")
+        notes = [(note["name"], note["state"]) for note in json.loads(result.out)["notes"]]
+        assert (result.code, notes) == (0, [("of_a_newer_agent", "unknown"), ("os_user", "accepted")])
 
 
 @pytest.mark.extended

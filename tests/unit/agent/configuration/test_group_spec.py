@@ -3,10 +3,10 @@ import pytest
 from agent.configuration.group_spec import group_spec_of, local_node_name
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
-from agent.configuration.warnings import configuration_warnings
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash
 from agent.decision.lease import Terms
 from agent.toolkit.errors import ConfigurationError, UsageError
+from tests.unit.agent.preconditions.running import failures
 
 
 def test_group_is_converted_to_a_spec_for_the_decision_core(configuration: Configuration) -> None:
@@ -60,9 +60,9 @@ def test_a_sync_timeout_that_cannot_work_is_refused(base: str, group: str, pg2: 
 
 
 @pytest.mark.parametrize(("durability", "count"), [("sync", 1), ("async", 0)])
-def test_nosync_that_leaves_no_candidate_is_a_warning(base: str, durability: str, count: int) -> None:
-    warnings = configuration_warnings(parse(with_keys(base, f"durability: {durability}", "nosync: true"), "f", {}))
-    assert sum("nosync" in warning for warning in warnings) == count
+async def test_nosync_that_leaves_no_candidate_is_a_warning(base: str, durability: str, count: int) -> None:
+    found = await failures(parse(with_keys(base, f"durability: {durability}", "nosync: true"), "f", {}), "", "configuration")
+    assert [result.name for result in found] == ["synchronous_candidate"] * count
 
 
 def test_unknown_group_error_suggests_the_closest_name(configuration: Configuration) -> None:

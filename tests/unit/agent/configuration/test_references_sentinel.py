@@ -8,8 +8,8 @@ from agent.configuration.group_spec import group_spec_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Group
 from agent.configuration.references import FAILOVER_KEYS
-from agent.configuration.warnings import configuration_warnings
 from agent.toolkit.errors import ConfigurationError
+from tests.unit.agent.preconditions.running import failures
 
 TEXT = """
 coordination: {consul: {}}
@@ -22,10 +22,10 @@ groups:
 """
 
 
-def test_sentinel_group_has_no_fences_and_no_lease_warnings() -> None:
+async def test_sentinel_group_has_no_fences_and_no_lease_warnings() -> None:
     configuration = parse(TEXT, "f", {})
     assert group_spec_of(configuration, "cache").required_fences == frozenset()
-    assert configuration_warnings(configuration) == ()
+    assert await failures(configuration, "", "configuration") == []
 
 
 @pytest.mark.parametrize("key", FAILOVER_KEYS)

@@ -4,8 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from agent.decision.settings import MAX_SETTINGS, with_settings
 from agent.decision.view import Inventory, LogicalSlots
-from agent.reporting.failover_warnings import failover_warnings
+from agent.preconditions.definitions.comparisons import MAX_LISTED
+from tests.unit.agent.preconditions.running import compare_inventories, comparisons
 from tests.unit.agent.reporting.samples import NOW, leading_view
 
 PRIMARY = Inventory(("cdc",), ("barman",), ((1, "a"), (2, "b")))
@@ -15,7 +17,7 @@ def warnings(awaited: tuple[str, ...] = ("pg2",), **standby: object) -> list[str
     view = leading_view()
     primary = replace(view.members["pg1"], inventory=PRIMARY, logical_slots=LogicalSlots(("cdc",), awaited))
     members = {"pg1": primary, "pg2": replace(view.members["pg2"], **{"logical_slots": LogicalSlots(("cdc",)), **standby})}
-    return [warning.partition(". ")[0] for warning in failover_warnings(replace(view, members=members), "pg1", NOW)]
+    return [sentence for _, sentence in comparisons("postgres", members)]
 
 
 @pytest.mark.parametrize(
@@ -39,7 +41,7 @@ def test_extra_or_reordered_pg_hba_rules_on_the_standby_are_warnings() -> None:
 
 
 def test_large_replay_backlog_is_a_warning() -> None:
-    assert warnings(replay_lag_bytes=62 << 20) == ["pg2 has 62.0 MiB of WAL to replay before it could accept writes"]
+    assert warnings(replay_lag_bytes=62 << 20) == ["pg2 has 62.0 MiB of WAL to replay"]
 
 
 def test_logical_slot_is_a_warning_until_it_is_synchronised_and_its_consumer_is_held_back() -> None:
@@ -47,3 +49,9 @@ def test_logical_slot_is_a_warning_until_it_is_synchronised_and_its_consumer_is_
     assert "is lost if pg2" in lost, "a slot of the same name is not a copy"
     (ahead,) = warnings(awaited=(), inventory=PRIMARY)
     assert "synchronized_standby_slots" in ahead
+
+
+@pytest.mark.parametrize(("count", "warnings"), [(MAX_SETTINGS, MAX_LISTED + 1), (MAX_SETTINGS + 1, 1)])
+def test_number_of_warnings_is_bounded_however_many_settings_differ(count: int, warnings: int) -> None:
+    many = with_settings(Inventory(), {f"setting_{number}": "on" for number in range(count)})
+    assert len(compare_inventories("postgres", with_settings(Inventory(), {"work_mem": "1MB"}), many)) == warnings

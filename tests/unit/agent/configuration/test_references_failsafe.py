@@ -8,7 +8,6 @@ import pytest
 from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
 from agent.configuration.model import Configuration
 from agent.configuration.references import validate_failsafe
-from agent.configuration.warnings import failsafe_warnings
 
 KEY = {"peer_key_file": "/etc/quorate/peer.key"}
 
@@ -41,13 +40,6 @@ def test_explicit_failsafe_without_a_peer_key_is_an_error() -> None:
     assert list(validate_failsafe(configuration({"failsafe": True}, api=KEY))) == []
     assert list(validate_failsafe(configuration())) == []
     assert list(validate_failsafe(configuration({"failsafe": True}, local=True))) == []
-
-
-def test_default_failsafe_without_a_peer_key_is_a_warning_with_consul() -> None:
-    (warning,) = failsafe_warnings(configuration())
-    assert warning.startswith("group pg: failsafe mode is off")
-    for other in (configuration(api=KEY), configuration(local=True), configuration({"failsafe": False})):
-        assert list(failsafe_warnings(other)) == []
 
 
 def test_peer_key_file_is_parsed_as_a_path() -> None:

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.settings import MAX_SETTINGS, for_heartbeat, with_settings
+from agent.decision.settings import for_heartbeat, with_settings
 from agent.decision.view import Inventory
 from agent.reporting.group_status import build_group_status
-from agent.reporting.setting_warnings import MAX_DETAILED, setting_warnings
+from tests.unit.agent.preconditions.running import comparisons
 from tests.unit.agent.reporting.samples import NOW, leading_view
 
 SMALL = with_settings(Inventory(), {"work_mem": "1MB"})
@@ -28,11 +28,5 @@ def test_status_reports_the_settings_of_reachable_members(age_s: float, expected
         "pg2": replace(view.members["pg2"], inventory=LARGE, heartbeat_at=NOW.after(-age_s)),
     }
     status = build_group_status(replace(view, members=members), "leading", "", "", (), NOW)
-    assert (status.members[1].pending_restart, status.differing_settings, len(status.warnings)) == expected
+    assert (status.members[1].pending_restart, status.differing_settings, len(comparisons("postgres", members))) == expected
     assert status.members[1].healthy is (age_s == 0)
-
-
-@pytest.mark.parametrize(("count", "warnings"), [(MAX_SETTINGS, MAX_DETAILED + 1), (MAX_SETTINGS + 1, 1)])
-def test_number_of_warnings_is_bounded_however_many_settings_differ(count: int, warnings: int) -> None:
-    many = with_settings(Inventory(), {f"setting_{number}": "on" for number in range(count)})
-    assert len(setting_warnings("g", {"pg1": SMALL, "pg2": many})) == warnings

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.configuration.host_checks import missing_users_and_files, require_os_users
+from agent.configuration.host_needs import missing_users_and_files, require_os_users
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.toolkit.errors import ConfigurationError

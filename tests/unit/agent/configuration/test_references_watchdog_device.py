@@ -6,13 +6,12 @@ import pytest
 
 from agent.configuration.model import Configuration
 from agent.configuration.references import validate_watchdog_devices
-from agent.configuration.warnings import watchdog_device_warnings
 
 
-def configuration(watchdog: dict[str, Any] | None, members: str = "ab") -> Configuration:
+def configuration(watchdog: dict[str, Any] | None) -> Configuration:
     nodes = {name: {"api": f"192.0.2.{number}:8480"} for number, name in enumerate("abc", start=1)}
     lease = {"ttl": "5s", "fence_budget": "500ms", "renew": "1s"}
-    group = {"engine": "postgres", "members": {name: {} for name in members}, "lease": lease}
+    group = {"engine": "postgres", "members": {name: {} for name in "ab"}, "lease": lease}
     raw = {"coordination": {"local": {"path": "/c"}}, "nodes": nodes, "groups": {"pg": group}}
     if watchdog is not None:
         raw["nodes"]["a"]["watchdog"] = watchdog  # type: ignore[index]
@@ -25,7 +24,6 @@ def test_default_watchdog_timeout_fits_the_default_lease() -> None:
     assert str(config.nodes["a"].watchdog.device) == "/dev/watchdog"
     assert config.nodes["b"].watchdog is None
     assert list(validate_watchdog_devices(config)) == []
-    assert list(watchdog_device_warnings(config)) == []
 
 
 @pytest.mark.parametrize(("timeout", "formatted"), [("1500ms", "1500ms"), ("500ms", "500ms"), ("11m", "11m")])
@@ -33,12 +31,3 @@ def test_fractional_or_too_long_watchdog_timeout_is_an_error(timeout: str, forma
     (problem,) = validate_watchdog_devices(configuration({"timeout": timeout}))
     assert problem.path == ("nodes", "a", "watchdog", "timeout")
     assert problem.sentence == f"expected whole seconds, at most 10m, not {formatted}"
-
-
-def test_watchdog_timeout_longer_than_the_lease_is_a_warning() -> None:
-    (warning,) = watchdog_device_warnings(configuration({"timeout": "5s"}))
-    assert warning.startswith("node a: watchdog.timeout 5s")
-    assert "group pg (ttl + fence_budget - renew = 4500ms)" in warning
-    assert list(watchdog_device_warnings(configuration({"timeout": "4s"}))) == []
-    assert list(watchdog_device_warnings(configuration({"timeout": "5s"}, members="bc"))) == []
-    assert list(watchdog_device_warnings(configuration(None))) == []

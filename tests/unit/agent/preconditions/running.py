@@ -1,0 +1,44 @@
+"""Runs preconditions as a command or a status does, and returns their failures."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import cast
+
+from agent.configuration.model import Configuration
+from agent.decision.preconditions import PreconditionResult
+from agent.decision.view import Inventory, MemberView, View
+from agent.preconditions import testing
+from agent.preconditions.catalogue import all_preconditions, applicable
+from agent.preconditions.definition import Context, RunningAgent, Scope
+from tests.unit.agent.reporting.samples import ManualClock, leading_view
+
+
+async def failures(configuration: Configuration, node: str, *modules: str) -> list[PreconditionResult]:
+    """Return the failures of the preconditions in these modules of definitions/, tested without an agent."""
+    tests = (test for test in applicable(configuration, node, ManualClock()) if test[0].test.__module__.rpartition(".")[2] in modules)
+    results = [result for test in tests for result in await testing.run_once(*test)]
+    assert not [result for result in results if result.sentence.startswith("internal error")]
+    return [result for result in results if result.state == "failed"]
+
+
+def comparisons(engine: str, members: Mapping[str, MemberView] | None = None, sentinel: object = None) -> list[tuple[str, str]]:
+    """Return the name and the sentence of each comparison that fails for these heartbeats of pg1 and pg2, or for a Sentinel loop."""
+    view: View = leading_view()
+    view = view if members is None else replace(view, members=members)
+    parts = SimpleNamespace(groups={"g": SimpleNamespace(view=view)}, sentinel_groups={} if sentinel is None else {"g": sentinel})
+    document = {"coordination": {"consul": {}}, "nodes": {"pg1": {}}, "groups": {"g": {"engine": engine, "members": {"pg1": {}}}}}
+    context = Context(Configuration.model_validate(document), "pg1", ManualClock(), "g", cast("RunningAgent", SimpleNamespace(parts=parts)))
+    testers = [
+        testing.Tester(entry, context) for entry in all_preconditions() if entry.scope is Scope.COMPARISON and entry.applies(context)
+    ]
+    for tester in testers:
+        tester.compare()
+    return [(result.name, result.sentence) for tester in testers for result in tester.results if result.state != "passed"]
+
+
+def compare_inventories(engine: str, primary: Inventory | None, standby: Inventory | None) -> list[tuple[str, str]]:
+    members = leading_view().members
+    return comparisons(engine, {"pg1": replace(members["pg1"], inventory=primary), "pg2": replace(members["pg2"], inventory=standby)})

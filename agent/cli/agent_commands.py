@@ -16,7 +16,15 @@ app = typer.Typer()
 
 
 @app.command()
-def agent(context: typer.Context, config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
+def agent(
+    context: typer.Context,
+    config: ConfigOption = DEFAULT_FILE,
+    node: NodeOption = None,
+    *,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Only load the configuration, secrets and certificates. Exits 78 if one is unusable.")
+    ] = False,
+) -> None:
     """Run this node's agent in the foreground.
 
     Run it as the PostgreSQL user, or as root with postgres.os_user set. The kernel fence needs CAP_NET_ADMIN; a VIP needs CAP_NET_ADMIN and
@@ -24,8 +32,11 @@ def agent(context: typer.Context, config: ConfigOption = DEFAULT_FILE, node: Nod
 
     Example: quorate agent --config /etc/quorate/quorate.yaml --node pg1
     """
-    from agent.daemon.app import run_agent  # noqa: PLC0415 - it imports everything
+    from agent.daemon.app import App, run_agent  # noqa: PLC0415 - it imports everything
 
+    if dry_run:
+        typer.echo(f"the agent of {App(config, node).dry_run()} would start")
+        return
     raise typer.Exit(run_agent(config, node, context.obj))
 
 

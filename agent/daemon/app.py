@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import importlib
 import os
 import signal
 import socket
@@ -24,6 +25,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 import agent
+from agent.configuration.address import host_and_port
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, group_spec_of, is_in_a_group, local_node_name
 from agent.configuration.host_needs import require_os_users
@@ -40,6 +42,7 @@ from agent.daemon.wiring import build_remote_fencer, hooks_of, open_coordinator,
 from agent.decision.command import Resource
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
+from agent.engines.contract import LeaderProbe
 from agent.engines.parts import build_sentinel_loop
 from agent.group.commands.lease import shutdown_warning
 from agent.group.context import ExecutorContext
@@ -65,12 +68,13 @@ from agent.toolkit import sd_notify
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.capabilities import clear_ambient
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.errors import WatchdogError
+from agent.toolkit.errors import ConfigurationError, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
 from agent.toolkit.machine import boot_id, machine_id
 from agent.toolkit.masked_output import masked_output
 from agent.toolkit.memory import release_free_memory, use_single_arena
+from agent.toolkit.resolver import is_address
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:
@@ -119,6 +123,16 @@ def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[
     return code
 
 
+def _with_lost_names(probe: LeaderProbe, parts: Parts, runtime_state: GroupRuntimeState) -> LeaderProbe:
+    """Add the fallback for names that no longer resolve, if a member has a host name."""
+    nodes = [parts.configuration.nodes[name] for name in runtime_state.group.members]
+    if all(is_address(node.address) and is_address(host_and_port(node.api)[0]) for node in nodes):
+        return probe
+    from agent.group.lost_names import LostNameProbe, probed_endpoints  # noqa: PLC0415 - only for such a group
+
+    return LostNameProbe(probe, probed_endpoints(parts.configuration, runtime_state.group.name), runtime_state, parts.clock)
+
+
 class App:
     """One agent, from start to stop."""
 
@@ -165,6 +179,24 @@ class App:
             return code or (RESTART_REQUIRED if self._must_restart else 0)
         finally:
             await self._stop(parts)
+
+    def dry_run(self) -> str:
+        """Load the code and the files that a start needs, change nothing, and return the node's name. Raise what a start would raise.
+
+        A file without which the API would stay closed is an error too, because a running agent still has its previous contents.
+        """
+        from agent.daemon.start_files import unusable_start_files  # noqa: PLC0415 - not before the first renewal
+        from agent.engines.parts import parts_of  # noqa: PLC0415 - an engine's client library only when there is a group
+
+        configuration, node = self._load(read_text(self._path))
+        require_os_users(configuration, node)
+        if problems := unusable_start_files(configuration, node):
+            raise ConfigurationError(problems)
+        importlib.import_module("agent.daemon.subsystems")
+        for name, group in configuration.groups.items():
+            if not group.has_external_failover and (node in group.members or node in group.witnesses):
+                parts_of(configuration, name).probe(configuration, name)
+        return node
 
     def _request_stop(self, shutdown: Scope | None = None) -> None:
         self._shutdown = self._shutdown or shutdown
@@ -285,7 +317,7 @@ class App:
         recorder = Recorder(parts.decision_records, parts.clock)
         loop = GroupLoop(
             context,
-            engine.probe(parts.configuration, spec.name),
+            _with_lost_names(engine.probe(parts.configuration, spec.name), parts, runtime_state),
             LoopCallbacks(on_decision=(reporter.on_decision, recorder.on_decision), on_finished=(reporter.on_finished,)),
         )
         if is_member and group.remote_fence is not None:

@@ -493,6 +493,8 @@ class MemberView:
     """The version of its agent. No rule reads it."""
     preconditions: PreconditionReport | None = None
     """None if its agent is too old to test them, or is still starting."""
+    addresses: tuple[str, ...] = ()
+    """What the name at which it is probed resolves to there (group/lost_names.py). No rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)

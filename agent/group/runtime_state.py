@@ -128,6 +128,7 @@ class GroupRuntimeState:
     endpoints: tuple[EndpointView, ...] = ()
     last_hook_run: LastHookRun | None = None
     preconditions: PreconditionReport | None = None
+    addresses: tuple[str, ...] = ()
     beat: int = 0
     host: str = ""
     """The host and process of this agent, for display."""
@@ -493,6 +494,7 @@ class GroupRuntimeState:
             has_duplicate_name=bool(duplicate_warning),
             version=__version__,
             preconditions=self.preconditions,
+            addresses=self.addresses,
             is_shutting_down=bool(shutdown_message),
             max_lag_bytes=self.group.max_lag_bytes,
             epoch_state=self._epoch_state(),

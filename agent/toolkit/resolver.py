@@ -79,6 +79,10 @@ class FallbackResolver:
         """Return the current or the last known addresses. Raises UnresolvedName only for a name that has never been resolved."""
         return (await self.resolve_with_status(host))[0]
 
+    def has_address(self, host: str) -> bool:
+        """Return whether `host` is an address, or has been resolved before."""
+        return host in self._last_addresses or is_address(host)
+
     async def resolve_with_status(self, host: str) -> tuple[list[str], bool]:
         """Return the addresses as `resolve` does, and whether the name still resolves."""
         if host not in self._last_addresses:

@@ -33,6 +33,7 @@ MEMBER = MemberView(
     *(False, "error", "cause", 0, Inventory(("slot",)), LogicalSlots(("slot",)), True, 9, NodeEpochState(1, 2, ("pg1",)), "order"),
     *(Divergence("diverged"), 1.5, Storage(10, 11), RebuildProgress("copy"), "0.3.0"),
     PreconditionReport((PreconditionResult("vip_link", "pg1", "failed", "critical", member="pg1"),), has_vip_link=False, tested_for="id"),
+    ("192.0.2.11",),
 )
 STORED = b"""
 {"beat":1,"incarnation":"life-1","state":"standby","position":{"timeline":2,"lsn":7},"history":[{"timeline":1,"switch_lsn":3}],
@@ -50,7 +51,7 @@ STORED = b"""
 "may_rewind":true},"last_write_wall_s":1.5,"storage":{"data_bytes":10,"free_bytes":11,"reserve_bytes":0},"rebuild":{"phase":"copy",
 "done_bytes":0,"total_bytes":0},"outdated_data":"outdated","is_position_uncertain":true,
 "preconditions":{"findings":[{"name":"vip_link","node":"pg1","state":"failed","severity":"critical","group":"","subject":"","sentence":"",
-"consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1"}],"has_vip_link":false,"tested_for":"id"}}
+"consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1"}],"has_vip_link":false,"tested_for":"id"},"addresses":["192.0.2.11"]}
 """
 
 

@@ -1,0 +1,94 @@
+"""Breaks on real servers what a promotion needs, and repairs it."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+
+import pytest
+
+from agent.configuration.loader import parse
+from agent.preconditions import testing
+from agent.preconditions.definition import Context
+from agent.preconditions.definitions.postgres_promotion import postgres_writable
+from agent.preconditions.definitions.promotion import data_disk, remote_fence
+from agent.preconditions.definitions.redis_promotion import redis_commands
+from agent.toolkit.clock import SystemClock
+from tests.plugins.left_out import left_out, require_part
+from tests.polling import eventually
+from tests.servers.redis import RedisServer
+
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
+
+
+def make_test(precondition, engine, section, **group):
+    """Return a function that tests the precondition on node a, and returns each subject's state."""
+    nodes = {name: {"address": address, "api": f"{address}:8480"} for name, address in {"a": "192.0.2.1", "b": "192.0.2.2"}.items()}
+    groups = {"main": {"engine": engine, "members": ["a", "b"], engine: section, **group}}
+    tree = {"coordination": {"consul": {"url": "http://127.0.0.1:1"}}, "nodes": nodes, "groups": groups}
+    tester = testing.Tester(precondition, Context(parse(json.dumps(tree, default=str), "quorate.yaml", {}), "a", SystemClock(), "main"))
+
+    async def run():
+        await tester.run(counts_at_once=True)
+        return {result.subject: result.state for result in tester.results}
+
+    return run
+
+
+def succeeds(*command):
+    return subprocess.run(command, check=False).returncode == 0
+
+
+def redis_section(directory, **keys):
+    return {"data_dir": directory, "config_file": directory / "redis.conf", **keys}
+
+
+async def test_a_full_or_read_only_data_disk_is_named_until_it_is_repaired(tmp_path) -> None:
+    if os.geteuid() != 0 or not succeeds("mount", "-t", "tmpfs", "-o", "size=40m", "none", tmp_path):
+        left_out("a file system of the test's own", "run the tests as root")
+    try:
+        run = make_test(data_disk, "redis", redis_section(tmp_path))
+        (tmp_path / "log").write_bytes(bytes(20 << 20))
+        assert await run() == {str(tmp_path): "failed"}
+        (tmp_path / "log").unlink()
+        assert await run() == {str(tmp_path): "passed"}
+        assert succeeds("mount", "-o", "remount,ro", tmp_path)
+        assert await run() == {str(tmp_path): "failed"}
+    finally:
+        assert succeeds("umount", tmp_path)
+
+
+async def test_a_forbidden_redis_command_is_named_and_none_is_executed() -> None:
+    with RedisServer(require_part("Redis")) as server:
+        run = make_test(redis_commands, "redis", redis_section(server.directory, port=server.port))
+        assert await run() == {"": "unknown"}
+        server.start()
+        server.do("ACL", "SETUSER", "default", "-replicaof")
+        assert await run() == {"REPLICAOF": "failed"}
+        server.do("ACL", "SETUSER", "default", "+replicaof")
+        assert await run() == {"": "passed"}
+        assert "cmdstat_replicaof:calls=0" in server.do("INFO", "commandstats")
+
+
+async def test_a_standby_that_would_stay_read_only_is_named(postgres, make_postgres) -> None:
+    standby = make_postgres()
+    standby.base_backup_from(postgres)
+    standby.start()
+    section = {"data_dir": standby.data_dir, "socket_dir": standby.socket_dir, "port": standby.port, "replication": {"user": "replicator"}}
+    run = make_test(postgres_writable, "postgres", section | {"admin": {"user": "postgres"}})
+    for value, state in (("on", "failed"), ("off", "passed")):
+        standby.psql(f"ALTER SYSTEM SET default_transaction_read_only = {value}")
+        standby.psql("SELECT pg_reload_conf()")
+        eventually(lambda value=value: standby.psql("SHOW default_transaction_read_only") == value)
+        assert await run() == {"": state}
+
+
+async def test_a_renamed_container_is_named_before_it_has_to_be_fenced(docker, tmp_path) -> None:
+    fence = {"docker": {"engine": docker.host, "containers": {"a": "fenced-a", "b": "fenced-b"}}}
+    run = make_test(remote_fence, "redis", redis_section(tmp_path), remote_fence=fence)
+    docker.create("fenced-old", "exec sleep 600")
+    assert await run() == {"b": "failed"}
+    docker.cli("rename", "fenced-old", "fenced-b")
+    assert await run() == {"b": "passed"}
+    docker.remove("fenced-b")

@@ -63,6 +63,11 @@ class PreconditionResult:
         return f"{self.problem}. {self.remedy}" if self.remedy else self.problem
 
     @property
+    def refusal(self) -> str:
+        """Why a planned change of leader to `member` is refused."""
+        return f"{self.member} is not fit to lead [{self.name}]: {self.line}"
+
+    @property
     def note(self) -> str:
         """A line for a result that has neither passed nor counts as failed, and otherwise an empty string."""
         label = {PreconditionState.ACCEPTED.value: "accepted", PreconditionState.UNKNOWN.value: "not tested"}.get(self.state)

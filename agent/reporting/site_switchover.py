@@ -30,9 +30,11 @@ def switchover_plan(status: GroupStatus, recovery: PlanStatus, site_nodes: set[s
         return _refused(recovery, "no primary is reachable, and a switchover needs one. See: quorate status")
     if is_order and not recovery.refusal and recovery.loss is not None:
         return _refused(recovery, f"a switchover must lose nothing, but {recovery.loss.sentence}. See: quorate status")
+    node = next((candidate for candidate in status.heirs if candidate in site_nodes and not is_order), recovery.node)
+    if failure := next((finding for finding in status.findings if finding.defeats_failover and node and finding.member == node), None):
+        return _refused(recovery, failure.refusal)
     if is_order or not recovery.node:
         return replace(recovery, warnings=(*recovery.warnings, *status.warnings))
-    node = next((candidate for candidate in status.heirs if candidate in site_nodes), recovery.node)
     problem = next((member.problem for member in status.members if member.name == node and node not in status.heirs), "")
     steps = (f"Stop the primary on {status.leader} cleanly. Clients are disconnected.", f"Promote {node}.")
     refusal = problem and f"{node} cannot be promoted ({problem})"

@@ -149,7 +149,7 @@ def _evaluate_switchover_in_new_epoch(ctx: Context, intent: Intent) -> tuple[Int
 def _no_target_text(ctx: Context, intent: Intent) -> str:
     successors = ctx.forecast_ranking.order if intent.node is None else (intent.node,)
     if unfit := next((name for name in successors if name in ctx.unfit), None):
-        return f"{unfit} is not fit to lead [{ctx.unfit[unfit].name}]: {ctx.unfit[unfit].line}"
+        return ctx.unfit[unfit].refusal
     if intent.node is not None:
         objection = ctx.forecast_ranking.objections.get(intent.node)
         if objection is not None and objection.kind is ObjectionKind.SYNC_SET:

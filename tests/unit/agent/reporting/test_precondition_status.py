@@ -6,8 +6,11 @@ import pytest
 
 from agent.decision.event_kind import ConditionKind
 from agent.decision.preconditions import PreconditionReport, PreconditionResult
+from agent.jobs.drills.guards import GuardOptions, evaluate
 from agent.notifications.conditions import alert_conditions
+from agent.reporting.orders import PlanStatus
 from agent.reporting.precondition_status import with_findings
+from agent.reporting.site_switchover import switchover_plan
 from agent.reporting.status import Level, Step
 from agent.reporting.verdict import with_verdict
 from tests.unit.agent.reporting.samples import NOW, document, group_status, leading_view
@@ -46,3 +49,17 @@ def test_any_other_finding_is_listed_and_leaves_the_group_healthy(changes, warni
 
 def test_the_findings_of_an_unreachable_node_are_dropped() -> None:
     assert status_with(FAILURE, age_s=60.0).findings == ()
+
+
+@pytest.mark.parametrize("is_order", [False, True])
+def test_a_move_to_a_site_is_refused_if_its_candidate_is_unfit(is_order) -> None:
+    recovery = PlanStatus("quorate recover", "", (), (), None, needs_acceptance=False, token="", node="pg2")
+    for member, refusal in (("pg2", replace(FAILURE, member="pg2").refusal), ("pg1", "")):
+        plan = switchover_plan(status_with(replace(FAILURE, member=member)), recovery, {"pg2"}, is_order=is_order)
+        assert plan.refusal == refusal
+
+
+@pytest.mark.parametrize(("member", "is_refused"), [("pg2", True), ("", True), ("pg1", False)])
+def test_a_drill_is_refused_if_the_failover_would_fail(member, is_refused) -> None:
+    guards = evaluate(document(), status_with(replace(FAILURE, member=member)), (), GuardOptions(is_kill=True))
+    assert [bool(guard.problem) for guard in guards if guard.name == "failover"] == [is_refused]

@@ -24,6 +24,7 @@ from agent.demo.cluster import GROUP, MEMBERS, Cluster
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, PostgresFailed, PostgresServer
 from tests.polling import eventually_async
+from tests.unit.agent.preconditions.running import file_findings
 
 
 @dataclass
@@ -78,6 +79,7 @@ async def test_generated_configuration_loads_and_matches_the_servers(cluster: Cl
     servers = add_fake_servers(cluster)
     cluster._write_configuration()
     configuration = load(cluster.config_file, {})
+    assert file_findings(configuration) == []
     spec = group_spec_of(configuration, GROUP)
     assert (tuple(spec.members), spec.durability, spec.terms.ttl_s, spec.renew_s) == (MEMBERS, Durability.SYNC, 2.0, 0.4)
     for name in MEMBERS:

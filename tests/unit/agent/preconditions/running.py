@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import cast
 
 from agent.configuration.model import Configuration
 from agent.decision.preconditions import PreconditionResult
+from agent.decision.severity import Severity
 from agent.decision.view import Inventory, MemberView, View
 from agent.preconditions import testing
 from agent.preconditions.catalogue import all_preconditions, applicable
-from agent.preconditions.definition import Context, RunningAgent, Scope
+from agent.preconditions.definition import Context, Observation, RunningAgent, Scope
 from tests.unit.agent.reporting.samples import ManualClock, leading_view
 
 
@@ -22,6 +23,12 @@ async def failures(configuration: Configuration, node: str, *modules: str) -> li
     results = [result for test in tests for result in await testing.run_once(*test)]
     assert not [result for result in results if result.sentence.startswith("internal error")]
     return [result for result in results if result.state == "failed"]
+
+
+def file_findings(configuration: Configuration) -> list[Observation]:
+    """Return what the file alone would add to `quorate status`, which is everything but advice."""
+    tests = [test for test in applicable(configuration, "", ManualClock()) if test[0].severity is not Severity.INFO]
+    return [found for entry, context in tests for found in cast("Iterator[Observation]", entry.test(context)) if found.state != "passed"]
 
 
 def comparisons(engine: str, members: Mapping[str, MemberView] | None = None, sentinel: object = None) -> list[tuple[str, str]]:

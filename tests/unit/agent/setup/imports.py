@@ -12,6 +12,7 @@ from agent.setup import assembly
 from agent.setup.draft import Draft
 from agent.setup.render import render_configuration
 from agent.toolkit.errors import ConfigurationError
+from tests.unit.agent.preconditions.running import file_findings
 
 SAMPLES = {
     "patroni": """\
@@ -139,9 +140,10 @@ def imported(directory: Path, *contents: str | bytes, **options: Any) -> Importe
     assembly.complete(draft, init_options, directory)
     text = render_configuration(draft.keys)
     try:
-        parse(text, "quorate.yaml", {})
+        configuration = parse(text, "quorate.yaml", {})
     except ConfigurationError as error:
         return Imported(draft, draft.keys, error.problems)
+    assert file_findings(configuration) == [], "init must write nothing that `status` warns of"
     return Imported(draft, read_document(text, {}).values, ())
 
 

@@ -13,7 +13,7 @@ from agent.configuration.engine_section import seen_from
 from agent.configuration.host_needs import require_os_users
 from agent.configuration.loader import digest_of, parse, read_text
 from agent.configuration.model import Configuration
-from agent.daemon.start_files import Need, start_files
+from agent.daemon.start_files import Need, StartFile, start_files
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition
 from agent.toolkit.errors import ConfigurationError
@@ -61,6 +61,10 @@ def _validate(text: str, path: Path, node: str, environment: tuple[tuple[str, st
     return _Edit(seen_from(configuration, node)) if node in configuration.nodes else _Edit(None, f"{path.name} has no node {node}")
 
 
+def _start_files(context: Context) -> tuple[StartFile, ...]:
+    return start_files(context.configuration, context.node)
+
+
 def _obstacle(configuration: Configuration, node: str) -> str:
     """Return why an agent would not start on this host with a valid configuration, or an empty string."""
     try:
@@ -76,7 +80,6 @@ def _obstacle(configuration: Configuration, node: str) -> str:
     consequence="its agent would not start again",
     remedy="Correct the file, and run `quorate config reload` there",
     needs_agent=True,
-    every_s=10.0,
 )
 def configuration_valid(context: Context) -> Iterator[Observation]:
     """The agent would start with the configuration file that is on disk."""
@@ -107,16 +110,14 @@ def configuration_loaded(context: Context) -> Iterator[Observation]:
     Severity.CRITICAL,
     consequence="the agent uses the previous contents, and would not start again or would lose its API",
     remedy="Repair the file. The agent loads it without a reload",
-    applies=lambda context: start_files(context.configuration, context.node),
-    every_s=5.0,
+    applies=_start_files,
+    every_s=10.0,
     confirm_s=8.0,
 )
 def files_in_effect(context: Context) -> Iterator[Observation]:
     """The agent can load its tokens, peer key, passwords and TLS files as they are on disk."""
-    if context.memory.get("configuration") is not context.configuration:
-        context.memory.update(configuration=context.configuration, files=start_files(context.configuration, context.node), usable={})
-    usable = context.memory["usable"]
-    for file in context.memory["files"]:
+    usable = context.memory.setdefault("usable", {})
+    for file in context.once(_start_files):
         signature = signature_of(file.paths)
         if usable.get(file.key) != signature and (problem := file.problem()):
             severity, consequence = _EFFECTS[file.need]

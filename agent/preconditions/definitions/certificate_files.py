@@ -48,7 +48,5 @@ def _named_files(value: object, key: str = "") -> Iterator[tuple[Path, bool]]:
 )
 def certificate_files(context: Context) -> Iterator[Observation]:
     """No certificate or CA of the API, the coordinator or a group [expires soon](security.md#certificates)."""
-    if context.memory.get("configuration") is not context.configuration:
-        context.memory.update(configuration=context.configuration, files=_files(context))
-    for file, is_ca in context.memory["files"].items():
+    for file, is_ca in context.once(_files).items():
         yield from file_expiry(context, file, is_ca=is_ca)

@@ -34,7 +34,7 @@ from checks.network import POSTGRES_SSL_REQUEST
     consequence="clients and standbys that verify it cannot connect from then on",
     remedy="Replace the file with a renewed certificate. The agent then reloads Postgres",
     runs_while=is_server_running,
-    every_s=30.0,
+    every_s=60.0,
     confirm_s=0.0,
 )
 async def postgres_certificate(context: Context) -> AsyncIterator[Observation]:

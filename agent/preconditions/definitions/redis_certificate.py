@@ -32,7 +32,7 @@ from agent.toolkit.threads import in_thread
     remedy="Replace the file with a renewed certificate. The agent then makes Redis load it",
     applies=lambda context: redis_of(context.group, context.node).tls,
     runs_while=is_server_running,
-    every_s=30.0,
+    every_s=60.0,
     confirm_s=0.0,
 )
 async def redis_certificate(context: Context) -> AsyncIterator[Observation]:

@@ -128,7 +128,7 @@ def _with_lost_names(probe: LeaderProbe, parts: Parts, runtime_state: GroupRunti
     nodes = [parts.configuration.nodes[name] for name in runtime_state.group.members]
     if all(is_address(node.address) and is_address(host_and_port(node.api)[0]) for node in nodes):
         return probe
-    from agent.group.lost_names import LostNameProbe, probed_endpoints  # noqa: PLC0415 - only for such a group
+    from agent.daemon.lost_names import LostNameProbe, probed_endpoints  # noqa: PLC0415 - only for such a group
 
     return LostNameProbe(probe, probed_endpoints(parts.configuration, runtime_state.group.name), runtime_state, parts.clock)
 

@@ -494,7 +494,7 @@ class MemberView:
     preconditions: PreconditionReport | None = None
     """None if its agent is too old to test them, or is still starting."""
     addresses: tuple[str, ...] = ()
-    """What the name at which it is probed resolves to there (group/lost_names.py). No rule reads it."""
+    """What the name at which it is probed resolves to there (daemon/lost_names.py). No rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,6 @@ all nodes have the new one. Keys never appear in a message, a log or a repr.
 
 from __future__ import annotations
 
-import os
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -70,7 +69,7 @@ class PeerKeyFile:
     """The keys in a file that is reloaded when it changes. Until it is usable, the only key is a random one that no peer has."""
 
     def __init__(self, file: Path, clock: Clock) -> None:
-        self._file = ReloadingFile((file,), partial(load_peer_keys, file), PeerKeys((os.urandom(MIN_KEY_LENGTH),)))
+        self._file = ReloadingFile((file,), partial(load_peer_keys, file), PeerKeys(((clock.nonce() + clock.nonce()).encode(),)))
         self._clock = clock
         self._current = self._file.get().keys
         self._removed_at: dict[bytes, Instant] = {}

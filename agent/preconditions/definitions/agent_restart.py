@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -143,7 +142,7 @@ def state_directory(context: Context) -> Iterator[Observation]:
     probe = directory / "write-test"
     try:
         try:
-            probe.write_bytes(os.urandom(PROBE_BYTES))
+            probe.write_bytes(b"x" * PROBE_BYTES)
         finally:
             probe.unlink(missing_ok=True)
         free_bytes = shutil.disk_usage(directory).free

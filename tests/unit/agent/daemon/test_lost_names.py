@@ -10,9 +10,9 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.coordination.reading import EMPTY_READING
+from agent.daemon.lost_names import LostNameProbe, probed_endpoints
 from agent.decision.view import MemberView, ServiceState
 from agent.engines.parts import parts_of
-from agent.group.lost_names import LostNameProbe, probed_endpoints
 from agent.toolkit import resolver
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.fake_resolver import NameService

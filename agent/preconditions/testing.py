@@ -23,6 +23,8 @@ log = structlog.get_logger()
 TIMEOUT_S = 10.0
 MAX_SUBJECTS = 100
 MAX_TEXT_LENGTH = 500
+MAX_LOCAL_TEXT_LENGTH = 2000
+"""For a sentence that no heartbeat has to carry."""
 
 
 class Tester(ResultTracker):
@@ -90,8 +92,10 @@ class Tester(ResultTracker):
         return observation
 
     def _record(self, observations: list[Observation], *, counts_at_once: bool) -> None:
+        is_published = self.context.agent is not None and self.precondition.scope.is_published
+        max_length = MAX_TEXT_LENGTH if is_published else MAX_LOCAL_TEXT_LENGTH
         masked = [
-            replace(entry, subject=clean(entry.subject), sentence=clean(entry.sentence, MAX_TEXT_LENGTH))
+            replace(entry, subject=clean(entry.subject), sentence=clean(entry.sentence, max_length))
             for entry in observations[:MAX_SUBJECTS]
         ]
         self.record(masked, self.context.clock.now(), self.context.clock.wall_s(), counts_at_once=counts_at_once)

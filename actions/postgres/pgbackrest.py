@@ -62,6 +62,7 @@ _FULL_RESTORE_OPTIONS = (
     *("--no-delta", "--no-link-all", "--reset-link-map", "--reset-tablespace-map", "--reset-db-include", "--reset-db-exclude"),
     *("--reset-recovery-option", "--reset-archive-mode"),
 )
+_ERROR_PREFIX = re.compile(r"^(?:\[\w+\]:? )?(?:archive-push command encountered error\(s\):\s+repo\d+: )?")
 _UNREACHABLE = re.compile(r"unable to (connect to|get address for) '|timeout (after|connecting)")
 
 
@@ -166,7 +167,7 @@ class Stanza:
         for pattern, cause in _CAUSES:
             if match := re.search(pattern, error):
                 return cause.format(group=self.instance.group, found=match[0])
-        first_line = re.sub(r"^\[\w+\]:? ", "", error.strip()).partition("\n")[0]
+        first_line = _ERROR_PREFIX.sub("", error.strip()).partition("\n")[0]
         first_line = "".join(character if character.isprintable() else "?" for character in first_line[:400]).rstrip(":")
         return f"{'a host is unreachable' if _UNREACHABLE.search(first_line) else 'pgBackRest failed'} ({first_line})"
 

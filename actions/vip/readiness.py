@@ -1,11 +1,13 @@
 """Whether this host could serve a VIP: the state of its link, and the addresses that a service listens on.
 
-The kernel is queried through netlink, because /sys may belong to another network namespace. All functions block, and raise OSError.
+The kernel is queried through netlink, because /sys may belong to another network namespace. All functions but `is_still_running` block,
+and raise OSError.
 """
 
 from __future__ import annotations
 
 import errno
+import fcntl
 import socket
 import struct
 from dataclasses import dataclass
@@ -26,7 +28,10 @@ _SKIP_STATISTICS = struct.pack("=I", 1 << 3)
 _IFA_ADDRESS = 1
 _IFA_LOCAL = 2
 _IFF_UP = 0x1
+_IFF_RUNNING = 0x40
 _IFF_LOWER_UP = 0x10000
+_SIOCGIFFLAGS = 0x8913
+_FLAGS_REQUEST = struct.Struct("=16sH22x")
 _LISTEN_STATE = 1 << 10
 _SOCKET_HEADER_BYTES = 72
 _INET_DIAG_SKV6ONLY = 11
@@ -36,6 +41,7 @@ _INET_DIAG_SKV6ONLY = 11
 class LinkState:
     """The state of one interface."""
 
+    index: int
     name: str
     is_up: bool
     has_carrier: bool
@@ -70,9 +76,24 @@ def _link(index: int, name_attribute: bytes) -> LinkState | None:
         if error.errno == errno.ENODEV:
             return None
         raise
-    _, flags = _LINK_HEADER.unpack_from(reply)
+    index, flags = _LINK_HEADER.unpack_from(reply)
     name = next(value for kind, value in split_attributes(reply[_LINK_HEADER.size :]) if kind == _IFLA_IFNAME)
-    return LinkState(name.rstrip(b"\0").decode(errors="replace"), bool(flags & _IFF_UP), bool(flags & _IFF_LOWER_UP))
+    return LinkState(index, name.rstrip(b"\0").decode(errors="replace"), bool(flags & _IFF_UP), bool(flags & _IFF_LOWER_UP))
+
+
+def is_still_running(link: LinkState) -> bool:
+    """Return whether the interface still has its name and works. Unlike a netlink request, this waits for no lock in the kernel.
+
+    The name is verified first, because the kernel would try to load a module for an unknown one.
+    """
+    try:
+        if socket.if_indextoname(link.index) != link.name:
+            return False
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as handle:
+            _, flags = _FLAGS_REQUEST.unpack(fcntl.ioctl(handle, _SIOCGIFFLAGS, _FLAGS_REQUEST.pack(link.name.encode(), 0)))
+    except OSError:
+        return False
+    return bool(flags & _IFF_RUNNING)
 
 
 def listening_addresses(port: int) -> frozenset[Address]:

@@ -54,7 +54,7 @@ def _has_routes(context: Context) -> bool:
 @precondition(
     Scope.MEMBER,
     Severity.CRITICAL,
-    consequence="clients would stay on the old leader after a failover to it",
+    consequence="clients would not be sent to it as the leader",
     remedy="Correct its credentials or permissions, or let it reach the server",
     applies=_has_routes,
     rules_out_successor=True,

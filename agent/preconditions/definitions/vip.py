@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass
 from ipaddress import ip_interface
 
 from actions.base import ActionError
 from actions.loading import Package, known_kinds
 from actions.proxies.common import require_replaceable
 from actions.vip.options import KeepalivedVipOptions, Mode, Vip
-from actions.vip.readiness import Address, link_named, link_towards, listening_addresses
+from actions.vip.readiness import Address, LinkState, is_still_running, link_named, link_towards, listening_addresses
 from agent.configuration.engine_section import instance_of
 from agent.configuration.instances import Redis, Service
+from agent.configuration.model import Configuration
 from agent.configuration.routing import applies_in, site_of_node, vips_of
+from agent.decision.election.fitness import planned_change
+from agent.decision.preconditions import PreconditionState
 from agent.decision.severity import Severity
-from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
+from agent.preconditions.definition import DEFAULT_INTERVAL_S, Context, Observation, Scope, failed, passed, precondition, unknown
 from agent.toolkit import capabilities
+from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.text import reason_of
+from agent.toolkit.threads import in_thread
 
 NOT_REACHED = "clients would not reach it as the leader"
 CAPABILITIES = {"CAP_NET_ADMIN": capabilities.CAP_NET_ADMIN, "CAP_NET_RAW": capabilities.CAP_NET_RAW}
@@ -44,18 +50,49 @@ def _vips_with_a_link(context: Context) -> list[tuple[Address, Vip]]:
     every_s=2.0,
     confirm_s=3.0,
 )
-def vip_link(context: Context) -> Iterator[Observation]:
+async def vip_link(context: Context) -> AsyncIterator[Observation]:
     """The interface of each VIP exists, is up and has a carrier."""
-    for address, options in _vips_with_a_link(context):
+    last: _WorkingLinks | None = context.memory.pop("working", None)
+    if last is None or not last.still_hold(context):
         try:
-            yield _link_observation(context.node, address, options)
+            links = await in_thread(lambda: _read_links(context), "precondition")
         except OSError as error:
-            yield unknown(f"vip {address}", f"{context.node} cannot read the state of its interfaces ({reason_of(error)})")
+            yield unknown("", f"{context.node} cannot read the state of its interfaces ({reason_of(error)})")
+            return
+        observations = [_link_observation(context.node, *entry) for entry in links]
+        last = _WorkingLinks(observations, {link for _, _, link in links if link is not None}, context.configuration, context.clock.now())
+    if all(observation.state is PreconditionState.PASSED for observation in last.observations):
+        context.memory["working"] = last
+    for observation in last.observations:
+        yield observation
 
 
-def _link_observation(node: str, address: Address, options: Vip) -> Observation:
+@dataclass(frozen=True, slots=True)
+class _WorkingLinks:
+    """The last complete test. While it has passed, only the flags of its links are polled, which needs no thread."""
+
+    observations: list[Observation]
+    links: set[LinkState]
+    configuration: Configuration
+    read_at: Instant
+
+    def still_hold(self, context: Context) -> bool:
+        is_recent = observer_elapsed_s(self.read_at, context.clock.now()) < DEFAULT_INTERVAL_S
+        is_change_planned = context.view is not None and bool(planned_change(context.view))
+        return (
+            is_recent and not is_change_planned and self.configuration is context.configuration and all(map(is_still_running, self.links))
+        )
+
+
+def _read_links(context: Context) -> list[tuple[Address, Vip, LinkState | None]]:
+    return [
+        (address, options, link_towards(address) if options.interface is None else link_named(options.interface))
+        for address, options in _vips_with_a_link(context)
+    ]
+
+
+def _link_observation(node: str, address: Address, options: Vip, link: LinkState | None) -> Observation:
     subject = f"vip {address}"
-    link = link_towards(address) if options.interface is None else link_named(options.interface)
     if link is not None and link.is_up:
         return passed(subject) if link.has_carrier else failed(subject, f"{node} has no carrier on {link.name} for the VIP {address}")
     if options.mode is Mode.EXEC:
@@ -120,7 +157,7 @@ def _port_behind_the_vip(context: Context) -> int | None:
     remedy="Let it listen on all addresses (Postgres: listen_addresses, Redis: bind), and restart it",
     applies=lambda context: _vips(context, Mode.NETLINK, Mode.KEEPALIVED) and _port_behind_the_vip(context),
     rules_out_successor=True,
-    every_s=10.0,
+    every_s=15.0,
     confirm_s=5.0,
 )
 def vip_listener(context: Context) -> Iterator[Observation]:

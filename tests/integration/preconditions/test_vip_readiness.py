@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import socket
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import pytest
 
+from actions.ownership import set_path_owner
 from agent.configuration.loader import parse
 from agent.preconditions import testing
-from agent.preconditions.definition import Context, Precondition
+from agent.preconditions.definition import DEFAULT_INTERVAL_S, Context, Precondition
 from agent.preconditions.definitions.vip import vip_capabilities, vip_link, vip_listener, vip_track_file
 from agent.toolkit import capabilities
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.threads import in_thread
+from tests.polling import eventually_async
 from tests.servers.redis_member import RedisMember
 from tests.unit.actions.netns import ip, veth_pair
+from tests.unit.agent.node_harness import ShiftedClock
 
 pytestmark = pytest.mark.slow
 
@@ -44,7 +45,7 @@ def context_of(vip: Mapping[str, object], *routes: Mapping[str, object], **servi
         "follows_leader": [{"vip": {"address": "192.0.2.100/24", **vip}}, *routes],
     }
     tree = {"coordination": {"consul": {}}, "nodes": {"h1": {"address": "192.0.2.1"}}, "groups": {"main": group}}
-    return Context(parse(json.dumps(tree), "quorate.yaml", {}), "h1", SystemClock(), "main")
+    return Context(parse(json.dumps(tree), "quorate.yaml", {}), "h1", ShiftedClock(), "main")
 
 
 async def states(precondition: Precondition, context: Context) -> dict[str, str]:
@@ -73,15 +74,23 @@ async def test_lost_link_is_named_until_it_is_repaired(vip: Mapping[str, object]
     context = context_of(vip)
     assert await states(vip_link, context) == {IPV4: "passed"}
     ip(*fault.split())
-    assert await states(vip_link, context) == {IPV4: state}
+    if fault.startswith("addr"):  # only a complete test reads the addresses
+        context.clock.shift_s += DEFAULT_INTERVAL_S
+
+    async def is_named() -> bool:
+        return await states(vip_link, context) == {IPV4: state}
+
+    await eventually_async(is_named, what="the kernel reports the fault")
     ip(*repair.split())
     assert await states(vip_link, context) == {IPV4: "passed"}
 
 
 async def test_interface_must_have_the_configured_name_as_its_main_name() -> None:
-    context = context_of({"interface": "eth1"})
-    assert await states(vip_link, context) == {IPV4: "failed"}
-    ip("link", "property", "add", "dev", "near", "altname", "eth1")
+    context = context_of({"interface": "near"})
+    assert await states(vip_link, context) == {IPV4: "passed"}
+    ip("link", "set", "near", "down")
+    ip("link", "set", "near", "name", "ens19", "up")
+    ip("link", "property", "add", "dev", "ens19", "altname", "near")
     assert await states(vip_link, context) == {IPV4: "failed"}
 
 
@@ -125,7 +134,7 @@ def test_track_file_must_be_replaceable(tmp_path: Path) -> None:
     assert state() == "passed"
     file.touch()
     assert state() == "passed"
-    os.chown(file, 1, 1)
+    set_path_owner(file, 1)
     assert state() == "failed"
 
 

@@ -25,7 +25,8 @@ async def wait_for_state(main: BackedUpGroup, node: str, state: str) -> None:
 async def test_standby_that_cannot_write_is_named_and_its_test_file_disturbs_no_restore(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as main:
-            leader, standby = main.group.leader, main.group.others[0]
+            leader = main.group.leader
+            standby = main.group.others[0]
             await main.run("backup", "run", "main")
             await main.run("backup", "setup", "main", "--node", standby)
             (file,) = repositories.path().rglob(f"quorate.{standby}.access")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from agent.decision.election.fitness import planned_change
 from agent.decision.election.quorum import is_fresh
@@ -64,9 +64,17 @@ async def observe_members(context: Context, attempts_of: Callable[[Context], Ite
         del memory["succeeded"][next(iter(memory["succeeded"]))]
     members = dict.fromkeys(attempt.member for attempt in memory["attempts"])
     observe = _observe_before_start if context.agent is None else _observe_running
-    for observation in await asyncio.gather(*(observe(context, member) for member in members)):
-        if observation is not None:
-            yield observation
+    observations = [entry for entry in await asyncio.gather(*(observe(context, member) for member in members)) if entry is not None]
+    is_own_fault = _fails_on_the_leader_too(context, observations)
+    for observation in observations:
+        yield replace(observation, member="") if is_own_fault else observation
+
+
+def _fails_on_the_leader_too(context: Context, observations: Iterable[Observation]) -> bool:
+    """Return whether this node fails on the leader and on another member. A change of leader would then make nothing worse."""
+    record = None if context.view is None else context.view.lease.record
+    blamed = {observation.member for observation in observations if observation.member}
+    return record is not None and record.holder in blamed and len(blamed) > 1
 
 
 async def _observe_before_start(context: Context, name: str) -> Observation | None:

@@ -108,7 +108,7 @@ def _precondition_row(entry: Precondition) -> tuple[str, ...]:
     commands = {"`doctor`": entry.in_doctor or Severity.WARNING} if not entry.only_in_check else {}
     commands |= {check: entry.in_check} if entry.in_check else {}
     shown_by = ", ".join(f"{command} (critical)" if level is Severity.CRITICAL else command for command, level in commands.items())
-    return name, entry.description, entry.consequence or "see the message", entry.remedy or "see the message", shown_by
+    return name, entry.description, entry.consequence or "depends on the cause", entry.remedy or "The message gives it", shown_by
 
 
 def command_reference() -> str:

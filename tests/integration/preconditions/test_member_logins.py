@@ -168,3 +168,9 @@ async def test_a_service_member_whose_agent_is_unreachable_is_unfit() -> None:
     assert await node.result() == UNFIT
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", port):
         assert await node.result() == PASSED
+
+
+async def test_a_node_that_cannot_reach_the_primary_either_makes_no_member_unfit() -> None:
+    witness = Node("redis_logins", "edge1", "redis", {"data_dir": "/none/2", "config_file": "/none/redis.conf", "port": 2})
+    witness.loop.view = replace(witness.loop.view, node="edge1")
+    assert await witness.result() == [("failed", "")]

@@ -18,7 +18,7 @@ import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Result, RunLog, Status
-from checks.dns import DnsCheck, DnsFacts, DnsOptions, evaluate
+from checks.dns import DnsCheck, DnsFacts, DnsOptions, _exchange, evaluate
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S
 from tests.servers.name_servers import ZONE, BindServer
@@ -122,10 +122,15 @@ async def test_a_lost_query_is_sent_again() -> None:
     ],
 )
 async def test_failed_aaaa_query_alone_is_unhealthy_only_if_ipv6_is_expected(
-    code: dns.rcode.Rcode | None, expect: list[str], status: Status, cause: str
+    code: dns.rcode.Rcode | None, expect: list[str], status: Status, cause: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    def exchange(query, host, port, timeout_s):
+        """Shorten only the wait for the answer that never comes."""
+        return _exchange(query, host, port, timeout_s if code or is_a(query) else 0.05)
+
+    monkeypatch.setattr("checks.dns._exchange", exchange)
     async with name_server(lambda query: response_to(query) if is_a(query) else code and response_to(query, code)) as port:
-        result = await probe(WAIT_LIMIT_S if code else 5.0, name=NAME, server=f"127.0.0.1:{port}", expect=expect, slow_after="60s")
+        result = await probe(WAIT_LIMIT_S, name=NAME, server=f"127.0.0.1:{port}", expect=expect, slow_after="60s")
     assert result.status is status
     assert cause in result.sentence
 

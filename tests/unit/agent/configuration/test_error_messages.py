@@ -6,7 +6,7 @@ from agent.configuration.model import Configuration
 
 def test_known_keys_are_found_through_mappings_lists_and_unions() -> None:
     sections = ("alerts", "api", "checks", "coordination", "defaults", "gates", "groups", "ha", "maintenance_windows", "nodes")
-    assert known_keys(Configuration, ()) == (*sections, "notifications", "remediations", "state_dir", "traffic")
+    assert known_keys(Configuration, ()) == (*sections, "notifications", "preconditions", "remediations", "state_dir", "traffic")
     assert known_keys(Configuration, ("nodes", "any")) == ("address", "api", "listen", "site", "watchdog")
     assert known_keys(Configuration, ("groups", "any", "members", "any")) == ("nofailover", "noloadbalance", "nosync", "priority")
     assert known_keys(Configuration, ("coordination", "local")) == ("path",)

@@ -91,7 +91,7 @@ async def test_reading_from_a_hung_disk_times_out(file: Path, monkeypatch: pytes
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
     release = threading.Event()
-    monkeypatch.setattr(reloading, "load", lambda *_, **__: release.wait(10))
+    monkeypatch.setattr(reloading, "read_text", lambda *_, **__: release.wait(10))
     with pytest.raises(ConfigurationError, match=f"timed out after 0.05 s reading {os.fspath(file)}"):
         await reader.read(running)
     release.set()

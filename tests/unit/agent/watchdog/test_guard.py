@@ -237,12 +237,13 @@ def test_requested_fence_kills_an_armed_service(enforcer: Guard, data_dir: Path,
     enforcer.register(registration(data_dir))
     arm(enforcer, 5)
     start_process(data_dir)
+    within_the_budget = host.read_clocks()
     assert enforcer.fence_now("g") is None
     assert enforcer.fence_now("g") is None
     assert phase(enforcer) == "fencing"
-    assert enforcer.fence_result("g", host.read_clocks()) is None
+    assert enforcer.fence_result("g", within_the_budget) is None
     assert "being fenced" in enforcer.exit_blocker()
-    enforce_until(enforcer, lambda: enforcer.fence_result("g", host.read_clocks()) == Fenced(left=0, killed=1))
+    enforce_until(enforcer, lambda: enforcer.fence_result("g", within_the_budget) == Fenced(left=0, killed=1))
     assert phase(enforcer) == "held"
 
 

@@ -4,8 +4,10 @@ import asyncio
 
 import pytest
 
+from agent.engines.sentinel import names
 from agent.engines.sentinel.names import MemberNames
 from agent.toolkit.resolver import FallbackResolver
+from tests.polling import WAIT_LIMIT_S
 
 HOSTS = {"redis1": ["192.0.2.1"], "redis1.example.test": ["192.0.2.1", "2001:db8::1"], "redis2": ["192.0.2.2"]}
 
@@ -28,8 +30,9 @@ def look_up(host: str) -> list[str]:
         (["redis1:6379"], "gone:6379", "gone:6379"),
     ],
 )
-async def test_member_is_recognised_by_any_of_its_names_or_addresses(members: list[str], reported: str, expected: str) -> None:
-    assert await MemberNames(members, FallbackResolver(0.1, look_up)).normalise(reported) == expected
+async def test_member_is_recognised_by_any_of_its_names_or_addresses(members: list[str], reported: str, expected: str, monkeypatch) -> None:
+    monkeypatch.setattr(names, "LOOKUP_TIMEOUT_S", WAIT_LIMIT_S)
+    assert await MemberNames(members, FallbackResolver(WAIT_LIMIT_S, look_up)).normalise(reported) == expected
 
 
 async def test_address_is_returned_unchanged_when_dns_hangs() -> None:

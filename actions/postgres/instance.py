@@ -17,6 +17,13 @@ from actions.instance import Instance, Login
 
 APPLICATION = "quorate"
 """The application_name of quorate's own sessions."""
+REWIND_FUNCTIONS = (
+    "pg_ls_dir(text, boolean, boolean)",
+    "pg_stat_file(text, boolean)",
+    "pg_read_binary_file(text)",
+    "pg_read_binary_file(text, bigint, bigint, boolean)",
+)
+"""The functions that pg_rewind calls on the primary."""
 SLOT_PREFIX = "quorate_"
 STREAM_PREFIX = "quorate/"
 """The prefix of the application_name with which a member streams from its upstream, and which commits wait for."""

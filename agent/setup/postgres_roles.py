@@ -12,6 +12,7 @@ import psycopg
 from psycopg import sql
 
 from actions.instance import Login
+from actions.postgres.instance import REWIND_FUNCTIONS
 from actions.postgres.passwords import matches_stored_hash, scram_verifier
 from agent.setup.atomic_files import write_atomically
 from agent.setup.detect_postgres import QUERY_TIMEOUT_S, ServerUnavailable
@@ -24,14 +25,10 @@ END = "# quorate init: end"
 LOGIN_ATTEMPTS = 4
 LOGIN_RETRY_S = 0.5
 """Postgres reloads pg_hba.conf asynchronously."""
-REWIND_FUNCTIONS = (
-    "pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),"
-    " pg_read_binary_file(text, bigint, bigint, boolean)"
-)
 PRIVILEGES: Mapping[str, tuple[LiteralString, tuple[LiteralString, ...]]] = {
     "monitor": ("LOGIN", ("GRANT pg_monitor TO {}",)),
     "replication": ("LOGIN REPLICATION", ()),
-    "rewind": ("LOGIN", (f"GRANT EXECUTE ON FUNCTION {REWIND_FUNCTIONS} TO {{}}",)),
+    "rewind": ("LOGIN", (f"GRANT EXECUTE ON FUNCTION {', '.join(REWIND_FUNCTIONS)} TO {{}}",)),
 }
 """The `options` and `grants` of each login of a group."""
 

@@ -1,4 +1,4 @@
-"""Generates the scenario of an ordinary day: the busy profile with random disturbances, none of which may cause a failover."""
+"""Generates the scenario of an ordinary day: the busy profile with random disturbances, none of which may cause a failover or a finding."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ROUND_S = 30
 MAX_STALL_S = 3.0
 HOSTS = ("leader", "leader", "h2", "h3", "all")
 RECORD_PRIMARY = 'sql "SELECT pg_postmaster_start_time()" > $LAB/started; quorate backup setup main'
-CHECK_PRIMARY = 'prints "$(< $LAB/started)" sql "SELECT pg_postmaster_start_time()"; prints 1 status epoch'
+CHECK_PRIMARY = 'prints "$(< $LAB/started)" sql "SELECT pg_postmaster_start_time()"; prints 1 status epoch; no_precondition_has_failed'
 MAINTENANCE = (
     "dirty 300; sql CHECKPOINT",
     "dirty 200; sql 'VACUUM pgbench_accounts'",

@@ -37,6 +37,9 @@ fails_precondition() {
     prints True status "verdict['level'] == 'fair' and '$1' in $failures"
 }
 
+# no_precondition_has_failed: whether no agent has logged a failure since the lab began. If one has, print it.
+no_precondition_has_failed() { ! grep -h '"event": "precondition.changed"' "$LAB"/*/agent.log; }
+
 # recorded REASON EXPRESSION: whether the expression is true of the last `entry` of the history with that reason.
 recorded() {
     local last="[each for each in history['main'] if each['reason'] == '$1'][-1:]"

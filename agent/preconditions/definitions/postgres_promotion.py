@@ -1,22 +1,29 @@
-"""The settings of a Postgres standby that take effect only when it is promoted."""
+"""What a Postgres server first needs when it is promoted, or when it rejoins afterwards."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+import stat
+from collections.abc import AsyncIterator, Iterator, Sequence
+from typing import LiteralString
 
 import psycopg
+from psycopg.rows import TupleRow
 
 from actions.base import ActionError
+from actions.postgres.instance import REWIND_FUNCTIONS
 from actions.postgres.session import PostgresSession, error_summary
+from agent.configuration.engine_section import postgres_of
 from agent.decision.severity import Severity
 from agent.engines.postgres.settings import instance_and_upstreams
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
+from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
 
 _READ_ONLY_QUERY = """
 SELECT sourcefile FROM pg_settings
 WHERE name = 'default_transaction_read_only' AND reset_val = 'on' AND source = 'configuration file' AND pg_is_in_recovery()
 """
+_FORBIDDEN_FUNCTIONS_QUERY = "SELECT name FROM unnest(%s::text[]) AS name WHERE NOT has_function_privilege(%s::name, name, 'EXECUTE')"
 
 
 @precondition(
@@ -29,14 +36,59 @@ WHERE name = 'default_transaction_read_only' AND reset_val = 'on' AND source = '
 )
 async def postgres_writable(context: Context) -> AsyncIterator[Observation]:
     """A standby does not have `default_transaction_read_only = on`."""
-    instance, _ = await in_thread(lambda: instance_and_upstreams(context.configuration, context.group_name, context.node))
-    session = PostgresSession(instance)
     try:
-        rows = await session.rows(_READ_ONLY_QUERY)
+        rows = await _local_rows(context, _READ_ONLY_QUERY)
     except (ActionError, psycopg.Error) as error:
         yield unknown("", f"cannot read the settings of {context.node}: {error_summary(error)}")
         return
-    finally:
-        await session.disconnect()
     for (file,) in rows:
         yield failed("", f"{context.node} has default_transaction_read_only = on in {file}")
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.WARNING,
+    consequence="a former primary could not be rewound, and would need a new base backup",
+    remedy="GRANT EXECUTE on them to that role, in the agent's database",
+    applies=lambda context: postgres_of(context.group, context.node).rewind,
+    runs_while=lambda context: context.agent is None or context.is_leader,
+    every_s=30.0,
+)
+async def rewind_privileges(context: Context) -> AsyncIterator[Observation]:
+    """The role `rewind` may execute the functions that pg_rewind calls."""
+    login = postgres_of(context.group, context.node).rewind
+    assert login is not None
+    try:
+        rows = await _local_rows(context, _FORBIDDEN_FUNCTIONS_QUERY, (list(REWIND_FUNCTIONS), login.user))
+    except (ActionError, psycopg.Error) as error:
+        yield unknown("", f"cannot read the privileges of {login.user} on {context.node}: {error_summary(error)}")
+        return
+    if rows:
+        yield failed("", f"{login.user} may not execute {', '.join(name for (name,) in rows)} on {context.node}")
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.WARNING,
+    consequence="Postgres would not start again there, as it must after a failover or switchover",
+    remedy="Run `chmod 700` on it",
+)
+def data_directory_mode(context: Context) -> Iterator[Observation]:
+    """The data directory has a mode that Postgres accepts, 0700 or 0750."""
+    directory = postgres_of(context.group, context.node).data_dir
+    try:
+        mode = stat.S_IMODE(directory.stat().st_mode) if (directory / "PG_VERSION").exists() else 0
+    except OSError as error:
+        yield unknown("", f"cannot examine {directory} on {context.node}: {reason_of(error)}")
+        return
+    if mode & (stat.S_IWGRP | stat.S_IRWXO):
+        yield failed("", f"the data directory {directory} on {context.node} has the mode {mode:04o}")
+
+
+async def _local_rows(context: Context, query: LiteralString, parameters: Sequence[object] = ()) -> list[TupleRow]:
+    instance, _ = await in_thread(lambda: instance_and_upstreams(context.configuration, context.group_name, context.node))
+    session = PostgresSession(instance)
+    try:
+        return await session.rows(query, parameters)
+    finally:
+        await session.disconnect()

@@ -7,17 +7,24 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from functools import partial
 
-from actions.redis.instance import Address
+from actions.base import ActionError
+from actions.instance import Login
+from actions.redis.instance import DEFAULT_USER, Address
+from actions.redis.replication import read_setting
+from actions.redis.session import connected
 from agent.configuration.engine_section import redis_of
 from agent.configuration.redis_tls import redis_context
 from agent.decision.severity import Severity
 from agent.engines.instances import login_of
-from agent.engines.redis.adapter import address_of
+from agent.engines.redis.adapter import address_of, redis_instance
 from agent.engines.redis.reader import server_of
 from agent.preconditions.definition import Context, Observation, Scope, precondition
 from agent.preconditions.reachability import TIMEOUT_S, Attempt, observe_members
+from agent.toolkit.masking import remember
 from checks.network import Failure, ProbeFailed
 from checks.redis.commands import execute_once
+
+_REPLICATION_COMMAND = ("REPLCONF", "capa", "eof")
 
 
 @precondition(
@@ -28,7 +35,7 @@ from checks.redis.commands import execute_once
     rules_out_successor=True,
 )
 async def redis_logins(context: Context) -> AsyncIterator[Observation]:
-    """Every node can connect to each candidate, and log in for monitoring and, if quorate has its password, for replication."""
+    """Every node can connect to each candidate, and log in for monitoring and replication, the latter with `masterauth` if need be."""
     async for observation in observe_members(context, _attempts):
         yield observation
 
@@ -41,7 +48,22 @@ def _attempts(context: Context) -> Iterator[Attempt]:
         address = address_of(context.configuration, context.group_name, name, redis_context(local or redis_of(group, name)))
         yield Attempt(name, "monitor login", partial(_failure, address, "INFO", "cluster"), is_cheap=True)
         if replication is not None and replication.password is not None:
-            yield Attempt(name, "replication login", partial(_failure, replace(address, login=replication), "REPLCONF", "capa", "eof"))
+            yield Attempt(name, "replication login", partial(_failure, replace(address, login=replication), *_REPLICATION_COMMAND))
+        elif local is not None:
+            yield Attempt(name, "replication login with masterauth", partial(_masterauth_failure, context, address))
+
+
+async def _masterauth_failure(context: Context, address: Address) -> Failure | None:
+    """Log in as the local server would as a replica. Nothing is tested while its settings cannot be read."""
+    instance = await asyncio.to_thread(redis_instance, context.configuration, context.group_name, context.node)
+    try:
+        async with asyncio.timeout(TIMEOUT_S), connected(instance.local) as session:
+            user = await read_setting(session, "masteruser")
+            password = await read_setting(session, "masterauth")
+    except (ActionError, TimeoutError):
+        return None
+    remember(("masterauth", context.group_name), [password] if password else [])
+    return await _failure(replace(address, login=Login(user or DEFAULT_USER.user, password or None)), *_REPLICATION_COMMAND)
 
 
 async def _failure(address: Address, *command: str) -> Failure | None:

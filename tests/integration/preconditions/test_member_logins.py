@@ -32,9 +32,9 @@ UNFIT = [("failed", "pg2")]
 class Node:
     """One node's test of pg2, whose heartbeat says that it is a streaming standby."""
 
-    def __init__(self, name: str, node: str, engine: str, section: Mapping[str, object], api_port: int = 2) -> None:
+    def __init__(self, name: str, node: str, engine: str, section: Mapping[str, object], api_port: int = 2, local_port: int = 1) -> None:
         ports = {"pg1": 1, "pg2": api_port, "edge1": 3}
-        members = {"pg1": {"port": 1, "data_dir": "/none/1"} if engine != "service" else {}, "pg2": {}}
+        members = {"pg1": {"port": local_port, "data_dir": "/none/1"} if engine != "service" else {}, "pg2": {}}
         document = {
             "coordination": {"local": {"path": "/none/store.db"}},
             "nodes": {name: {"api": f"127.0.0.1:{port}"} for name, port in ports.items()},
@@ -174,3 +174,16 @@ async def test_a_node_that_cannot_reach_the_primary_either_makes_no_member_unfit
     witness = Node("redis_logins", "edge1", "redis", {"data_dir": "/none/2", "config_file": "/none/redis.conf", "port": 2})
     witness.loop.view = replace(witness.loop.view, node="edge1")
     assert await witness.result() == [("failed", "")]
+
+
+async def test_without_a_configured_password_the_local_masterauth_is_tested(redis_binary: Path) -> None:
+    with RedisServer(redis_binary) as local, RedisServer(redis_binary) as other:
+        local.start()
+        other.start()
+        other.do("ACL", "SETUSER", "replica", "on", ">replica-secret", "+psync", "+sync", "+replconf", "+ping")
+        other.do("ACL", "SETUSER", "default", "-psync", "-sync", "-replconf")
+        section = {"data_dir": "/none/2", "config_file": "/none/r.conf", "port": other.port}
+        node = Node("redis_logins", "pg1", "redis", section, local_port=local.port)
+        assert await node.result() == UNFIT
+        local.do("CONFIG", "SET", "masteruser", "replica", "masterauth", "replica-secret")
+        assert await node.result() == PASSED

@@ -11,7 +11,7 @@ import pytest
 from agent.configuration.loader import parse
 from agent.preconditions import testing
 from agent.preconditions.definition import Context
-from agent.preconditions.definitions.postgres_promotion import postgres_writable
+from agent.preconditions.definitions.postgres_promotion import data_directory_mode, postgres_writable, rewind_privileges
 from agent.preconditions.definitions.promotion import data_disk, remote_fence
 from agent.preconditions.definitions.redis_promotion import redis_commands
 from agent.toolkit.clock import SystemClock
@@ -75,13 +75,32 @@ async def test_a_standby_that_would_stay_read_only_is_named(postgres, make_postg
     standby = make_postgres()
     standby.base_backup_from(postgres)
     standby.start()
-    section = {"data_dir": standby.data_dir, "socket_dir": standby.socket_dir, "port": standby.port, "replication": {"user": "replicator"}}
-    run = make_test(postgres_writable, "postgres", section | {"admin": {"user": "postgres"}})
+    run = make_test(postgres_writable, "postgres", postgres_section(standby))
     for value, state in (("on", "failed"), ("off", "passed")):
         standby.psql(f"ALTER SYSTEM SET default_transaction_read_only = {value}")
         standby.psql("SELECT pg_reload_conf()")
         eventually(lambda value=value: standby.psql("SHOW default_transaction_read_only") == value)
         assert await run() == {"": state}
+
+
+def postgres_section(server, **keys):
+    logins = {"admin": {"user": "postgres"}, "replication": {"user": "replicator"}}
+    return {"data_dir": server.data_dir, "socket_dir": server.socket_dir, "port": server.port, **logins, **keys}
+
+
+async def test_a_mode_with_which_postgres_would_not_start_is_named(postgres) -> None:
+    run = make_test(data_directory_mode, "postgres", postgres_section(postgres))
+    for mode, state in ((0o2770, "failed"), (0o704, "failed"), (0o2750, "passed"), (0o700, "passed")):
+        postgres.data_dir.chmod(mode)
+        assert await run() == {"": state}
+
+
+async def test_a_revoked_privilege_of_the_rewind_role_is_named(postgres) -> None:
+    run = make_test(rewind_privileges, "postgres", postgres_section(postgres, rewind={"user": "quorate_rewind"}))
+    postgres.psql("REVOKE EXECUTE ON FUNCTION pg_read_binary_file(text) FROM quorate_rewind")
+    assert await run() == {"": "failed"}
+    postgres.psql("GRANT EXECUTE ON FUNCTION pg_read_binary_file(text) TO quorate_rewind")
+    assert await run() == {"": "passed"}
 
 
 async def test_a_renamed_container_is_named_before_it_has_to_be_fenced(docker, tmp_path) -> None:

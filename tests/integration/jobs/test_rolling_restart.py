@@ -243,6 +243,7 @@ async def test_redis_restart_stops_before_it_discards_users_or_settings(tmp_path
         before = run_ids()
         user = await group.ask(leader, "ACL", "GETUSER", "app")
         output = await restart(code=1)
+        assert "maxmemory" in output, output
         (restarted,) = (name for name, run_id in run_ids().items() if run_id != before[name])
         assert (group.masters(), restarted != leader, logins()) == ((leader,), True, [True] * 3)
         assert (await values("maxmemory"), await group.ask(restarted, "ACL", "GETUSER", "app")) == (

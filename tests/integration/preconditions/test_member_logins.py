@@ -19,6 +19,7 @@ from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.preconditions import testing
 from agent.preconditions.catalogue import all_preconditions
 from agent.preconditions.definition import Context, RunningAgent
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import new_server
 from tests.servers.redis import RedisServer
@@ -27,6 +28,8 @@ from tests.unit.agent.reporting.samples import NOW, ManualClock, at, leading_vie
 PASSED = [("passed", "")]
 UNKNOWN = [("unknown", "")]
 UNFIT = [("failed", "pg2")]
+OWN_FAULT = [("failed", "")]
+"""The result on a witness, which cannot reach the leader of these tests either."""
 
 
 class Node:
@@ -61,6 +64,15 @@ class Node:
         return found
 
 
+@pytest.fixture(autouse=True)
+def long_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No server hangs in these tests, so a timeout would only show that the machine is busy."""
+    monkeypatch.setattr("agent.preconditions.reachability.TIMEOUT_S", WAIT_LIMIT_S)
+    monkeypatch.setattr("agent.preconditions.definitions.redis_logins.TIMEOUT_S", WAIT_LIMIT_S)
+    monkeypatch.setattr("agent.engines.postgres.probe.LOGIN_TIMEOUT_S", WAIT_LIMIT_S)
+    monkeypatch.setattr(testing, "TIMEOUT_S", WAIT_LIMIT_S)
+
+
 @pytest.fixture
 def postgres() -> Iterator[PostgresServer]:
     with new_server(oldest_and_newest()[-1]) as server:
@@ -80,7 +92,7 @@ async def test_each_postgres_login_is_tested_in_turn_and_before_a_switchover(pos
     leader = postgres_node(postgres, "pg1")
     witness = postgres_node(postgres, "edge1")
     assert (await leader.result(), await witness.result()) == (PASSED, PASSED)
-    for role, on_witness in (("replicator", PASSED), ("quorate_rewind", PASSED), ("quorate", UNFIT)):
+    for role, on_witness in (("replicator", PASSED), ("quorate_rewind", PASSED), ("quorate", OWN_FAULT)):
         postgres.psql(f"ALTER ROLE {role} NOLOGIN")
         assert (await leader.result(6), await witness.result(6)) == (UNFIT, on_witness)
         postgres.psql(f"ALTER ROLE {role} LOGIN")
@@ -173,7 +185,7 @@ async def test_a_service_member_whose_agent_is_unreachable_is_unfit() -> None:
 async def test_a_node_that_cannot_reach_the_primary_either_makes_no_member_unfit() -> None:
     witness = Node("redis_logins", "edge1", "redis", {"data_dir": "/none/2", "config_file": "/none/redis.conf", "port": 2})
     witness.loop.view = replace(witness.loop.view, node="edge1")
-    assert await witness.result() == [("failed", "")]
+    assert await witness.result() == OWN_FAULT
 
 
 async def test_without_a_configured_password_the_local_masterauth_is_tested(redis_binary: Path) -> None:

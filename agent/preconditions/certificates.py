@@ -29,7 +29,7 @@ _RUNNING = (ServiceState.PRIMARY, ServiceState.STANDBY)
 
 
 def expiry(context: Context, subject: str, what: str, certificate: Certificate, *, is_verified: bool = True) -> Observation:
-    """Judge the remaining validity of the certificate that `what` names. It is never critical if no member verifies it."""
+    """Assess the remaining validity of the certificate that `what` names. It is never critical if no member verifies it."""
     lifetime_s = certificate.not_after_wall_s - certificate.not_before_wall_s
     warning_s = WARNING_S if lifetime_s >= SHORT_LIFETIME_S else SHORT_WARNING_SHARE * lifetime_s
     remaining_s = certificate.not_after_wall_s - context.clock.wall_s()
@@ -41,7 +41,7 @@ def expiry(context: Context, subject: str, what: str, certificate: Certificate, 
 
 
 def file_expiry(context: Context, file: Path, *, is_ca: bool) -> Iterator[Observation]:
-    """Judge a chain by the certificate that expires first, and a CA file by the last, because it may keep CAs that were replaced."""
+    """Assess a chain by the certificate that expires first, and a CA file by the last, because it may keep CAs that were replaced."""
     try:
         certificates = sorted(read_certificates(file), key=lambda certificate: certificate.not_after_wall_s)
     except OSError as error:
@@ -53,7 +53,7 @@ def file_expiry(context: Context, file: Path, *, is_ca: bool) -> Iterator[Observ
 
 
 def file_in_use(context: Context, server: str, served: Certificate, file: Path) -> Observation:
-    """Judge whether this node's server has loaded the certificate in `file`."""
+    """Assess whether this node's server has loaded the certificate in `file`."""
     subject = str(file)
     try:
         is_recent = abs(context.clock.wall_s() - file.stat().st_ctime) < RELOAD_GRACE_S

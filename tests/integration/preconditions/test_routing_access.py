@@ -157,7 +157,7 @@ async def test_single_failure_is_not_confirmed_by_its_own_result() -> None:
         assert [result.state for result in member.tester.results] == ["passed"]
 
 
-async def test_switchover_repeats_the_request_and_a_failure_that_the_leader_shares_rules_out_nobody(
+async def test_switchover_repeats_the_request_and_a_failure_that_the_leader_shares_excludes_no_standby(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     route = EndpointView(f"dns db.{ZONE} (cloudflare)", 1, here=True)

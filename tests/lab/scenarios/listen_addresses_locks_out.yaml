@@ -1,6 +1,6 @@
 about: >-
   `postgres.parameters` gets the `listen_addresses` of h1, as in a block copied from its postgresql.conf. The restarted standbys still stream,
-  but nobody can connect to them. The rolling restart stops, and h1 keeps serving.
+  but no client can connect to them. The rolling restart stops, and h1 keeps serving.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync}
 steps:

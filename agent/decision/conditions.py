@@ -468,7 +468,7 @@ def is_waiting_for_replica_positions(ctx: Context) -> bool:
     wait for a crash recovery or a reload.
     """
     since = ctx.view.service.since
-    may_hand_over = safeguards.fails_over_on_crash(ctx) or ctx.intent(IntentKind.SWITCHOVER) is not None or ctx.is_shutting_down
+    may_hand_over = safeguards.fails_over_on_crash(ctx) or ctx.view.intent(IntentKind.SWITCHOVER) is not None or ctx.is_shutting_down
     if ctx.record is None or since is None or not may_hand_over:
         return False
     lagging = (name for name, objection in ctx.forecast_ranking.objections.items() if objection.kind is ObjectionKind.LAG)

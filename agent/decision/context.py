@@ -639,7 +639,7 @@ class Context:
     @once
     def awaits_tests(self) -> bool:
         """Return whether this leader's switchover or shutdown is waiting for the nodes to test its successor."""
-        intent = self.intent(IntentKind.SWITCHOVER)
+        intent = self.view.intent(IntentKind.SWITCHOVER)
         return fitness.awaits_tests(self.view, self.view.shutdown_since if intent is None else intent.seen_at, self.now)
 
     def is_ready_successor(self, name: str) -> bool:
@@ -688,7 +688,7 @@ class Context:
     @property
     def is_handing_over(self) -> bool:
         """Return whether a switchover is pending, or the service is being stopped for any reason."""
-        return self.intent(IntentKind.SWITCHOVER) is not None or self.in_flight(StopService)
+        return self.view.intent(IntentKind.SWITCHOVER) is not None or self.in_flight(StopService)
 
     @once
     def target_awaiting_sync(self) -> str | None:
@@ -696,7 +696,7 @@ class Context:
 
         The leader adds this standby to the sync set before it switches over.
         """
-        intent = self.intent(IntentKind.SWITCHOVER)
+        intent = self.view.intent(IntentKind.SWITCHOVER)
         record = self.record
         if intent is None or intent.node is None or record is None or intent.epoch != record.epoch or record.paused:
             return None
@@ -711,12 +711,6 @@ class Context:
             return None
         group = durability.with_delayed_as_nosync(self.group, self.view.members)
         return durability.sync_wait(group, self.held_lease.record, self.view.service, self.memory.sync_missing_since)
-
-    def intent(self, kind: IntentKind) -> Intent | None:
-        """Return the oldest pending request of this kind. Identities are random, so the coordinator's index gives the order."""
-        if not self.view.intents:
-            return None
-        return min((i for i in self.view.intents if i.kind is kind), key=lambda i: i.index, default=None)
 
     @once
     def pause_intent(self) -> Intent | None:

@@ -45,6 +45,11 @@ class PreconditionResult:
     """The member that would fail as the leader because of it, if any."""
 
     @property
+    def is_finding(self) -> bool:
+        """Whether the other nodes and `status` need it: it has not passed, and is more than advice."""
+        return self.state != PreconditionState.PASSED and self.severity != Severity.INFO
+
+    @property
     def defeats_failover(self) -> bool:
         return self.state == PreconditionState.FAILED and self.severity == Severity.CRITICAL
 

@@ -164,7 +164,7 @@ def switchover_target(ctx: Context) -> str | None:
 
     A handover happens for a switchover that was requested in this epoch, or after the primary was stopped for a host shutdown.
     """
-    intent = ctx.intent(IntentKind.SWITCHOVER)
+    intent = ctx.view.intent(IntentKind.SWITCHOVER)
     if ctx.record is None or ctx.record.paused or (intent is None and not ctx.is_shutting_down):
         return None
     has_begun = ctx.state is not ServiceState.PRIMARY or ctx.in_flight(StopService)  # too late to wait for a backlog

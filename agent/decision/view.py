@@ -635,6 +635,12 @@ class View:
     has_swapped_sites: bool = False
     """Whether the roles of the two sites are exchanged in this view (see sites.view_for_order)."""
 
+    def intent(self, kind: IntentKind) -> Intent | None:
+        """Return the oldest pending request of this kind. Identities are random, so the coordinator's index gives the order."""
+        if not self.intents:
+            return None
+        return min((intent for intent in self.intents if intent.kind is kind), key=lambda intent: intent.index, default=None)
+
     @property
     def recovery(self) -> OpenOrder | None:
         """Return the open recovery order that this node takes part in, or None if there is none.

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from agent.decision.preconditions import VIP_LINK, PreconditionReport, PreconditionResult, PreconditionState
-from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Precondition, passed
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
@@ -82,7 +81,7 @@ class ResultTracker:
 def report_of(results: Iterable[PreconditionResult], tested_for: str) -> PreconditionReport:
     """Return what a node with these results tells the other nodes of a group."""
     ordered = sorted(results, key=lambda result: (not result.defeats_failover, not result.member, not result.is_warning))
-    findings = [result for result in ordered if result.state != PreconditionState.PASSED and result.severity != Severity.INFO]
+    findings = [result for result in ordered if result.is_finding]
     links = {result.state for result in ordered if result.name == VIP_LINK}
     has_vip_link = False if PreconditionState.FAILED in links else (links == {PreconditionState.PASSED} or None)
     return PreconditionReport(tuple(findings[:MAX_PUBLISHED]), has_vip_link, tested_for)

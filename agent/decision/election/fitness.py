@@ -33,9 +33,8 @@ def has_vip_link(member: MemberView | None) -> bool | None:
 
 def planned_change(view: View) -> str:
     """Return an ID of the switchover or leader's shutdown that is pending, which is the same on every node, or an empty string."""
-    switchovers = [intent for intent in view.intents if intent.kind is IntentKind.SWITCHOVER]
-    if switchovers:
-        return min(switchovers, key=lambda intent: intent.index).identity
+    if (switchover := view.intent(IntentKind.SWITCHOVER)) is not None:
+        return switchover.identity
     leader = None if view.lease.record is None else view.members.get(view.lease.record.holder)
     return leader.incarnation if leader is not None and leader.is_shutting_down else ""
 

@@ -112,6 +112,9 @@ def without_unfit_standbys(group: GroupSpec, view: View, unfit: Collection[str],
 
     There is no candidate until that standby has caught up, so it must be steady, close to the primary, and eligible in every other respect.
     """
+    service = view.service
+    if service.position is None or not any(name in unfit for name in service.sync_names):
+        return group
     fit = {
         name
         for name, member in view.members.items()
@@ -120,9 +123,8 @@ def without_unfit_standbys(group: GroupSpec, view: View, unfit: Collection[str],
     narrowed = replace(
         group, members={name: replace(entry, nofailover=True) if name not in fit else entry for name, entry in group.members.items()}
     )
-    service = view.service
     best = best_replica(narrowed, view.node, service)
-    if best is None or service.position is None or not any(name in unfit for name in service.sync_names):
+    if best is None:
         return group
     is_steady = elapsed_at_last_poll_s(best.streaming_since, service) >= STABLE_STREAMING_S
     is_close = service.position.lsn - best.flushed_lsn <= group.max_lag_bytes

@@ -168,8 +168,8 @@ def test_rejoin_waits_while_the_leader_is_unreachable() -> None:
 def test_intents_are_ordered_by_their_write_index() -> None:
     intents = [{"kind": "pause", "index": 9}, {"kind": "pause", "index": 5, "identity": "z"}, {"kind": "resume", "index": 7}]
     ctx = context({"intents": intents})
-    assert ctx.intent(IntentKind.SWITCHOVER) is None
-    oldest = ctx.intent(IntentKind.PAUSE)
+    assert ctx.view.intent(IntentKind.SWITCHOVER) is None
+    oldest = ctx.view.intent(IntentKind.PAUSE)
     assert oldest is not None
     assert oldest.identity == "z"
     assert ctx.pause_intent is not None

@@ -49,6 +49,9 @@ nav:
       - docs/redis.md
       - docs/services.md
       - docs/routing.md
+      - docs/vip.md
+      - docs/dns.md
+      - docs/proxies.md
       - docs/applications.md
       - docs/regions.md
   - Backups and drills:

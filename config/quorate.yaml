@@ -422,7 +422,7 @@ groups:                                # failover groups, each with one lease an
       #- vip:
           #mode: keepalived            # keepalived assigns the address, and quorate controls it through a track file. If the agent dies,
                                        # THE FILE KEEPS ITS LAST VALUE and the watchdog cannot remove the VIP, so keepalived also needs a
-                                       # vrrp_script that queries the agent (docs/routing.md has a complete keepalived.conf)
+                                       # vrrp_script that queries the agent (docs/vip.md has a complete keepalived.conf)
           #address: 192.0.2.101/24     # as in keepalived.conf; quorate checks every second whether it is assigned
           #interface: eth0             # interface on which to probe for address conflicts; default: as above
           #site: dfw                   # as above

@@ -1,7 +1,7 @@
 """A VIP that keepalived holds on the host whose track_file permits it.
 
 The file is quorate's only input to keepalived; the address itself is checked separately. If the agent dies, keepalived keeps the file's
-last value and restores an address that the watchdog removes, so it needs a second condition that ends with the agent (docs/routing.md).
+last value and restores an address that the watchdog removes, so it needs a second condition that ends with the agent (docs/vip.md).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Tests on two hosts with real agents that a VIP of each mode is on the leader and nowhere else.
 
-keepalived runs with the configuration from docs/routing.md, except for its addresses, its interface and a shorter advertisement interval.
+keepalived runs with the configuration from docs/vip.md, except for its addresses, its interface and a shorter advertisement interval.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ class Lab:
         directory = self.network.directory
         host.run(["mount", "-t", "tmpfs", "none", "/run"])
         host.run(["mkdir", "/run/quorate"])
-        text = (ROOT / "docs" / "routing.md").read_text(encoding="utf-8")
+        text = (ROOT / "docs" / "vip.md").read_text(encoding="utf-8")
         example = re.search(r"```\n(# /etc/keepalived/keepalived\.conf.*?)```", text, re.DOTALL)
         assert example is not None
         replacements = {

@@ -105,7 +105,7 @@ def test_scripts_for_consul_acls_proxies_and_removal_work(hosts: DebianHosts, tm
     hosts.shell("ssh pg1 tar -C /etc -c quorate | ssh edge1 tar -C /etc -x")
     hosts.shell(manual_script("Consul with access control and TLS", "security.md"), tmp_path)
     assert "Permission denied" in hosts.shell("! ssh pg1 consul kv put quorate/stranger 1")
-    hosts.shell(manual_script("Example proxies", "routing.md"))
+    hosts.shell(manual_script("Example proxies", "proxies.md"))
     for name in hosts.hosts:
         hosts.shell(f"ssh {name} systemctl enable --now quorate-watchdog quorate-agent")
     for leader in ("pg1", "pg2"):

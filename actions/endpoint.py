@@ -39,15 +39,32 @@ class Leader:
 
 @dataclass(frozen=True, slots=True)
 class EndpointState:
-    """The current target of a route. `is_current` is True only if every authoritative server and record points to the leader."""
+    """A route as its clients see it. It is right if it is current and has no `problem`; one that is not right for 30 s degrades the group.
+
+    | state      | fields                         | meaning                                         | `update` is called  |
+    | ---------- | ------------------------------ | ----------------------------------------------- | ------------------- |
+    | right      | `is_current`                   | clients are sent to the leader                  | no                  |
+    | unverified | `is_current`, `warning`        | right as far as can be seen                     | no                  |
+    | unusable   | `is_current`, `problem`        | written, but clients are not served             | no                  |
+    | pending    | not `is_current`, `is_pending` | written, but it has not reached all clients yet | at most every 60 s  |
+    | elsewhere  | not `is_current`               | not written, or written in part                 | after each read     |
+    """
 
     is_current: bool
+    """Whether every server that could be asked, and every record, points to the leader."""
     epoch: int | None = None
     """The epoch of the last update, if the system stores it."""
     sentence: str = ""
     """A message for the operator: where the route points, and which part of an update is incomplete."""
     warning: str = ""
-    """Why clients are not served although the route is current. quorate does not correct it."""
+    """With `is_current`: what could not be verified, and why. It is shown in the status, and never degrades the group."""
+    problem: str = ""
+    """With `is_current`: why clients are not served all the same. quorate cannot correct it."""
+    is_pending: bool = False
+    """Without `is_current`: the system has accepted the whole update, and `sentence` says where it has not arrived.
+
+    The route is read again with a backoff, at least every 2 s for a minute, and then every 10 s.
+    """
 
 
 class Superseded(Exception):
@@ -82,6 +99,11 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
     """A short description of what it updates, for the manual."""
     example: ClassVar[str] = ""
     """A YAML example of a `follows_leader` entry with a comment on every option. It is copied into config/quorate.yaml."""
+    watches_for_late_updates: ClassVar[bool] = False
+    """Whether to read the route every 2 s, not every 10 s, in the first minute of an epoch.
+
+    It is for a system without compare-and-set, in which a former leader's request can take effect after this leader's.
+    """
 
     def __init__(self, options: OptionsT) -> None:
         self._options = options
@@ -93,7 +115,7 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
 
     @abc.abstractmethod
     async def read_state(self, leader: Leader) -> EndpointState:
-        """Read the current target from the system itself. Changes nothing."""
+        """Read the route where clients see it, within 5 s. Changes nothing."""
 
     @abc.abstractmethod
     async def update(self, leader: Leader, guard: Guard) -> None:

@@ -20,11 +20,16 @@ from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointEventKind, Endp
 from agent.decision.view import CircuitState, EndpointView
 from agent.routing.circuit_breaker import Circuit, backoff_s, with_jitter
 from agent.toolkit.clock import Clock
-from agent.toolkit.instant import holder_elapsed_s
+from agent.toolkit.instant import Instant, holder_elapsed_s
 
 log = structlog.get_logger()
 
 POLL_INTERVAL_S = 10.0
+FAST_POLL_INTERVAL_S = 2.0
+FAST_POLL_DURATION_S = 60.0
+"""How long a route is read at the shorter interval, if it is pending or may receive a former leader's late update."""
+PENDING_UPDATE_INTERVAL_S = 60.0
+"""How often a pending route is written again, in case the provider has accepted the update and lost it."""
 GUARD_RETRY_S = 1.0
 """The delay after the lease guard refused an update. By then the decision core has stopped the updates, or the lease is valid again."""
 READ_TIMEOUT_S = 5.0
@@ -168,14 +173,17 @@ class _Reconciler:
         self._on_change = on_change
         self._on_event = on_event
         self._circuit = Circuit()
+        self._epoch_began_at = clock.now()
         self._started_at = clock.now()
+        """When the epoch began, or the route was last found to be no longer right."""
+        self._updated_at = clock.now()
         self._unconfirmed_updates = 0
         """The number of consecutive reads that still showed another target after an update, as when DNS servers lag behind."""
 
     def begin(self, epoch: int) -> None:
         """Start a new epoch, and forget the failures of earlier ones."""
         self._circuit = Circuit()
-        self._started_at = self._clock.now()
+        self._epoch_began_at = self._started_at = self._updated_at = self._clock.now()
         self._unconfirmed_updates = 0
         self.view = EndpointView(self.view.name, epoch)
 
@@ -199,11 +207,12 @@ class _Reconciler:
                 raise Superseded(
                     f"already updated in epoch {state.epoch}, which is newer than this node's epoch {leader.epoch}{BOOTSTRAP_HINT}"
                 )
-            if state is None or not state.is_current:
+            if state is None or self._needs_update(state):
                 if state is not None:
                     self._report_drift(state)
                 async with asyncio.timeout(UPDATE_TIMEOUT_S):
                     await self.endpoint.update(leader, guard)
+                self._updated_at = self._clock.now()
                 state = await self._read(leader)
         except (ActionTooLate, Superseded) as error:
             return self._record_refusal(error)
@@ -215,6 +224,14 @@ class _Reconciler:
             log.exception("signpost.broke", signpost=self.view.name)
             return self._record_failure(f"internal error in the agent ({type(error).__name__}); see the agent's log")
         return self._record_result(leader, state)
+
+    def _needs_update(self, state: EndpointState) -> bool:
+        if state.is_pending:
+            return self._elapsed_s(self._updated_at) >= PENDING_UPDATE_INTERVAL_S
+        return not state.is_current
+
+    def _elapsed_s(self, since: Instant) -> float:
+        return holder_elapsed_s(since, self._clock.now())
 
     async def _read_or_none(self, leader: Leader) -> EndpointState | None:
         """Read the endpoint, or return None on a timeout. One slow name server or proxy must not prevent the update of the others."""
@@ -230,16 +247,23 @@ class _Reconciler:
     def _record_result(self, leader: Leader, state: EndpointState) -> float:
         """Record the state after a successful round, and return the delay before the next one."""
         self._circuit.record_success()
-        if state.is_current and not self.view.here:
-            took_s = holder_elapsed_s(self._started_at, self._clock.now())
-            self._emit(EndpointEventKind.UPDATED, f"now points to {leader.node} (updated in {took_s:.2f} s)")
-        self._update_view(here=state.is_current, sentence=state.warning if state.is_current else state.sentence)
-        self._unconfirmed_updates = 0 if state.is_current else self._unconfirmed_updates + 1
-        return POLL_INTERVAL_S if state.is_current else backoff_s(self._unconfirmed_updates)
+        is_right = state.is_current and not state.problem
+        if is_right and not self.view.here:
+            self._emit(EndpointEventKind.UPDATED, f"now points to {leader.node} (updated in {self._elapsed_s(self._started_at):.2f} s)")
+        self._update_view(here=is_right, sentence=(state.problem or state.warning) if state.is_current else state.sentence)
+        self._unconfirmed_updates = 0 if is_right else self._unconfirmed_updates + 1
+        return self._next_read_s(state)
+
+    def _next_read_s(self, state: EndpointState) -> float:
+        delay_s = backoff_s(self._unconfirmed_updates) if self._unconfirmed_updates else POLL_INTERVAL_S
+        is_awaited = (state.is_pending or bool(state.problem)) and self._elapsed_s(self._started_at) < FAST_POLL_DURATION_S
+        is_watched = (
+            state.is_current and self.endpoint.watches_for_late_updates and self._elapsed_s(self._epoch_began_at) < FAST_POLL_DURATION_S
+        )
+        return min(delay_s, FAST_POLL_INTERVAL_S) if is_awaited or is_watched else delay_s
 
     def _report_drift(self, state: EndpointState) -> None:
-        if self.view.here:
-            self._started_at = self._clock.now()
+        if self.view.here and not state.is_pending:
             self._emit(EndpointEventKind.DRIFTED, f"changed externally ({state.sentence}); restoring it")
             self._update_view(here=False, sentence=state.sentence)
 
@@ -261,6 +285,8 @@ class _Reconciler:
 
     def _update_view(self, *, here: bool | None, sentence: str) -> None:
         previous = self.view
+        if previous.here and not here:
+            self._started_at = self._clock.now()
         self.view = replace(self.view, here=here, sentence=sentence, circuit=self._circuit.state)
         # Do not report each switch between open and half open.
         if (self.view.circuit is CircuitState.CLOSED) != (previous.circuit is CircuitState.CLOSED):

@@ -79,6 +79,7 @@ class FakeEndpoint:
     read_count: int = 0
     update_count: int = 0
     closed: bool = False
+    watches_for_late_updates = False
 
     async def _record_call(self, call: str) -> None:
         if self.hangs:

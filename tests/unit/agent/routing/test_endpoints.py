@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import EndpointEvent, EndpointEventKind, PausableEndpoint, RateLimited, Superseded
+from actions.endpoint import EndpointEvent, EndpointEventKind, EndpointState, PausableEndpoint, RateLimited, Superseded
 from agent.decision.view import CircuitState, EndpointView
 from agent.routing.endpoints import (
     BOOTSTRAP_HINT,
@@ -271,3 +271,59 @@ def test_pause_outlasts_the_polls_and_ends_without_a_successor(does_stop_fail: b
     assert pooler.is_paused
     harness.advance(2)
     assert not pooler.is_paused
+
+
+class Reporting(FakeDnsEndpoint):
+    """Once it is written, it reports `state`."""
+
+    state = EndpointState(is_current=True)
+
+    async def read_state(self, leader):
+        state = await super().read_state(leader)
+        return self.state if state.is_current else state
+
+
+def test_pending_route_is_read_often_and_written_rarely() -> None:
+    endpoint = Reporting()
+    endpoint.state = EndpointState(is_current=False, sentence="ns2 lags", is_pending=True)
+    harness = Harness(endpoint)
+    harness.point_here()
+    harness.advance(25)
+    assert (harness.views[0].here, harness.views[0].sentence, endpoint.update_count) == (False, "ns2 lags", 1)
+    endpoint.state = EndpointState(is_current=True)
+    harness.advance(2)
+    assert harness.views[0].here
+    endpoint.state = EndpointState(is_current=False, sentence="ns2 lags", is_pending=True)
+    harness.advance(600)
+    assert 9 <= endpoint.update_count <= 11, "a change that is never applied is sent again once a minute"
+    assert harness.drain_event_kinds() == [EndpointEventKind.UPDATED]
+
+
+@pytest.mark.parametrize(
+    ("state", "here"),
+    [(EndpointState(is_current=True, warning="why"), True), (EndpointState(is_current=True, problem="why", warning="other"), False)],
+)
+def test_route_with_a_warning_or_a_problem_is_not_written_again(state: EndpointState, here: bool) -> None:
+    endpoint = Reporting()
+    endpoint.state = state
+    harness = Harness(endpoint)
+    harness.point_here()
+    harness.advance(600)
+    assert (harness.views[0].here, harness.views[0].sentence, endpoint.update_count) == (here, "why", 1)
+
+
+def test_late_update_of_a_former_leader_is_corrected_within_two_seconds() -> None:
+    class FloatingAddress(FakeDnsEndpoint):
+        watches_for_late_updates = True
+
+    endpoint = FloatingAddress()
+    harness = Harness(endpoint)
+    harness.point_here()
+    harness.advance(51)
+    endpoint.updated_epoch = None
+    harness.advance(2)
+    assert endpoint.updated_epoch == 7
+    harness.advance(10)
+    reads_before = endpoint.read_count
+    harness.advance(3600)
+    assert endpoint.read_count - reads_before == 360

@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from agent.decision.severity import Severity
-from agent.decision.view import ServiceState
 from agent.preconditions.definition import Context, Observation, failed, passed, unknown
 from agent.toolkit.certificates import Certificate, parse_certificate, read_certificates
 from agent.toolkit.tls import Tls, TlsError
@@ -25,7 +24,6 @@ RELOAD_GRACE_S = 60.0
 """How long the agent has to make a server load a changed file."""
 HANDSHAKE_TIMEOUT_S = 2.0
 HANDSHAKE_ERRORS = (OSError, ValueError, TlsError)
-_RUNNING = (ServiceState.PRIMARY, ServiceState.STANDBY)
 
 
 def expiry(context: Context, subject: str, what: str, certificate: Certificate, *, is_verified: bool = True) -> Observation:
@@ -71,11 +69,6 @@ def file_in_use(context: Context, server: str, served: Certificate, file: Path) 
         consequence="the renewal is not in effect, and the server may not start again",
         remedy="Check the file, its key and their permissions. The server's log has the cause",
     )
-
-
-def is_server_running(context: Context) -> bool:
-    """Without an agent, the server's state is unknown, and it is assumed to run."""
-    return context.agent is None or (context.view is not None and context.view.service.state in _RUNNING)
 
 
 def served_certificate(host: str, port: int, tls: Tls, request: bytes = b"", consent: bytes = b"") -> Certificate | None:

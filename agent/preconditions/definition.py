@@ -1,7 +1,8 @@
 """How a precondition is defined: a generator that tests it, with the `precondition` decorator, in a module of definitions/.
 
-A test yields `passed`, `failed` or `unknown` for each of its subjects. If it yields nothing, it has passed. It must change nothing that
-clients could notice. An asynchronous test runs on the event loop, where it must neither block nor import. An ordinary one runs in a thread.
+A test yields `passed`, `failed` or `unknown` for each of its subjects. If it yields nothing, it has passed, so one that finds nothing to
+examine yields `unknown`, or has a `runs_while`. It must change nothing that clients could notice. An asynchronous test runs on the event
+loop, where it must neither block nor import. An ordinary one runs in a thread.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from agent.configuration.model import Configuration, Group
 from agent.decision.preconditions import PreconditionState
 from agent.decision.severity import Severity
-from agent.decision.view import View
+from agent.decision.view import ServiceState, View
 from agent.toolkit.clock import Clock
+from agent.toolkit.threads import in_thread
 
 if TYPE_CHECKING:
     from agent.daemon.parts import Parts
@@ -81,6 +83,12 @@ class Context:
             self.memory[build.__name__] = configuration, build(self)
         return cast("T", self.memory[build.__name__][1])
 
+    async def once_in_thread(self, build: Callable[[Context], T]) -> T:
+        """The same for an asynchronous test, if `build` reads files or imports."""
+        if self.memory.get(build.__name__, (None,))[0] is self.configuration:
+            return self.once(build)
+        return await in_thread(lambda: self.once(build), "precondition")
+
     @property
     def group(self) -> Group:
         return self.configuration.groups[self.group_name]
@@ -94,6 +102,15 @@ class Context:
     @property
     def is_leader(self) -> bool:
         return (view := self.view) is not None and view.held_lease is not None
+
+    @property
+    def is_standby(self) -> bool:
+        return (view := self.view) is not None and view.service.state is ServiceState.STANDBY
+
+    @property
+    def is_server_running(self) -> bool:
+        """Without an agent, the server's state is unknown, and it is assumed to run."""
+        return self.agent is None or self.is_standby or ((view := self.view) is not None and view.service.state is ServiceState.PRIMARY)
 
 
 @dataclass(frozen=True, slots=True)

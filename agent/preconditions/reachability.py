@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from agent.decision.election.fitness import planned_change
 from agent.decision.election.quorum import is_fresh
@@ -51,20 +51,29 @@ async def connection_failure(host: str, port: int) -> Failure | None:
     return None
 
 
+@dataclass(slots=True)
+class _Attempts:
+    """All attempts of one node for one configuration, and what the earlier runs have found."""
+
+    entries: tuple[Attempt, ...]
+    runs: int = 0
+    succeeded: dict[tuple[str, str], object] = field(default_factory=dict)
+    """For each member and purpose, the circumstances of its last success, the oldest first."""
+
+
 async def observe_members(context: Context, attempts_of: Callable[[Context], Iterable[Attempt]]) -> AsyncIterator[Observation]:
     """Yield an observation for each member that may lead. `attempts_of` runs in a thread, once for each configuration."""
-    memory = context.memory
-    configuration = context.configuration
-    if memory.get("configuration") is not configuration:
-        attempts = await asyncio.to_thread(lambda: tuple(attempts_of(context)))
-        memory.update(configuration=configuration, attempts=attempts, succeeded={})
-    memory["runs"] = memory.get("runs", 0) + 1
-    is_standby = context.view is not None and context.view.service.state is ServiceState.STANDBY
-    if memory["succeeded"] and (is_standby or memory["runs"] % 2):
-        del memory["succeeded"][next(iter(memory["succeeded"]))]
-    members = dict.fromkeys(attempt.member for attempt in memory["attempts"])
+
+    def build_attempts(context: Context) -> _Attempts:
+        return _Attempts(tuple(attempts_of(context)))
+
+    attempts = await context.once_in_thread(build_attempts)
+    attempts.runs += 1
+    if attempts.succeeded and (context.is_standby or attempts.runs % 2):
+        del attempts.succeeded[next(iter(attempts.succeeded))]
+    members = dict.fromkeys(attempt.member for attempt in attempts.entries)
     observe = _observe_before_start if context.agent is None else _observe_running
-    observations = [entry for entry in await asyncio.gather(*(observe(context, member) for member in members)) if entry is not None]
+    observations = [entry for entry in await asyncio.gather(*(observe(context, attempts, name) for name in members)) if entry is not None]
     is_own_fault = _fails_on_the_leader_too(context, observations)
     for observation in observations:
         yield replace(observation, member="") if is_own_fault else observation
@@ -77,14 +86,14 @@ def _fails_on_the_leader_too(context: Context, observations: Iterable[Observatio
     return record is not None and record.holder in blamed and len(blamed) > 1
 
 
-async def _observe_before_start(context: Context, name: str) -> Observation | None:
+async def _observe_before_start(context: Context, attempts: _Attempts, name: str) -> Observation | None:
     """Without heartbeats, only a rejected login proves anything. This node's own server is tested too."""
-    failures = await _failures(context, name, None)
+    failures = await _failures(attempts, name, None)
     rejections = {purpose: failure for purpose, failure in failures.items() if failure.reason in LOGIN_REJECTIONS}
     return failed(name, _sentence(context.node, name, rejections), member=name) if rejections else None
 
 
-async def _observe_running(context: Context, name: str) -> Observation | None:
+async def _observe_running(context: Context, attempts: _Attempts, name: str) -> Observation | None:
     view = context.view
     if view is None:
         return unknown(name, f"the agent on {context.node} is still starting")
@@ -96,7 +105,7 @@ async def _observe_running(context: Context, name: str) -> Observation | None:
     if before is None:
         return unknown(name, f"{context.node} does not test {name} while that is not running normally")
     rules = None if before.inventory is None else before.inventory.access_rules
-    failures = await _failures(context, name, (before.incarnation, before.state, rules, planned_change(view)))
+    failures = await _failures(attempts, name, (before.incarnation, before.state, rules, planned_change(view)))
     failing = context.memory.setdefault("failing", set())
     if not failures:
         failing.discard(name)
@@ -135,11 +144,11 @@ def _running_member(context: Context, name: str) -> MemberView | None:
     return member if member.state is ServiceState.PRIMARY or (member.state is ServiceState.STANDBY and is_settled) else None
 
 
-async def _failures(context: Context, name: str, circumstances: object) -> dict[str, Failure]:
+async def _failures(attempts: _Attempts, name: str, circumstances: object) -> dict[str, Failure]:
     """Return the failure of each attempt that is due, by purpose. A success holds while `circumstances` stay the same."""
-    succeeded = context.memory["succeeded"]
+    succeeded = attempts.succeeded
     failures = {}
-    for attempt in context.memory["attempts"]:
+    for attempt in attempts.entries:
         key = (name, attempt.purpose)
         if attempt.member != name or (circumstances is not None and succeeded.get(key) == circumstances):
             continue

@@ -72,6 +72,9 @@ class Tester(ResultTracker):
     def compare(self) -> None:
         """Run a test that does no I/O."""
         try:
+            if not self.precondition.runs_while(self.context):
+                self.clear()
+                return
             test = self.precondition.test(self.context)
             assert not isinstance(test, AsyncIterator)
             observations = list(islice(test, MAX_SUBJECTS))

@@ -47,6 +47,7 @@ class BackupCheck:
         self._report_store = ReportStore(group, host.groups.coordinator_of(group), host.clock)
         self._report = MemberReport()
         self._problem: str | None = None
+        self._tested_repositories: list[int] = []
         self._logged_status = Status.UNKNOWN.value
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -67,8 +68,11 @@ class BackupCheck:
 
     @property
     def member_problem(self) -> str | None:
-        """Why this member could not archive or back up as the leader: empty if it could, and None until it has been inspected."""
-        return self._problem
+        """Why this member could not archive or back up as the leader: empty if it could, and None if that is not known.
+
+        A standby tests only the repositories that the leader has read. The leader uses them.
+        """
+        return self._problem if self._problem or self._tested_repositories or self.status.node == self._host.node else None
 
     async def start(self) -> None:
         await self._cancel()
@@ -158,12 +162,17 @@ class BackupCheck:
         written_at: dict[int, Instant] = {}
         while True:
             delay_s = INSPECT_RETRY_S
+            repositories = self._leaders_repositories()
             with contextlib.suppress(ActionError):
                 unmet = await tool.unmet_requirements()
                 problem = f"{unmet[0].problem} (see: quorate backup setup {self._group})" if unmet else await self._access_problem(tool)
                 self._problem = problem or await self._write_problem(tool, written_at)
+                self._tested_repositories = repositories
                 delay_s = INSPECT_RETRY_S if problem else INSPECT_INTERVAL_S
-            await asyncio.sleep(delay_s)
+            for _ in range(round(delay_s / INSPECT_RETRY_S)):
+                await asyncio.sleep(INSPECT_RETRY_S)
+                if not self._tested_repositories and self._leaders_repositories():
+                    break
 
     def _leaders_repositories(self) -> list[int]:
         """Return the numbers of the repositories that the leader can read, unless this node is the leader."""

@@ -143,7 +143,7 @@ def watchdog_privileges(context: Context) -> Iterator[Observation]:
 
 @_in_status(
     consequence="its primary keeps accepting writes if the agent and the watchdog die together",
-    remedy="Install nftables, and give the agent CAP_NET_ADMIN (docs/fencing.md)",
+    remedy="Give the agent CAP_NET_ADMIN, and the nodes numeric addresses (docs/fencing.md)",
     topic="missing_fence",
 )
 def kernel_fence(context: Context) -> Iterator[Observation]:

@@ -18,13 +18,15 @@ from agent.toolkit.text import size_text
 MAX_LISTED = 5
 
 
-def _comparison(*engines: str, consequence: str, remedy: str) -> Callable[[Test], Precondition]:
+def _comparison(needs: Callable[[Context], object], *engines: str, consequence: str, remedy: str) -> Callable[[Test], Precondition]:
+    """`needs` returns what is compared. While that is empty, the comparison has no result."""
     return precondition(
         Scope.COMPARISON,
         Severity.WARNING,
         consequence=consequence,
         remedy=remedy,
         applies=lambda context: context.group.engine in engines,
+        runs_while=needs,
         needs_agent=True,
         topic="status_warning",
     )
@@ -62,18 +64,27 @@ def _compared(context: Context) -> tuple[str, Inventory, dict[str, Inventory]]:
     return primary.name, primary.inventory, {name: member.inventory for name, member in standbys.items() if member.inventory is not None}
 
 
+def _standbys(context: Context) -> Mapping[str, MemberView]:
+    return _roles(context)[1]
+
+
+def _standby_inventories(context: Context) -> Mapping[str, Inventory]:
+    return _compared(context)[2]
+
+
 # ------------------------------------------------------------------ Postgres
 
 
-@_comparison("postgres", consequence="its promotion would be delayed", remedy="End the query that blocks its replay, or wait")
+@_comparison(_standbys, "postgres", consequence="its promotion would be delayed", remedy="End the query that blocks its replay, or wait")
 def replay_backlog(context: Context) -> Iterator[Observation]:
     """No candidate has more than 16 MiB of WAL to replay."""
-    for name, member in _roles(context)[1].items():
+    for name, member in _standbys(context).items():
         if has_replay_backlog(member):
             yield failed(name, f"{name} has {size_text(member.replay_lag_bytes or 0)} of WAL to replay")
 
 
 @_comparison(
+    _standby_inventories,
     "postgres",
     consequence="its consumer would have to resynchronise",
     remedy="From Postgres 17, set `logical_slots: failover` and the slot's option `failover`",
@@ -82,8 +93,8 @@ def logical_slots(context: Context) -> Iterator[Observation]:
     """Each [logical slot](postgres.md#logical-replication) has a copy on every candidate, and its consumer cannot get ahead of them."""
     primary, members = _roles(context)
     _, inventory, others = _compared(context)
-    if primary is None or context.view is None:
-        return
+    assert primary is not None
+    assert context.view is not None
     state = primary.logical_slots or LogicalSlots()
     record = context.view.lease.record
     sync_set = None if record is None else record.sync_set
@@ -100,7 +111,9 @@ def logical_slots(context: Context) -> Iterator[Observation]:
             )
 
 
-@_comparison("postgres", consequence="its consumer could miss WAL", remedy="Add it to keep_slots, or drop it if it is unused")
+@_comparison(
+    _standby_inventories, "postgres", consequence="its consumer could miss WAL", remedy="Add it to keep_slots, or drop it if it is unused"
+)
 def physical_slots(context: Context) -> Iterator[Observation]:
     """Each physical slot of the primary exists on every candidate."""
     _, primary, others = _compared(context)
@@ -110,7 +123,10 @@ def physical_slots(context: Context) -> Iterator[Observation]:
 
 
 @_comparison(
-    "postgres", consequence="clients may be rejected after a failover", remedy="Copy the rules to every member, and reload Postgres"
+    _standby_inventories,
+    "postgres",
+    consequence="clients may be rejected after a failover",
+    remedy="Copy the rules to every member, and reload Postgres",
 )
 def same_pg_hba(context: Context) -> Iterator[Observation]:
     """Every candidate has the primary's pg_hba.conf, apart from comments and rules for `replication` alone."""
@@ -131,7 +147,7 @@ def _format_line_numbers(numbers: Sequence[int]) -> str:
     return f"line{'s' if len(numbers) > 1 else ''} {', '.join(map(str, numbers[:MAX_LISTED]))}{more}"
 
 
-@_comparison("postgres", consequence="", remedy="")
+@_comparison(_inventories, "postgres", consequence="", remedy="")
 def settings_applied(context: Context) -> Iterator[Observation]:
     """Every member has [applied](operations.md#change-a-setting) `postgres.parameters` and `postgres.pg_hba`."""
     for node, inventory in _inventories(context).items():
@@ -142,7 +158,7 @@ def settings_applied(context: Context) -> Iterator[Observation]:
 # ------------------------------------------------------------------ Postgres and Redis
 
 
-@_comparison("postgres", "redis", consequence="the change is not in effect", remedy="Run `quorate restart GROUP --pending`")
+@_comparison(_inventories, "postgres", "redis", consequence="the change is not in effect", remedy="Run `quorate restart GROUP --pending`")
 def pending_restart(context: Context) -> Iterator[Observation]:
     """No member needs a restart to apply a setting or a newly installed version."""
     reasons = {node: restart_reason(inventory) for node, inventory in _inventories(context).items() if inventory.needs_restart}
@@ -152,7 +168,13 @@ def pending_restart(context: Context) -> Iterator[Observation]:
         yield failed(reason, sentence, remedy=f"Run `quorate restart {context.group_name} --pending`")
 
 
-@_comparison("postgres", "redis", consequence="a failover would change the server's behaviour", remedy="Set the same value on every member")
+@_comparison(
+    lambda context: len(_inventories(context)) > 1,
+    "postgres",
+    "redis",
+    consequence="a failover would change the server's behaviour",
+    remedy="Set the same value on every member",
+)
 def same_settings(context: Context) -> Iterator[Observation]:
     """The members have the same [settings](#compared-settings)."""
     members = _inventories(context)
@@ -179,7 +201,7 @@ def _format_values(by_node: Mapping[str, str]) -> str:
 # ------------------------------------------------------------------ Redis, also under Sentinel
 
 
-@_comparison("redis", consequence="", remedy="")
+@_comparison(lambda context: _compared(context)[0], "redis", consequence="", remedy="")
 def quick_resynchronisation(context: Context) -> Iterator[Observation]:
     """The former primary would need no long resynchronisation after a switchover."""
     if warning := _compared(context)[1].switchover_warning:
@@ -207,7 +229,11 @@ def _differences(context: Context, what: str, compare: Callable[[str, RedisAcces
 
 
 @_comparison(
-    "redis", "sentinel", consequence="a difference would go unnoticed", remedy="Grant +info and `ACL LIST` to quorate's login on Redis"
+    _access,
+    "redis",
+    "sentinel",
+    consequence="a difference would go unnoticed",
+    remedy="Grant +info and `ACL LIST` to quorate's login on Redis",
 )
 def comparable_users(context: Context) -> Iterator[Observation]:
     """The ACL users can be read through `redis.admin` or `sentinel.redis`, and their passwords can be compared."""
@@ -223,6 +249,7 @@ def comparable_users(context: Context) -> Iterator[Observation]:
 
 
 @_comparison(
+    _access,
     "redis",
     "sentinel",
     consequence="clients may be rejected after a failover",
@@ -234,7 +261,11 @@ def same_users(context: Context) -> Iterator[Observation]:
 
 
 @_comparison(
-    "redis", "sentinel", consequence="commands or replication may fail after a failover", remedy="Load the same modules on every member"
+    _access,
+    "redis",
+    "sentinel",
+    consequence="commands or replication may fail after a failover",
+    remedy="Load the same modules on every member",
 )
 def same_modules(context: Context) -> Iterator[Observation]:
     """Every candidate has the primary's Redis modules, in the same versions."""

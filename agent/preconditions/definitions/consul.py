@@ -54,7 +54,7 @@ def quorum_failures(voters: Sequence[RaftVoter], member_hosts: Collection[str]) 
     dead = [voter for voter in voters if not voter.is_healthy]
     if dead and len(healthy_hosts) <= quorum:
         names = ", ".join(f"{voter.name} at {voter.host}" for voter in dead)
-        remedy = f"Start it or, if it is gone for good, run: consul operator raft remove-peer -id={dead[0].identity}"
+        remedy = f"Repair it. Only if it is gone for good, run: consul operator raft remove-peer -id={dead[0].identity}"
         yield failed("", f"only {len(healthy_hosts)} of Consul's {len(voters)} voting servers are healthy (not {names})", remedy=remedy)
     elif hosts := sorted(
         {host for host in healthy_hosts if host in member_hosts and len(healthy_hosts) - healthy_hosts.count(host) < quorum}

@@ -26,6 +26,6 @@ async def wal_archive(context: Context) -> AsyncIterator[Observation]:
     jobs = context.agent.parts.jobs
     problem = None if jobs is None else jobs.backup_problem(context.group_name)
     if problem is None:
-        yield unknown("", f"{context.node} has not been inspected yet, which needs a running Postgres")
+        yield unknown("", f"{context.node} needs a running Postgres for the test, and a repository that the leader has read")
     elif problem:
         yield failed("", f"{context.node} could not archive as the primary ({problem})")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 
 import psycopg
@@ -12,17 +11,16 @@ from actions.postgres.certificates import tls_files
 from actions.postgres.session import PostgresSession, error_summary
 from agent.configuration.engine_section import postgres_of
 from agent.decision.severity import Severity
-from agent.engines.postgres.settings import instance_and_upstreams
 from agent.preconditions.certificates import (
     HANDSHAKE_ERRORS,
     expiry,
     file_expiry,
     file_in_use,
-    is_server_running,
     no_handshake,
     served_certificate,
 )
 from agent.preconditions.definition import Context, Observation, Scope, precondition, unknown
+from agent.preconditions.local_postgres import local_postgres
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import Tls
 from checks.network import POSTGRES_SSL_REQUEST
@@ -33,20 +31,15 @@ from checks.network import POSTGRES_SSL_REQUEST
     Severity.CRITICAL,
     consequence="clients and standbys that verify it cannot connect from then on",
     remedy="Replace the file with a renewed certificate. The agent then reloads Postgres",
-    runs_while=is_server_running,
+    runs_while=lambda context: context.is_server_running,
     every_s=60.0,
     confirm_s=0.0,
 )
 async def postgres_certificate(context: Context) -> AsyncIterator[Observation]:
     """Postgres serves the certificate in its `ssl_cert_file`, and neither that nor its CA [expires soon](security.md#certificates)."""
-    if "instance" not in context.memory:  # a change to it restarts the agent
-        context.memory["instance"], _ = await asyncio.to_thread(
-            instance_and_upstreams, context.configuration, context.group_name, context.node
-        )
-        context.memory["port"] = postgres_of(context.group, context.node).external_port or context.memory["instance"].port
-    instance = context.memory["instance"]
+    instance = await context.once_in_thread(local_postgres)
     host = context.configuration.nodes[context.node].address
-    port = context.memory["port"]
+    port = postgres_of(context.group, context.node).external_port or instance.port
     try:
         served = await in_thread(lambda: served_certificate(host, port, Tls(), POSTGRES_SSL_REQUEST, b"S"), "Postgres certificate")
     except HANDSHAKE_ERRORS as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import stat
 from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import LiteralString
@@ -14,10 +15,9 @@ from actions.postgres.instance import REWIND_FUNCTIONS
 from actions.postgres.session import PostgresSession, error_summary
 from agent.configuration.engine_section import postgres_of
 from agent.decision.severity import Severity
-from agent.engines.postgres.settings import instance_and_upstreams
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
+from agent.preconditions.local_postgres import local_postgres
 from agent.toolkit.text import reason_of
-from agent.toolkit.threads import in_thread
 
 _READ_ONLY_QUERY = """
 SELECT sourcefile FROM pg_settings
@@ -31,6 +31,7 @@ _FORBIDDEN_FUNCTIONS_QUERY = "SELECT name FROM unnest(%s::text[]) AS name WHERE 
     Severity.CRITICAL,
     consequence="it would refuse writes after its promotion",
     remedy="Remove the setting, and reload Postgres. A standby is read-only without it",
+    runs_while=lambda context: context.agent is None or context.is_standby,
     rules_out_successor=True,
     every_s=30.0,
 )
@@ -67,17 +68,25 @@ async def rewind_privileges(context: Context) -> AsyncIterator[Observation]:
         yield failed("", f"{login.user} may not execute {', '.join(name for (name,) in rows)} on {context.node}")
 
 
+def _has_data(context: Context) -> bool:
+    """A command may block, and runs before the first start, when the directory is often still empty."""
+    if context.agent is not None:
+        return context.view is not None and context.view.service.position is not None
+    return os.path.exists(postgres_of(context.group, context.node).data_dir / "PG_VERSION")  # noqa: PTH110 - it raises no PermissionError
+
+
 @precondition(
     Scope.MEMBER,
     Severity.WARNING,
     consequence="Postgres would not start again there, as it must after a failover or switchover",
     remedy="Run `chmod 700` on it",
+    runs_while=_has_data,
 )
 def data_directory_mode(context: Context) -> Iterator[Observation]:
     """The data directory has a mode that Postgres accepts, 0700 or 0750."""
     directory = postgres_of(context.group, context.node).data_dir
     try:
-        mode = stat.S_IMODE(directory.stat().st_mode) if (directory / "PG_VERSION").exists() else 0
+        mode = stat.S_IMODE(directory.stat().st_mode)
     except OSError as error:
         yield unknown("", f"cannot examine {directory} on {context.node}: {reason_of(error)}")
         return
@@ -86,8 +95,7 @@ def data_directory_mode(context: Context) -> Iterator[Observation]:
 
 
 async def _local_rows(context: Context, query: LiteralString, parameters: Sequence[object] = ()) -> list[TupleRow]:
-    instance, _ = await in_thread(lambda: instance_and_upstreams(context.configuration, context.group_name, context.node))
-    session = PostgresSession(instance)
+    session = PostgresSession(await context.once_in_thread(local_postgres))
     try:
         return await session.rows(query, parameters)
     finally:

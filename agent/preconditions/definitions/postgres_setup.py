@@ -17,8 +17,9 @@ from agent.engines.postgres.commit_settings import CommitSettings
 from agent.engines.postgres.managed_settings import validate_parameters, wanted_settings
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
-from agent.engines.postgres.settings import commit_policy, instance_and_upstreams
+from agent.engines.postgres.settings import commit_policy
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
+from agent.preconditions.local_postgres import local_postgres
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, connect, query_value
@@ -44,10 +45,6 @@ _warning = partial(precondition, Scope.MEMBER, Severity.INFO, only_in_check=True
 _error = partial(_warning, in_check=Severity.CRITICAL)
 
 
-def _instance(context: Context) -> PostgresInstance:
-    return instance_and_upstreams(context.configuration, context.group_name, context.node)[0]
-
-
 async def _connect(instance: PostgresInstance) -> Connection:
     """Log in as the admin role. If peer authentication rejects root, try again as the owner of the data."""
     try:
@@ -62,7 +59,7 @@ async def _connect(instance: PostgresInstance) -> Connection:
 async def _read(context: Context, read: Callable[[Connection], Awaitable[Any]]) -> Any:
     """Return what `read` finds, or None if the server cannot be queried, which `postgres_admin` reports."""
     with contextlib.suppress(ProbeFailed, TimeoutError):
-        async with asyncio.timeout(TIMEOUT_S), await _connect(_instance(context)) as connection:
+        async with asyncio.timeout(TIMEOUT_S), await _connect(local_postgres(context)) as connection:
             return await read(connection)
     return None
 
@@ -74,7 +71,7 @@ async def _value(context: Context, sql: str) -> Any:
 @_error(consequence="the agent cannot control the server", remedy="Correct `admin`, or admit that role on the socket in pg_hba.conf")
 async def postgres_admin(context: Context) -> AsyncIterator[Observation]:
     """The admin role can log in over the socket, and is a superuser."""
-    instance = _instance(context)
+    instance = local_postgres(context)
     try:
         async with asyncio.timeout(TIMEOUT_S), await _connect(instance) as connection:
             is_superuser = await query_value(connection, _SUPERUSER, "Postgres")
@@ -103,7 +100,7 @@ async def replication_settings(context: Context) -> AsyncIterator[Observation]:
 async def valid_parameters(context: Context) -> AsyncIterator[Observation]:
     """Postgres accepts `postgres.parameters`."""
     try:
-        await validate_parameters(_instance(context), wanted_settings(context.configuration, context.group_name, context.node))
+        await validate_parameters(local_postgres(context), wanted_settings(context.configuration, context.group_name, context.node))
     except SettingsRefused as error:
         for problem in error.problems:
             yield failed(dotted_path(problem.path), f"{dotted_path(problem.path[2:])}: {problem.sentence}")
@@ -122,13 +119,13 @@ async def rewindable(context: Context) -> AsyncIterator[Observation]:
 async def logged_tables(context: Context) -> AsyncIterator[Observation]:
     """The agent's `database` has no unlogged tables."""
     if count := await _value(context, _UNLOGGED):
-        yield failed("", f"database {_instance(context).database} has {count} unlogged tables")
+        yield failed("", f"database {local_postgres(context).database} has {count} unlogged tables")
 
 
 @_warning(consequence="`logical_slots: failover` has no effect", remedy="Use Postgres 17 or later, with wal_level = logical")
 async def slot_synchronisation(context: Context) -> AsyncIterator[Observation]:
     """With `logical_slots: failover`, the server can synchronise slots."""
-    if _instance(context).keeps_logical_slots and await _value(context, _CAN_KEEP_LOGICAL_SLOTS) is False:
+    if local_postgres(context).keeps_logical_slots and await _value(context, _CAN_KEEP_LOGICAL_SLOTS) is False:
         yield failed("", f"Postgres on {context.node} cannot synchronise logical slots")
 
 
@@ -138,7 +135,7 @@ async def slot_synchronisation(context: Context) -> AsyncIterator[Observation]:
 )
 async def existing_slots(context: Context) -> AsyncIterator[Observation]:
     """Each replication slot of an existing primary would be kept."""
-    kept_slots = _instance(context).kept_slots
+    kept_slots = local_postgres(context).kept_slots
     for name, is_logical in await _value(context, _SLOTS) or ():
         if is_logical:
             remedy = "Only Postgres 17 or later can preserve it, with the slot's option `failover` and `logical_slots: failover`"

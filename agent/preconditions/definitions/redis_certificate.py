@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 
 from actions.base import ActionError
@@ -11,17 +10,16 @@ from actions.redis.instance import LOOPBACK
 from actions.redis.session import connected
 from agent.configuration.engine_section import redis_of
 from agent.decision.severity import Severity
-from agent.engines.redis.adapter import redis_instance
 from agent.preconditions.certificates import (
     HANDSHAKE_ERRORS,
     expiry,
     file_expiry,
     file_in_use,
-    is_server_running,
     no_handshake,
     served_certificate,
 )
 from agent.preconditions.definition import Context, Observation, Scope, precondition, unknown
+from agent.preconditions.local_redis import local_redis
 from agent.toolkit.threads import in_thread
 
 
@@ -31,17 +29,16 @@ from agent.toolkit.threads import in_thread
     consequence="clients, replicas and agents cannot connect from then on",
     remedy="Replace the file with a renewed certificate. The agent then makes Redis load it",
     applies=lambda context: redis_of(context.group, context.node).tls,
-    runs_while=is_server_running,
+    runs_while=lambda context: context.is_server_running,
     every_s=60.0,
     confirm_s=0.0,
 )
 async def redis_certificate(context: Context) -> AsyncIterator[Observation]:
     """Redis serves the certificate in its `tls-cert-file`, and neither that nor its CA [expires soon](security.md#certificates)."""
-    if "instance" not in context.memory:  # a change to it restarts the agent
-        context.memory["tls"] = redis_of(context.group, context.node).tls
-        context.memory["instance"] = await asyncio.to_thread(redis_instance, context.configuration, context.group_name, context.node)
-    instance = context.memory["instance"]
-    tls = context.memory["tls"].client_tls
+    instance = await context.once_in_thread(local_redis)
+    section = redis_of(context.group, context.node).tls
+    assert section is not None
+    tls = section.client_tls
     try:
         served = await in_thread(lambda: served_certificate(LOOPBACK, instance.local.port, tls), "Redis certificate")
     except HANDSHAKE_ERRORS as error:

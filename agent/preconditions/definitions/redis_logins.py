@@ -16,12 +16,13 @@ from agent.configuration.engine_section import redis_of
 from agent.configuration.redis_tls import redis_context
 from agent.decision.severity import Severity
 from agent.engines.instances import login_of
-from agent.engines.redis.adapter import address_of, redis_instance
+from agent.engines.redis.adapter import address_of
 from agent.engines.redis.reader import server_of
 from agent.preconditions.definition import Context, Observation, Scope, precondition
+from agent.preconditions.local_redis import local_redis
 from agent.preconditions.reachability import TIMEOUT_S, Attempt, observe_members
 from agent.toolkit.masking import remember
-from checks.network import Failure, ProbeFailed
+from checks.network import Failure, ProbeFailed, Reason
 from checks.redis.commands import execute_once
 
 _REPLICATION_COMMAND = ("REPLCONF", "capa", "eof")
@@ -54,14 +55,14 @@ def _attempts(context: Context) -> Iterator[Attempt]:
 
 
 async def _masterauth_failure(context: Context, address: Address) -> Failure | None:
-    """Log in as the local server would as a replica. Nothing is tested while its settings cannot be read."""
-    instance = await asyncio.to_thread(redis_instance, context.configuration, context.group_name, context.node)
+    """Log in as the local server would as a replica."""
+    instance = await context.once_in_thread(local_redis)
     try:
         async with asyncio.timeout(TIMEOUT_S), connected(instance.local) as session:
             user = await read_setting(session, "masteruser")
             password = await read_setting(session, "masterauth")
-    except (ActionError, TimeoutError):
-        return None
+    except (ActionError, TimeoutError) as error:
+        return Failure(Reason.LOCAL, f"the local Redis does not show its masterauth: {str(error) or 'no response'}")
     remember(("masterauth", context.group_name), [password] if password else [])
     return await _failure(replace(address, login=Login(user or DEFAULT_USER.user, password or None)), *_REPLICATION_COMMAND)
 

@@ -7,9 +7,8 @@ from collections.abc import AsyncIterator
 from actions.base import ActionError
 from actions.redis.session import RedisRefused, connected
 from agent.decision.severity import Severity
-from agent.engines.redis.adapter import redis_instance
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
-from agent.toolkit.threads import in_thread
+from agent.preconditions.local_redis import local_redis
 
 COMMANDS = {"REPLICAOF": ("no", "port"), "CONFIG SET": ("no-such-setting", "no")}
 """Each command, with arguments that Redis would reject if it were executed."""
@@ -24,7 +23,7 @@ COMMANDS = {"REPLICAOF": ("no", "port"), "CONFIG SET": ("no-such-setting", "no")
 )
 async def redis_commands(context: Context) -> AsyncIterator[Observation]:
     """The local Redis permits REPLICAOF and CONFIG SET. They are queued in a transaction that is never executed."""
-    instance = await in_thread(lambda: redis_instance(context.configuration, context.group_name, context.node))
+    instance = await context.once_in_thread(local_redis)
     refusals = {}
     try:
         async with connected(instance.local) as session:

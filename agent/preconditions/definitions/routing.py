@@ -63,10 +63,8 @@ def _has_routes(context: Context) -> bool:
 )
 async def routing_access(context: Context) -> AsyncIterator[Observation]:
     """Each member could update every DNS record and proxy."""
-    if context.memory.get("configuration") is not context.configuration:
-        await import_in_thread("actions.http_exchange")
-        context.memory.update(routes=await asyncio.to_thread(_build_routes, context), configuration=context.configuration)
-    routes: list[_Route] = context.memory["routes"]
+    await import_in_thread("actions.http_exchange")
+    routes = await context.once_in_thread(_build_routes)
     change = "" if context.view is None else planned_change(context.view)
     is_new_change = change not in ("", context.memory.get("change"))
     candidate = local_leader(context.configuration, context.group_name, context.node)

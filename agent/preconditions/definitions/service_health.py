@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 
 from agent.configuration.engine_section import service_of
 from agent.decision.severity import Severity
-from agent.decision.view import ServiceState
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
 from checks.base import Status
 
@@ -23,6 +22,7 @@ def _standby_checks(context: Context) -> tuple[str, ...]:
     consequence="its clients would get errors after a failover",
     remedy="Repair what the check reports, or remove it from `health`",
     applies=_standby_checks,
+    runs_while=lambda context: context.is_standby,
     rules_out_successor=True,
     needs_agent=True,
     every_s=5.0,
@@ -30,9 +30,6 @@ def _standby_checks(context: Context) -> tuple[str, ...]:
 async def health_checks(context: Context) -> AsyncIterator[Observation]:
     """No check in a service's `health` fails on a standby, even in a way that is only an alert on the leader."""
     assert context.agent is not None
-    view = context.view
-    if view is None or view.service.state is not ServiceState.STANDBY:
-        return
     states = context.agent.scheduler.states()
     for name in _standby_checks(context):
         state = states.get(name)

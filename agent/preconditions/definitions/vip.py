@@ -150,12 +150,19 @@ def _port_behind_the_vip(context: Context) -> int | None:
     return None if has_proxy or is_container or is_for_discovery or instance.external_port != instance.port else instance.port
 
 
+def _should_listen(context: Context) -> bool:
+    instance = instance_of(context.group, context.node)
+    runs_only_on_the_leader = isinstance(instance, Service) and instance.runs == "leader"
+    return context.is_server_running and not (runs_only_on_the_leader and context.is_standby)
+
+
 @precondition(
     Scope.MEMBER,
     Severity.CRITICAL,
     consequence="it refuses the clients of the VIP as the leader",
     remedy="Let it listen on all addresses (Postgres: listen_addresses, Redis: bind), and restart it",
     applies=lambda context: _vips(context, Mode.NETLINK, Mode.KEEPALIVED) and _port_behind_the_vip(context),
+    runs_while=_should_listen,
     rules_out_successor=True,
     every_s=15.0,
     confirm_s=5.0,
@@ -169,7 +176,8 @@ def vip_listener(context: Context) -> Iterator[Observation]:
     except OSError as error:
         yield unknown("", f"{context.node} cannot list its sockets ({reason_of(error)})")
         return
-    if not listening:  # the service is not running, or has its own network namespace
+    if not listening:
+        yield unknown("", f"nothing listens at port {port} on {context.node}")
         return
     for address, _ in _vips(context, Mode.NETLINK, Mode.KEEPALIVED):
         if any(local == address or (local.is_unspecified and local.version == address.version) for local in listening):

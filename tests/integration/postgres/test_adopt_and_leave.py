@@ -75,6 +75,12 @@ async def test_config_check_names_each_problem_of_the_server_until_it_is_repaire
     assert await problems(KEEP_SLOTS) == [("replication_settings", "hot_standby"), ("logged_tables", ""), ("durable_settings", "")]
     pair[0].psql("DROP TABLE scratch")
     pair[0].psql("ALTER SYSTEM RESET ALL")
+    pair[0].psql("ALTER SYSTEM SET wal_log_hints = off")
+    pair[0].stop()
+    pair[0].run("pg_checksums", "--disable", str(pair[0].data_dir))
+    pair[0].start()
+    assert await problems(KEEP_SLOTS) == [("rewindable", "")]
+    pair[0].psql("ALTER SYSTEM SET wal_log_hints = on")
     pair[0].stop()
     pair[0].start()
     assert await problems(KEEP_SLOTS) == []

@@ -17,6 +17,7 @@ from agent.decision.preconditions import PreconditionResult
 from agent.preconditions import testing
 from agent.preconditions.definition import Context, Precondition, RunningAgent
 from agent.preconditions.definitions.agent_restart import configuration_loaded, configuration_valid, files_in_effect, state_directory
+from agent.watchdog.state_directory import StateDirectory
 from tests.lab.faults import disks
 from tests.plugins.left_out import left_out
 from tests.polling import WAIT_LIMIT_S, eventually_async
@@ -131,6 +132,7 @@ async def test_nearly_full_state_disk_is_a_warning_and_a_full_one_makes_the_memb
         assert await failures(state_directory, context) == [("", "warning", "")]
         disks.fill(directory)
         assert await failures(state_directory, context) == [("", "critical", "pg1")]
+        StateDirectory(str(directory)).close()  # the watchdog starts all the same
         for file in directory.iterdir():
             file.unlink()
         assert await failures(state_directory, context) == []

@@ -38,10 +38,13 @@ class Node:
     def __init__(self, name: str, node: str, engine: str, section: Mapping[str, object], api_port: int = 2, local_port: int = 1) -> None:
         ports = {"pg1": 1, "pg2": api_port, "edge1": 3}
         members = {"pg1": {"port": local_port, "data_dir": "/none/1"} if engine != "service" else {}, "pg2": {}}
+        durability = "sync" if engine == "postgres" else "async"
         document = {
             "coordination": {"local": {"path": "/none/store.db"}},
             "nodes": {name: {"api": f"127.0.0.1:{port}"} for name, port in ports.items()},
-            "groups": {"pg-main": {"engine": engine, "members": members, "witnesses": ["edge1"], engine: section}},
+            "groups": {
+                "pg-main": {"engine": engine, "members": members, "witnesses": ["edge1"], "durability": durability, engine: section}
+            },
         }
         view = leading_view()
         self.loop = SimpleNamespace(view=replace(view, group=replace(view.group, engine=engine)))
@@ -80,10 +83,11 @@ def postgres() -> Iterator[PostgresServer]:
         yield server
 
 
-def postgres_node(server: PostgresServer, node: str) -> Node:
+def postgres_node(server: PostgresServer, node: str, **keys: object) -> Node:
     roles = {"monitor": "quorate", "replication": "replicator", "rewind": "quorate_rewind"}
     logins = {key: {"user": user, "password": PASSWORDS[user]} for key, user in roles.items()}
-    return Node("postgres_logins", node, "postgres", {"data_dir": "/none/2", "socket_dir": "/none", "port": server.port, **logins})
+    section = {"data_dir": "/none/2", "socket_dir": "/none", "port": server.port, **logins, **keys}
+    return Node("postgres_logins", node, "postgres", section)
 
 
 @pytest.mark.slow
@@ -111,6 +115,20 @@ async def test_postgres_that_listens_on_another_address_is_unfit(postgres: Postg
         postgres.stop()
         postgres.start()
         assert await leader.result() == expected
+
+
+@pytest.mark.slow
+@pytest.mark.extended
+async def test_slot_synchronisation_needs_a_login_to_the_database(postgres: PostgresServer) -> None:
+    plain = postgres_node(postgres, "pg1")
+    with_slots = postgres_node(postgres, "pg1", logical_slots="failover")
+    rules_file = Path(postgres.psql("SHOW hba_file"))
+    rules = rules_file.read_text()
+    for method, expected in (("reject", UNFIT), ("scram-sha-256", PASSED)):
+        rules_file.write_text(f"host all replicator all {method}\n{rules}")
+        postgres.stop()
+        postgres.start()
+        assert (await plain.result(), await with_slots.result()) == (PASSED, expected)
 
 
 def unreachable_redis() -> Node:
@@ -190,12 +208,13 @@ async def test_a_node_that_cannot_reach_the_primary_either_makes_no_member_unfit
 
 async def test_without_a_configured_password_the_local_masterauth_is_tested(redis_binary: Path) -> None:
     with RedisServer(redis_binary) as local, RedisServer(redis_binary) as other:
-        local.start()
         other.start()
         other.do("ACL", "SETUSER", "replica", "on", ">replica-secret", "+psync", "+sync", "+replconf", "+ping")
         other.do("ACL", "SETUSER", "default", "-psync", "-sync", "-replconf")
         section = {"data_dir": "/none/2", "config_file": "/none/r.conf", "port": other.port}
         node = Node("redis_logins", "pg1", "redis", section, local_port=local.port)
+        assert await node.result() == UNKNOWN
+        local.start()
         assert await node.result() == UNFIT
         local.do("CONFIG", "SET", "masteruser", "replica", "masterauth", "replica-secret")
         assert await node.result() == PASSED

@@ -88,11 +88,12 @@ def postgres_section(server, **keys):
     return {"data_dir": server.data_dir, "socket_dir": server.socket_dir, "port": server.port, **logins, **keys}
 
 
-async def test_a_mode_with_which_postgres_would_not_start_is_named(postgres) -> None:
+async def test_a_mode_with_which_postgres_would_not_start_is_named(postgres, tmp_path) -> None:
     run = make_test(data_directory_mode, "postgres", postgres_section(postgres))
     for mode, state in ((0o2770, "failed"), (0o704, "failed"), (0o2750, "passed"), (0o700, "passed")):
         postgres.data_dir.chmod(mode)
         assert await run() == {"": state}
+    assert await make_test(data_directory_mode, "postgres", postgres_section(postgres, data_dir=tmp_path))() == {}
 
 
 async def test_a_revoked_privilege_of_the_rewind_role_is_named(postgres) -> None:

@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -27,6 +26,7 @@ from tests.servers.haproxy import BACKEND, HAProxyServer
 from tests.servers.name_servers import ZONE, BindServer, answers, write_key
 from tests.servers.pgbouncer import DATABASE, PASSWORDS, PgBouncerServer
 from tests.unit.agent.node_harness import ShiftedClock
+from tests.unit.agent.reporting.samples import leading_view
 
 pytestmark = pytest.mark.slow
 
@@ -162,8 +162,7 @@ async def test_switchover_repeats_the_request_and_a_failure_that_the_leader_shar
 ) -> None:
     route = EndpointView(f"dns db.{ZONE} (cloudflare)", 1, here=True)
     leader = SimpleNamespace(endpoints=(route,), is_shutting_down=False, incarnation="1")
-    view: Any = SimpleNamespace(intents=(), lease=SimpleNamespace(record=SimpleNamespace(holder="pg1")), members={"pg1": leader})
-    monkeypatch.setattr(Context, "view", view)
+    monkeypatch.setattr(Context, "view", replace(leading_view(), members={"pg1": leader}))
     async with cloudflare("hunter2") as server:
         member = Member(at_cloudflare(server.url))
         assert await member.states() == ["passed"]

@@ -68,7 +68,7 @@ async def test_alert_only_failure_rules_out_a_standby_until_it_is_repaired(tmp_p
         assert await unfit_members() == ["h2"]
         for state in (ServiceState.PRIMARY, ServiceState.DOWN):
             view.service = ServiceView(state)
-            assert await unfit_members() == []
+            assert (await unfit_members(), tester.results) == ([], ())
         view.service = ServiceView(ServiceState.STANDBY)
         authority.issue_cert("127.0.0.1").configure_cert(tls)
         await eventually_async(lambda: has_status(Status.HEALTHY, Status.HEALTHY), what="the check passes")

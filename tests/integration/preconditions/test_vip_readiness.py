@@ -141,7 +141,7 @@ def test_track_file_must_be_replaceable(tmp_path: Path) -> None:
 async def test_server_that_listens_only_on_the_hosts_address_is_named(redis_binary: Path) -> None:
     with RedisMember(redis_binary, "h1", {"bind": "127.0.0.1 192.0.2.1"}) as redis:
         context = context_of(BOTH_FAMILIES, port=redis.port)
-        assert await states(vip_listener, context) == {"": "passed"}
+        assert await states(vip_listener, context) == {"": "unknown"}
         redis.start_manually()
         await redis.wait_for_info(role="master")
         assert await states(vip_listener, context) == {IPV4: "failed", IPV6: "failed"}

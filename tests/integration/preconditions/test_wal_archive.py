@@ -28,8 +28,8 @@ async def test_standby_that_cannot_write_is_named_and_its_test_file_disturbs_no_
             leader = main.group.leader
             standby = main.group.others[0]
             await main.run("backup", "run", "main")
-            await main.run("backup", "setup", "main", "--node", standby)
-            (file,) = repositories.path().rglob(f"quorate.{standby}.access")
+            await wait_for_state(main, standby, "passed")
+            (file,) = repositories.path().rglob(f"quorate.{standby}.access")  # it has passed only after a write
             obstacle = file.with_name(f"{file.name}.pgbackrest.tmp")
             obstacle.mkdir()  # only this member's writes fail
             await main.run("backup", "setup", "main", "--node", standby, code=1)

@@ -6,7 +6,8 @@ import pytest
 
 from agent.configuration import notification_files
 from agent.configuration.loader import parse
-from agent.configuration.notification_files import missing_apprise_errors, notification_file_problems
+from agent.configuration.notification_files import missing_apprise_errors
+from tests.unit.agent.preconditions.running import failures
 
 FILE = """\
 coordination: {{local: {{path: /c}}}}
@@ -18,12 +19,16 @@ notifications:
 """
 
 
-def test_each_unusable_notification_file_is_reported(tmp_path: Path) -> None:
+async def test_each_unusable_notification_file_is_reported(tmp_path: Path) -> None:
     configuration = parse(FILE.format(folder=tmp_path), "f", {})
+
+    async def problems() -> list[str]:
+        return [result.sentence for result in await failures(configuration, "n1", "host_setup") if result.name == "notification_files"]
+
     (tmp_path / "urls").write_text("hunter2\n", encoding="utf-8")
     (tmp_path / "url").write_text("https://chat.example.test/hunter2\n", encoding="utf-8")
     (tmp_path / "url").chmod(0o644)
-    assert list(notification_file_problems(configuration)) == [
+    assert await problems() == [
         f"notifications.ops: {tmp_path}/urls:1: expected an Apprise URL, such as json://HOST/PATH",
         f"notifications.chat: {tmp_path}/url is accessible to all users (mode 0644); change its mode to 0600 or 0640",
         f"notifications.chat: cannot read {tmp_path}/headers: No such file or directory",
@@ -32,7 +37,7 @@ def test_each_unusable_notification_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / "headers").write_text("Authorization: Bearer hunter2\n", encoding="utf-8")
     for name in ("urls", "url", "headers"):
         (tmp_path / name).chmod(0o600)
-    assert list(notification_file_problems(configuration)) == []
+    assert await problems() == []
 
 
 def test_missing_apprise_package_is_reported_with_the_install_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

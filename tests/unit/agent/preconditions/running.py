@@ -33,6 +33,10 @@ def file_findings(configuration: Configuration) -> list[Observation]:
 
 def comparisons(engine: str, members: Mapping[str, MemberView] | None = None, sentinel: object = None) -> list[tuple[str, str]]:
     """Return the name and the sentence of each comparison that fails for these heartbeats of pg1 and pg2, or for a Sentinel loop."""
+    return [(result.name, result.sentence) for result in comparison_results(engine, members, sentinel) if result.state != "passed"]
+
+
+def comparison_results(engine: str, members: Mapping[str, MemberView] | None, sentinel: object = None) -> list[PreconditionResult]:
     view: View = leading_view()
     view = view if members is None else replace(view, members=members)
     parts = SimpleNamespace(groups={"g": SimpleNamespace(view=view)}, sentinel_groups={} if sentinel is None else {"g": sentinel})
@@ -43,7 +47,7 @@ def comparisons(engine: str, members: Mapping[str, MemberView] | None = None, se
     ]
     for tester in testers:
         tester.compare()
-    return [(result.name, result.sentence) for tester in testers for result in tester.results if result.state != "passed"]
+    return [result for tester in testers for result in tester.results]
 
 
 def compare_inventories(engine: str, primary: Inventory | None, standby: Inventory | None) -> list[tuple[str, str]]:

@@ -7,7 +7,7 @@ import pytest
 from agent.decision.settings import MAX_SETTINGS, with_settings
 from agent.decision.view import Inventory, LogicalSlots
 from agent.preconditions.definitions.comparisons import MAX_LISTED
-from tests.unit.agent.preconditions.running import compare_inventories, comparisons
+from tests.unit.agent.preconditions.running import compare_inventories, comparison_results, comparisons
 from tests.unit.agent.reporting.samples import NOW, leading_view
 
 PRIMARY = Inventory(("cdc",), ("barman",), ((1, "a"), (2, "b")))
@@ -55,3 +55,8 @@ def test_logical_slot_is_a_warning_until_it_is_synchronised_and_its_consumer_is_
 def test_number_of_warnings_is_bounded_however_many_settings_differ(count: int, warnings: int) -> None:
     many = with_settings(Inventory(), {f"setting_{number}": "on" for number in range(count)})
     assert len(compare_inventories("postgres", with_settings(Inventory(), {"work_mem": "1MB"}), many)) == warnings
+
+
+@pytest.mark.parametrize("engine", ["postgres", "redis"])
+def test_nothing_passes_while_there_is_nothing_to_compare(engine: str) -> None:
+    assert comparison_results(engine, {"pg1": replace(leading_view().members["pg1"], inventory=None)}) == []

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from actions.base import ActionError, ActionTooLate, Guard, Lifetime
-from actions.vip.link import Link, announce, probe_for_conflict
-from actions.vip.netlink import Interface, InterfaceAddress, Netlink, open_netlink
+from actions.vip import interfaces
+from actions.vip.interfaces import Interface, InterfaceAddress, Link
+from actions.vip.link import announce, probe_for_conflict
+from actions.vip.netlink import Netlink, kernel_errors, open_netlink
 from actions.vip.packets import mac_text
 
 MIN_LIFETIME_S = 1
@@ -53,41 +54,38 @@ class NetlinkVip:
         self.name = f"vip {vip.text}"
         self.address = str(vip.address)
         self.conflicting_mac: str | None = None
+        self._index: int | None = None
+        """The interface that was last chosen. A renewal need not choose again, which would mean reading the addresses of all of them."""
 
     async def is_present(self) -> bool:
         """Return whether the address is assigned to this host, on any interface and with any prefix. Raises ActionError."""
-        async with open_netlink() as netlink:
-            return bool(_matching(self.vip, await netlink.addresses()))
+        with kernel_errors():
+            return bool(interfaces.assignments_of(self.vip.address.ip))
 
     async def probe_conflict(self) -> str | None:
         """Return the MAC address of another host that answers for the address, or None. Takes about 80 ms. Raises ActionError."""
-        async with open_netlink() as netlink:
-            link = await _find_link(self.vip, netlink)
-        mac = await probe_for_conflict(link, self.vip.address.ip)
+        mac = await probe_for_conflict(_find_link(self.vip), self.vip.address.ip)
         self.conflicting_mac = None if mac is None else mac_text(mac)
         return self.conflicting_mac
 
     async def renew(self, lifetime: Lifetime) -> bool:
         """Renew the address's lifetime. Return False, and change nothing, if it is not assigned here. Raises ActionError."""
         async with open_netlink() as netlink:
-            link = await _find_link(self.vip, netlink)
-            addresses = await netlink.addresses()
-            if not any(assigned.index == link.index and assigned.interface == self.vip.address for assigned in addresses):
+            addresses = self._addresses_on_link()
+            if self._own(addresses) is None:
+                self._choose_link()
+                addresses = self._addresses_on_link()
+            if (own := self._own(addresses)) is None:
                 return False
-            async with _remove_if_late(self.vip, netlink, lifetime):
-                await netlink.put_address(
-                    link.index,
-                    self.vip.address,
-                    address_lifetime_s(lifetime()),
-                    has_prefix_route=_has_prefix_route(self.vip, link, addresses),
-                )
+            if _displaces_source(own, addresses):
+                interfaces.enable_promote_secondaries(own.index)
+                await netlink.remove_address(own)
+            await self._put(netlink, own.index, addresses, lifetime)
             return True
 
     async def announce(self) -> None:
         """Announce the assigned address on its link. Raises ActionError."""
-        async with open_netlink() as netlink:
-            link = await _find_link(self.vip, netlink)
-        announce(link, self.vip.address.ip)
+        announce(_find_link(self.vip), self.vip.address.ip)
 
     async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
         """Assign the address and announce it. The caller has just verified that no other host answers for it.
@@ -96,65 +94,66 @@ class NetlinkVip:
         """
         guard.permit()
         async with open_netlink() as netlink:
-            link = await _find_link(self.vip, netlink)
-        guard.permit()
-        async with open_netlink() as netlink:
-            has_prefix_route = _has_prefix_route(self.vip, link, await netlink.addresses())
-            async with _remove_if_late(self.vip, netlink, lifetime):
-                await netlink.put_address(
-                    link.index, self.vip.address, address_lifetime_s(lifetime()), has_prefix_route=has_prefix_route, label=self.vip.label
-                )
+            link = self._choose_link()
+            addresses = self._addresses_on_link()
+            guard.permit()
+            await self._put(netlink, link.index, addresses, lifetime)
         announce(link, self.vip.address.ip)
 
     async def remove(self) -> None:
         """Remove the address from every interface of this host. This needs no permission, because it is always safe."""
         async with open_netlink() as netlink:
-            await _remove_all(self.vip, netlink)
+            await self._remove_all(netlink)
+
+    def _choose_link(self) -> Link:
+        """Choose the interface, and make sure that the address will not take others with it, such as another group's VIP."""
+        link = _find_link(self.vip)
+        self._index = link.index
+        if self.vip.address.version == 4:
+            with contextlib.suppress(OSError):  # without the permission, the assignment reports the error
+                interfaces.enable_promote_secondaries(link.index)
+        return link
+
+    def _addresses_on_link(self) -> list[InterfaceAddress]:
+        return [] if self._index is None else interfaces.addresses_on(self._index, self.vip.address.version)
+
+    def _own(self, addresses: list[InterfaceAddress]) -> InterfaceAddress | None:
+        return next((assigned for assigned in addresses if assigned.interface == self.vip.address), None)
+
+    async def _put(self, netlink: Netlink, index: int, addresses: list[InterfaceAddress], lifetime: Lifetime) -> None:
+        """Add or renew the address. Check the deadline again afterwards, and remove the address at once if it was too late."""
+        address = self.vip.address
+        has_prefix_route = any(other.interface.network == address.network and other.interface.ip != address.ip for other in addresses)
+        await netlink.put_address(index, address, address_lifetime_s(lifetime()), has_prefix_route=has_prefix_route, label=self.vip.label)
+        try:
+            lifetime()
+        except ActionTooLate:
+            await self._remove_all(netlink)
+            raise
+
+    async def _remove_all(self, netlink: Netlink) -> None:
+        for assigned in interfaces.assignments_of(self.vip.address.ip):
+            await netlink.remove_address(assigned)
 
 
-# ------------------------------------------------------------------ helpers
+def _displaces_source(vip: InterfaceAddress, addresses: list[InterfaceAddress]) -> bool:
+    """Return whether the host would send from the VIP instead of its own address. Adding the VIP again puts it behind that address.
+
+    IPv4 ignores that an address is deprecated. It takes the first one in the next hop's network, or else the first one of all. A VIP
+    becomes that when the host's own address is removed and added again, as by a DHCP client.
+    """
+    own = [assigned for assigned in addresses if assigned.is_for_sending and assigned != vip]
+    first_of_all = [assigned for assigned in own if not assigned.is_secondary][:1]
+    first_in_network = [assigned for assigned in own if assigned.interface.network == vip.interface.network][:1]
+    return vip.interface.version == 4 and any(addresses.index(vip) < addresses.index(first) for first in first_of_all + first_in_network)
 
 
-@contextlib.asynccontextmanager
-async def _remove_if_late(vip: Vip, netlink: Netlink, lifetime: Lifetime) -> AsyncIterator[None]:
-    """Check the deadline again after the enclosed change, and remove the address immediately if it was assigned too late."""
-    yield
-    try:
-        lifetime()
-    except ActionTooLate:
-        await _remove_all(vip, netlink)
-        raise
-
-
-async def _remove_all(vip: Vip, netlink: Netlink) -> None:
-    for assigned in _matching(vip, await netlink.addresses()):
-        await netlink.remove_address(assigned)
-
-
-def _matching(vip: Vip, addresses: tuple[InterfaceAddress, ...]) -> list[InterfaceAddress]:
-    return [assigned for assigned in addresses if assigned.interface.ip == vip.address.ip]
-
-
-def _has_prefix_route(vip: Vip, link: Link, addresses: tuple[InterfaceAddress, ...]) -> bool:
-    """Return whether another address on the interface already provides the route to the VIP's network."""
-    others = (assigned.interface for assigned in addresses if assigned.index == link.index and assigned.interface.ip != vip.address.ip)
-    return any(interface.network == vip.address.network for interface in others)
-
-
-async def _find_link(vip: Vip, netlink: Netlink) -> Link:
+def _find_link(vip: Vip) -> Link:
     """Return the interface for the address. Raises ActionError if there is none."""
-    links = await netlink.links()
+    with kernel_errors():
+        link = interfaces.link_towards(vip.address.ip) if vip.interface is None else interfaces.link_named(vip.interface)
+    if link is not None:
+        return link
     if vip.interface is not None:
-        named = next((link for link in links if link.name == vip.interface), None)
-        if named is None:
-            raise ActionError(f"cannot assign {vip.text}: this host has no interface {vip.interface}")
-        return named
-    addresses = await netlink.addresses()
-    same_network = [
-        assigned for assigned in addresses if assigned.interface.ip != vip.address.ip and vip.address.ip in assigned.interface.network
-    ]
-    closest = max(same_network, key=lambda assigned: assigned.interface.network.prefixlen, default=None)
-    chosen = None if closest is None else next((link for link in links if link.index == closest.index), None)
-    if chosen is None:
-        raise ActionError(f"cannot assign {vip.text}: no interface of this host has an address in {vip.address.network}. Set `interface`")
-    return chosen
+        raise ActionError(f"cannot assign {vip.text}: this host has no interface {vip.interface}")
+    raise ActionError(f"cannot assign {vip.text}: no interface of this host has an address in {vip.address.network}. Set `interface`")

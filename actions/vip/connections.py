@@ -19,8 +19,8 @@ from collections.abc import Generator
 from pathlib import Path
 
 from actions.netlink_messages import error_number, pack_attribute, pack_message, split_attributes, split_messages
+from actions.vip.interfaces import Address
 from actions.vip.kernel_requests import MAX_DATAGRAM_BYTES, NETLINK_SOCK_DIAG, TCPDIAG_GETSOCK, dump, open_socket
-from actions.vip.link import Address
 
 MAX_CONNECTIONS = 50_000
 

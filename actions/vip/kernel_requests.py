@@ -15,10 +15,14 @@ NETLINK_SOCK_DIAG = 4
 TCPDIAG_GETSOCK = 18
 """The older form of the request. It lists both families in one pass, and an IPv4 client may be connected to an IPv6 socket."""
 
+_ACKNOWLEDGE = 0x4
+_SOL_NETLINK = 270
+_GET_STRICT_CHECK = 12
 
-def dump(protocol: int, kind: int, request: bytes) -> Iterator[bytes]:
-    """Yield the body of each message of a listing."""
-    return _replies(protocol, pack_message(kind, DUMP, 1, request))
+
+def dump(protocol: int, kind: int, request: bytes, *, is_filtered: bool = False) -> Iterator[bytes]:
+    """Yield the body of each message of a listing. With `is_filtered`, rtnetlink lists only what matches the request."""
+    return _replies(protocol, pack_message(kind, DUMP, 1, request), is_strict=is_filtered)
 
 
 def get(protocol: int, kind: int, request: bytes) -> bytes:
@@ -26,8 +30,15 @@ def get(protocol: int, kind: int, request: bytes) -> bytes:
     return next(_replies(protocol, pack_message(kind, 0, 1, request)))
 
 
-def _replies(protocol: int, message: bytes) -> Iterator[bytes]:
+def change(protocol: int, kind: int, request: bytes) -> None:
+    """Send a request, and wait for its acknowledgement."""
+    next(_replies(protocol, pack_message(kind, _ACKNOWLEDGE, 1, request)), None)
+
+
+def _replies(protocol: int, message: bytes, *, is_strict: bool = False) -> Iterator[bytes]:
     with open_socket(protocol) as netlink:
+        if is_strict:
+            netlink.setsockopt(_SOL_NETLINK, _GET_STRICT_CHECK, 1)
         netlink.send(message)
         for _ in range(MAX_DATAGRAMS):
             for kind, _, body in split_messages(netlink.recv(MAX_DATAGRAM_BYTES)):

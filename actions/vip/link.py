@@ -10,10 +10,10 @@ import asyncio
 import functools
 import socket
 import struct
-from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import IPv4Address
 
 from actions.base import ActionError
+from actions.vip.interfaces import Address, Link, local_macs
 from actions.vip.packets import (
     ETHERTYPE_ARP,
     NEIGHBOUR_ADVERTISEMENT,
@@ -32,19 +32,6 @@ _ICMP6_FILTER = 1
 _MAX_FRAME_BYTES = 2048
 _MAX_FRAMES = 64
 """The most frames that are read after one probe packet, so that an ARP storm cannot delay a failover."""
-
-Address = IPv4Address | IPv6Address
-
-
-@dataclass(frozen=True, slots=True)
-class Link:
-    """A network interface of this host. `mac` is None if it has no neighbours (loopback or a tunnel)."""
-
-    index: int
-    name: str
-    mac: bytes | None
-    local_macs: frozenset[bytes]
-    """The MAC addresses of all interfaces of this host, because one may answer for an address of another."""
 
 
 def announce(link: Link, address: Address) -> None:
@@ -73,7 +60,7 @@ async def probe_for_conflict(link: Link, address: Address) -> bytes | None:
             for wait_s in PROBE_WAITS_S:
                 _send(link, probe)
                 await asyncio.sleep(wait_s)
-                if (mac := _first_conflict(listener, link, address)) is not None:
+                if (mac := _first_conflict(listener, link.mac, address)) is not None:
                     return mac
         finally:
             _close(listener)
@@ -82,7 +69,7 @@ async def probe_for_conflict(link: Link, address: Address) -> bytes | None:
     return None
 
 
-def _first_conflict(listener: socket.socket, link: Link, address: Address) -> bytes | None:
+def _first_conflict(listener: socket.socket, own_mac: bytes, address: Address) -> bytes | None:
     """Return the first conflicting MAC address among the frames received so far, or None.
 
     There is no deadline: an agent that was stalled must not mistake an unread reply for no reply.
@@ -93,10 +80,10 @@ def _first_conflict(listener: socket.socket, link: Link, address: Address) -> by
         except BlockingIOError:
             return None
         if isinstance(address, IPv4Address):
-            mac = arp_conflict(frame, address, link.local_macs)
+            mac = arp_conflict(frame, address, frozenset({own_mac}))
         else:
-            mac = neighbour_conflict(frame, address, link.local_macs)
-        if mac is not None:
+            mac = neighbour_conflict(frame, address, frozenset({own_mac}))
+        if mac is not None and mac not in local_macs():  # another interface of this host may answer too
             return mac
     return None
 

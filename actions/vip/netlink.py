@@ -1,4 +1,4 @@
-"""Read, add (with a lifetime) and remove this host's addresses and a VIP's routes, through rtnetlink (pyroute2).
+"""Add (with a lifetime) and remove this host's addresses and a VIP's routes, through rtnetlink (pyroute2).
 
 pyroute2 costs 10 MB and 0.2 s to import, so this module is imported only on a node that manages a VIP.
 
@@ -17,16 +17,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import struct
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network, IPv6Address, IPv6Interface, IPv6Network, ip_address, ip_interface, ip_network
-from pathlib import Path
-from socket import AF_INET, AF_INET6, if_indextoname
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from socket import AF_INET, AF_INET6
 
 from pyroute2 import AsyncIPRoute, NetlinkError
 
 from actions.base import ActionError, ActionTimeout
-from actions.vip.link import Link
+from actions.vip.interfaces import Interface, InterfaceAddress
 
 TIMEOUT_S = 0.5
 """A netlink request takes less than a millisecond, unless the kernel is removing network namespaces, as when containers exit.
@@ -35,7 +34,6 @@ All requests then wait, and the leader retries at its next poll.
 """
 FOREVER_S = 0xFFFFFFFF
 
-_ETHERNET = 1
 _NODAD = 0x02
 _NO_PREFIX_ROUTE = 0x200
 _NO_SUCH_ADDRESS = 99
@@ -43,18 +41,6 @@ _NO_SUCH_ROUTE = 3
 _EXISTS = 17
 _ROUTE_PROTOCOL = 81
 """The protocol number of quorate's routes (`ip route show proto 81`). Other routes are never touched."""
-_MAC_LENGTH = 6
-
-Interface = IPv4Interface | IPv6Interface
-
-
-@dataclass(frozen=True, slots=True)
-class InterfaceAddress:
-    """An address on an interface. `valid_s` is its remaining lifetime, or None if it is permanent."""
-
-    index: int
-    interface: Interface
-    valid_s: int | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,45 +55,23 @@ class Route:
     metric: int
 
 
-def _enable_promote_secondaries(index: int) -> None:
-    """Enable promote_secondaries. Otherwise, removing an address also removes later ones in its network, such as another group's VIP."""
-    with contextlib.suppress(OSError):  # If the interface is gone or this is not permitted, the other group's agent restores its own VIP.
-        sysctl = Path(f"/proc/sys/net/ipv4/conf/{if_indextoname(index)}/promote_secondaries")
-        if sysctl.read_text(encoding="ascii").strip() == "0":
-            sysctl.write_text("1", encoding="ascii")
-
-
 class Netlink:
     """An open netlink connection for one short task, created by `open_netlink`. All methods raise ActionError."""
 
     def __init__(self, route: AsyncIPRoute) -> None:
         self._route = route
 
-    async def links(self) -> tuple[Link, ...]:
-        """Return all interfaces, those that are up first."""
-        messages = [message async for message in await self._route.link("dump")]
-        messages.sort(key=lambda message: message["state"] != "up")
-        macs = {message["index"]: _parse_mac(message) for message in messages}
-        local_macs = frozenset(mac for mac in macs.values() if mac is not None)
-        return tuple(Link(message["index"], message.get_attr("IFLA_IFNAME"), macs[message["index"]], local_macs) for message in messages)
-
-    async def addresses(self) -> tuple[InterfaceAddress, ...]:
-        """Return all addresses of all interfaces."""
-        return tuple([_parse_address(message) async for message in await self._route.addr("dump")])
-
     async def put_address(
         self, index: int, interface: Interface, valid_s: int | None, *, has_prefix_route: bool, label: str | None = None
     ) -> None:
         """Add the address, or renew its lifetime. `has_prefix_route` means that the host already has a route to its network.
 
-        The address is deprecated from the start, so that outgoing connections use the host's own address. An existing address keeps its
-        label.
+        The address is deprecated from the start, so that outgoing IPv6 connections use the host's own address. An existing address keeps
+        its label.
         """
         label_attribute = {"label": label} if label is not None and interface.version == 4 else {}
         flags = (_NODAD | (_NO_PREFIX_ROUTE if has_prefix_route else 0)) if interface.version == 6 else 0
         lifetime_s = FOREVER_S if valid_s is None else valid_s
-        if interface.version == 4:
-            _enable_promote_secondaries(index)
         await self._route.addr(
             "replace",
             index=index,
@@ -160,9 +124,16 @@ class Netlink:
 @contextlib.asynccontextmanager
 async def open_netlink() -> AsyncIterator[Netlink]:
     """Open a netlink connection for at most TIMEOUT_S. Kernel errors are raised as ActionError."""
-    try:
+    with kernel_errors():
         async with asyncio.timeout(TIMEOUT_S), AsyncIPRoute(strict_check=True) as route:
             yield Netlink(route)
+
+
+@contextlib.contextmanager
+def kernel_errors() -> Iterator[None]:
+    """Raise the errors of the enclosed netlink requests as ActionError."""
+    try:
+        yield
     except TimeoutError:
         raise ActionTimeout(f"the kernel did not reply to a netlink request within {TIMEOUT_S:g} s") from None
     except NetlinkError as error:
@@ -199,22 +170,3 @@ def _parse_route(message: dict[str, object]) -> Route:
         table=attribute("RTA_TABLE"),
         metric=attribute("RTA_PRIORITY") or 0,
     )
-
-
-def _parse_mac(message: dict[str, object]) -> bytes | None:
-    """Return the MAC address of an Ethernet interface, or None for loopback and tunnels."""
-    text = message.get_attr("IFLA_ADDRESS")  # type: ignore[attr-defined]  # a pyroute2 message is a dict with additional methods
-    if message["ifi_type"] != _ETHERNET or not isinstance(text, str):
-        return None
-    mac = bytes.fromhex(text.replace(":", ""))
-    return mac if len(mac) == _MAC_LENGTH else None
-
-
-def _parse_address(message: dict[str, object]) -> InterfaceAddress:
-    attribute = message.get_attr  # type: ignore[attr-defined]  # as in _parse_mac
-    address = attribute("IFA_LOCAL") or attribute("IFA_ADDRESS")
-    cache = attribute("IFA_CACHEINFO")
-    valid_s = FOREVER_S if cache is None else cache["ifa_valid"]
-    index = message["index"]
-    assert isinstance(index, int)
-    return InterfaceAddress(index, ip_interface(f"{address}/{message['prefixlen']}"), None if valid_s == FOREVER_S else valid_s)

@@ -16,7 +16,7 @@ import struct
 import threading
 from collections.abc import Iterable
 
-from actions.vip.link import Address
+from actions.vip.interfaces import Address
 from actions.vip.packets import checksum
 
 ACK = 0x10

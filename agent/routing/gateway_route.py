@@ -10,6 +10,7 @@ from ipaddress import ip_address, ip_network
 
 from actions.base import ActionError, ActionTooLate, Guard, Lifetime
 from actions.vip.address import NetlinkVip, address_lifetime_s
+from actions.vip.interfaces import assignments_of
 from actions.vip.netlink import Netlink, Route, open_netlink
 from actions.vip.options import DEFAULT_ROUTE, MAIN_TABLE, GatewayOptions
 
@@ -50,7 +51,7 @@ class GatewayRoute:
     async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
         guard.permit()
         async with open_netlink() as netlink:
-            index = next((assigned.index for assigned in await netlink.addresses() if assigned.interface.ip == self._source), None)
+            index = next((assigned.index for assigned in assignments_of(self._source)), None)
             if index is None:
                 raise ActionError(f"cannot add {self.name} until {self._source} is assigned to this host")
             is_new = await self._find_installed(netlink) is None

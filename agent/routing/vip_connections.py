@@ -17,8 +17,8 @@ from typing import TypeVar
 import structlog
 
 from actions.vip.connections import MAX_CONNECTIONS, forwarded_connections, local_connections, reset_connections
+from actions.vip.interfaces import Address
 from actions.vip.kernel_requests import TIMEOUT_S
-from actions.vip.link import Address
 from actions.vip.tickle import tickle
 from agent.routing.connection_lists import ConnectionList, ConnectionUpdate, UpdateReply
 from agent.toolkit.clock import Clock, thread_cpu_s

@@ -29,8 +29,8 @@ log = structlog.get_logger()
 
 ANNOUNCE_BURST_S = (0.1, 0.4, 1.0)
 """The delays between the announcements that follow the first, for hosts that missed one."""
-ANNOUNCE_INTERVAL_S = 60.0
-"""The interval of later announcements, which repair a neighbour's lost or wrong cache entry."""
+ANNOUNCE_INTERVAL_S = 10.0
+"""The interval of later announcements, which repair a neighbour's cache after a conflict that no probe has seen."""
 
 CONFLICT_TTL_S = 2 * PROBE_INTERVAL_S
 
@@ -137,6 +137,9 @@ class Vips:
         previous = self._views[driver.name]
         sentence = f"{driver.name} is in use by another host ({other_host})" if other_host else ""
         self._set_view(replace(previous, conflicting_mac=other_host, probed_at=self._clock.now(), sentence=sentence))
+        if previous.conflicting_mac and not other_host and previous.present:  # neighbours may have cached the other host
+            self._stop_announcing(driver.name)
+            self._start_announcing(driver)
         return other_host
 
     # ------------------------------------------------------------------ assigning and removing
@@ -229,12 +232,15 @@ class Vips:
         if present is not True:
             self._stop_announcing(driver.name)
         elif driver.name not in self._announcing:
-            self._announcing[driver.name] = asyncio.create_task(self._announce_loop(driver), name=f"announce {driver.name}")
+            self._start_announcing(driver)
 
     def _set_view(self, view: VipView) -> None:
         if self._views[view.name] != view:
             self._views[view.name] = view
             self._on_change(tuple(self._views.values()))
+
+    def _start_announcing(self, driver: VipDriver) -> None:
+        self._announcing[driver.name] = asyncio.create_task(self._announce_loop(driver), name=f"announce {driver.name}")
 
     def _stop_announcing(self, name: str) -> None:
         task = self._announcing.pop(name, None)

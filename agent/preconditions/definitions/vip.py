@@ -9,8 +9,9 @@ from ipaddress import ip_interface
 from actions.base import ActionError
 from actions.loading import Package, known_kinds
 from actions.proxies.common import require_replaceable
+from actions.vip.interfaces import Address, Link, link_named, link_towards
 from actions.vip.options import KeepalivedVipOptions, Mode, Vip
-from actions.vip.readiness import Address, LinkState, is_still_running, link_named, link_towards, listening_addresses
+from actions.vip.readiness import is_still_running, listening_addresses
 from agent.configuration.engine_section import instance_of
 from agent.configuration.instances import Redis, Service
 from agent.configuration.model import Configuration
@@ -72,7 +73,7 @@ class _WorkingLinks:
     """The last complete test. While it has passed, only the flags of its links are polled, which needs no thread."""
 
     observations: list[Observation]
-    links: set[LinkState]
+    links: set[Link]
     configuration: Configuration
     read_at: Instant
 
@@ -84,14 +85,14 @@ class _WorkingLinks:
         )
 
 
-def _read_links(context: Context) -> list[tuple[Address, Vip, LinkState | None]]:
+def _read_links(context: Context) -> list[tuple[Address, Vip, Link | None]]:
     return [
         (address, options, link_towards(address) if options.interface is None else link_named(options.interface))
         for address, options in _vips_with_a_link(context)
     ]
 
 
-def _link_observation(node: str, address: Address, options: Vip, link: LinkState | None) -> Observation:
+def _link_observation(node: str, address: Address, options: Vip, link: Link | None) -> Observation:
     subject = f"vip {address}"
     if link is not None and link.is_up:
         return passed(subject) if link.has_carrier else failed(subject, f"{node} has no carrier on {link.name} for the VIP {address}")

@@ -223,6 +223,23 @@ def test_vip_without_a_matching_interface_is_reported(hosts: tuple[Host, Host, H
         process.close()
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("vip", [IPV4_VIP])
+def test_linux_router_with_proxy_arp_is_not_a_conflict(testbed: tuple[VipProcess, VipProcess, Host]) -> None:
+    host1, host2, router = testbed
+    settings = "/proc/sys/net/ipv4/conf/all"
+    script = f"""ip link add out type veth peer name beyond; ip link set out up; ip link set beyond up; ip route add 192.0.2.100 dev out
+        echo 1 > {settings}/forwarding; echo 1 > {settings}/proxy_arp"""
+    assert router.run(["sh", "-ec", script]).returncode == 0
+    try:
+        host2.host.run(["ip", "neigh", "flush", "all"])
+        is_reached(host2.host, IPV4_VIP)
+        eventually(lambda: router.mac in host2.host.run(["ip", "neigh", "show", "192.0.2.100"]).stdout, 60, "the router answers for it")
+        assert host1.do("probe") == "nobody"
+    finally:
+        router.run(["sh", "-c", f"ip link del out; echo 0 > {settings}/forwarding; echo 0 > {settings}/proxy_arp"])
+
+
 def _interface(host: Host) -> str:
     """Return the host's interface in the lab network."""
     lines = host.run(["ip", "-o", "-4", "addr", "show"]).stdout.splitlines()

@@ -1,6 +1,8 @@
 from __future__ import annotations
 
+import json
 import re
+import socket
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_interface
 from pathlib import Path
@@ -10,7 +12,7 @@ import pytest
 from actions.base import ActionError, ActionTooLate
 from actions.vip import address as vip_module
 from actions.vip.address import NetlinkVip, Vip, address_lifetime_s
-from actions.vip.link import Link
+from actions.vip.interfaces import Link
 from tests.guards import GUARD
 from tests.unit.actions.netns import ip, veth_pair
 
@@ -166,3 +168,67 @@ async def test_interface_must_be_configured_or_found_by_subnet() -> None:
     assert await NetlinkVip(on_far).renew(lambda: 5.0)
     on_near = Vip(ip_interface("198.51.100.7/24"), "near")
     assert not await NetlinkVip(on_near).renew(lambda: 5.0)
+
+
+def bytes_read_from_the_kernel(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Return a list that receives the size of each netlink datagram, whether quorate or pyroute2 reads it."""
+    sizes: list[int] = []
+
+    def counting(receive):
+        def wrapper(self: socket.socket, *args):
+            result = receive(self, *args)
+            if self.family == socket.AF_NETLINK:
+                sizes.append(len(result[0] if isinstance(result, tuple) else result))
+            return result
+
+        return wrapper
+
+    for method in ("recv", "recvfrom"):
+        monkeypatch.setattr(socket.socket, method, counting(getattr(socket.socket, method)))
+    return sizes
+
+
+@pytest.mark.usefixtures("network")
+@pytest.mark.parametrize("vip", [IPV4_VIP, IPV6_VIP, Vip(IPV4_VIP.address, "near"), Vip(IPV6_VIP.address)])
+async def test_renewal_reads_no_more_on_a_host_with_more_interfaces(vip: Vip, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    driver = NetlinkVip(vip)
+    await driver.assign(GUARD, lambda: 600.0)
+    sizes = bytes_read_from_the_kernel(monkeypatch)
+    assert await driver.renew(lambda: 600.0)
+    before = sum(sizes)
+    commands = "link add a{0} type veth peer name b{0}\naddr add 198.51.100.{0}/32 dev a{0}\naddr add 2001:db8:1::{0}/128 dev b{0}\n"
+    (tmp_path / "batch").write_text("".join(commands.format(number) for number in range(1, 6)))
+    ip("-batch", str(tmp_path / "batch"))
+    sizes.clear()
+    assert await driver.renew(lambda: 600.0)
+    assert sum(sizes) == before > 0
+
+
+@pytest.mark.usefixtures("network")
+@pytest.mark.parametrize(("own_prefix", "vip_prefix"), [(24, 24), (32, 32), (32, 24)])
+async def test_vips_are_not_the_source_after_the_hosts_address_was_added_again(own_prefix: int, vip_prefix: int) -> None:
+    """A DHCP client does that. In a cloud, the host's address may be a /32, with a gateway outside it."""
+    own = f"192.0.2.1/{own_prefix}"
+    ip("addr", "flush", "dev", "near")
+    ip("addr", "add", own, "dev", "near")
+    drivers = [NetlinkVip(Vip(ip_interface(f"192.0.2.{number}/{vip_prefix}"), "near", "near:db")) for number in (100, 101)]
+    for driver in drivers:
+        await driver.assign(GUARD, lambda: 600.0)
+    ip("route", "add", "default", "via", "203.0.113.1", "dev", "near", "onlink")
+    ip("addr", "del", own, "dev", "near")
+    ip("addr", "add", own, "dev", "near")
+    for driver in drivers:
+        assert await driver.renew(lambda: 600.0)
+    for destination in ("198.51.100.7", *(["192.0.2.2"] if own_prefix == vip_prefix else [])):
+        assert json.loads(ip("-json", "route", "get", destination))[0]["prefsrc"] == "192.0.2.1"
+    (link,) = json.loads(ip("-json", "-4", "addr", "show", "dev", "near"))
+    labels = {entry["local"]: entry["label"] for entry in link["addr_info"]}
+    assert labels == {"192.0.2.1": "near", "192.0.2.100": "near:db", "192.0.2.101": "near:db"}
+
+
+@pytest.mark.usefixtures("network")
+async def test_vip_is_renewed_while_the_host_has_no_address_of_its_own() -> None:
+    driver = NetlinkVip(IPV4_VIP)
+    await driver.assign(GUARD, lambda: 600.0)
+    ip("addr", "del", "192.0.2.1/24", "dev", "near")
+    assert await driver.renew(lambda: 600.0)

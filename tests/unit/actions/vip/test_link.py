@@ -9,7 +9,8 @@ from ipaddress import IPv4Address, IPv6Address
 import pytest
 
 from actions.base import ActionError
-from actions.vip.link import PROBE_WAITS_S, Link, announce, probe_for_conflict
+from actions.vip.interfaces import Link
+from actions.vip.link import PROBE_WAITS_S, announce, probe_for_conflict
 from actions.vip.packets import arp_announcements, neighbour_announcement
 from tests.unit.actions.netns import veth_pair
 
@@ -17,9 +18,9 @@ MAC = bytes.fromhex("020000000001")
 OTHER_MAC = bytes.fromhex("020000000002")
 VIP = IPv4Address("192.0.2.100")
 VIP6 = IPv6Address("2001:db8::64")
-NEAR = Link(2, "near", MAC, frozenset({MAC}))
-MISSING_LINK = Link(9, "nowhere", MAC, frozenset({MAC}))
-TUNNEL = Link(1, "lo", None, frozenset())
+NEAR = Link(2, "near", MAC)
+MISSING_LINK = Link(9, "nowhere", MAC)
+TUNNEL = Link(1, "lo", None)
 
 
 @pytest.fixture

@@ -180,3 +180,16 @@ async def test_vip_that_was_removed_externally_is_no_longer_announced(harness: V
     harness.first.is_assigned = False
     announced = harness.first.calls.count("announce")
     await holds_async(lambda: harness.first.calls.count("announce") <= announced + 1, 0.1)
+
+
+async def test_end_of_a_conflict_is_announced(harness: VipHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(vips_module, "ANNOUNCE_BURST_S", (0.0,))
+    monkeypatch.setattr(vips_module, "ANNOUNCE_INTERVAL_S", 3600.0)
+    await harness.assign_all()
+    await eventually_async(lambda: harness.first.calls.count("announce") == 1)
+    harness.first.conflicting_mac = "02:00:00:00:00:02"
+    await harness.vips.probe_all()
+    harness.first.conflicting_mac = None
+    await harness.vips.probe_all()
+    await eventually_async(lambda: harness.first.calls.count("announce") == 2)
+    assert harness.second.calls.count("announce") == 1

@@ -25,8 +25,6 @@ STATE_EVENTS = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED, Event
 """Events that are not notified, because the state that they change is polled instead."""
 LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
 NO_STEP = Step()
-MAX_AGE_S = 30.0
-"""The most that the age of a failed precondition shortens the delay of its notification. It comes from another node's clock."""
 OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST, ConditionKind.TRAFFIC_OUTAGE)
 REPLACES = {ConditionKind.SITE_LOST: ConditionKind.NO_WRITES, ConditionKind.TRAFFIC_OUTAGE: ConditionKind.TRAFFIC}
 
@@ -44,7 +42,7 @@ class AlertCondition:
     why: str = ""
     step: Step = NO_STEP
     for_s: float = 0.0
-    """How long the condition had already been failing when it was first observed."""
+    """How long the condition has been failing, if its source knows. That may have begun before this node observed it."""
     is_down: bool = True
     """False for a check that is only degraded or unknown. It is notified again when it becomes unhealthy."""
 
@@ -72,7 +70,7 @@ class AlertCondition:
             return Notice(self.event.value, self.subject, stage, Level.GOOD, f"{self.resolved_text} after {duration_text}", wall_s)
         reminder = ""
         if stage is Stage.LASTS:
-            reminder = " (reminder)" if self.for_s else f" (reminder, unresolved for {format_elapsed(duration_s)})"
+            reminder = " (reminder)" if self.for_s and self.is_urgent else f" (reminder, unresolved for {format_elapsed(duration_s)})"
         details = (f"{self.sentence}{reminder}", wall_s - duration_s, self.why, self.step.words, self.step.command)
         return Notice(self.event.value, self.subject, stage, self.level, *details)
 
@@ -109,7 +107,7 @@ def _group_conditions(group: GroupStatus, wall_s: float) -> Iterator[AlertCondit
     yield AlertCondition(ConditionKind.NO_WRITES, group.name, has_outage, f"{group.name} {serves} again{on_node}", *details, writes.for_s)
     is_at_risk = None if verdict.level is Level.BAD else verdict.level is not Level.GOOD
     age_s = max([0.0, *(wall_s - finding.since_wall_s for finding in group.findings if finding.defeats_failover)])
-    yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *details, min(age_s, MAX_AGE_S))
+    yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *details, age_s)
 
 
 def _check_conditions(document: StatusDocument, check_nodes: Mapping[str, frozenset[str]]) -> Iterator[AlertCondition]:

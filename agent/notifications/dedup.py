@@ -277,7 +277,8 @@ def _update_for(timing: ChannelTiming, inputs: NotifierInput, key: str) -> _Upda
         failing_s = max(duration_s, condition.for_s)
         notice = condition.notice(Stage.BEGAN, inputs.wall_s, failing_s)
         new_problem = NotifiedProblem(inputs.node, inputs.wall_s - failing_s, was_down=condition.is_down)
-        return _Update(key, notice, new_problem, is_down_long_enough or duration_s >= timing.after_s * NON_URGENT_DELAY_FACTOR)
+        lasted_s = min(failing_s, 2 * duration_s)  # `for_s` may come from another node's clock
+        return _Update(key, notice, new_problem, is_down_long_enough or lasted_s >= timing.after_s * NON_URGENT_DELAY_FACTOR)
     problem, notified_at = notified
     if not inputs.is_responsible_for(problem):
         return None

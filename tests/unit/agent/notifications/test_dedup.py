@@ -66,6 +66,14 @@ def test_outage_is_notified_after_the_short_delay_and_a_check_after_a_longer_one
     assert stages_of(due_after({WEB_FAILURE: 60.0})) == [("web", "began")]
 
 
+@pytest.mark.parametrize(
+    ("age_s", "observed_s", "is_due"), [(60.0, 30.0, True), (59.9, 35.0, False), (9999.0, 29.9, False), (0.0, 60.0, True)]
+)
+def test_the_time_that_confirmed_a_failed_precondition_counts_for_up_to_half_of_the_delay(age_s, observed_s, is_due) -> None:
+    at_risk = AlertCondition(ConditionKind.AT_RISK, "main", is_failing=True, resolved_text="well", sentence="at risk", for_s=age_s)
+    assert (due_after({at_risk: observed_s}) is not None) == is_due
+
+
 def test_pending_problem_is_sent_early_along_with_another_notification() -> None:
     assert stages_of(due_after({WEB_FAILURE: 5.0, WRITE_OUTAGE: 10.0})) == [("main", "began"), ("web", "began")]
     assert stages_of(due_after({WEB_FAILURE: 4.9, WRITE_OUTAGE: 10.0})) == [("main", "began")]

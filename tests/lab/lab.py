@@ -284,7 +284,7 @@ class Lab:
         addresses = {name: host.address for name, host in self.hosts.items()}
         keys = self.engine.config(self.members(), secrets)
         other_keys = {group.name: group.engine.config(group.members, secrets) for group in self.other_groups}
-        channels = self._start_pager() if self.scenario.expect.notified_after_s_max is not None else {}
+        channels = self._start_pager() if self.scenario.webhook or self.scenario.expect.notified_after_s_max is not None else {}
         for name, host in self.hosts.items():
             paths = {"state": host.state_dir, "secrets": secrets, "backups": self.directory / BACKUPS_DIRECTORY}
             tree = configuration(self.scenario, addresses, name, paths, keys, self.endpoints.dns, other_configs=other_keys) | channels

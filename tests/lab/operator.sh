@@ -37,6 +37,14 @@ fails_precondition() {
     prints True status "verdict['level'] == 'fair' and '$1' in $failures"
 }
 
+# doctor_names NAME...: print those of the preconditions that `doctor` finds to have failed, or "none".
+doctor_names() {
+    { quorate doctor --output json || true; } | json "' '.join(sorted({each['name'] for each in findings} & set('$*'.split()))) or 'none'"
+}
+
+# notified EVENT: print the stage of each such notification that the client's webhook has received.
+notified() { grep -o "\"$1 [a-z]*\"" "$LAB/notifications.log" | tr -d '"' | cut -d ' ' -f 2 | paste -s -d ' '; }
+
 # no_precondition_has_failed: whether no agent has logged a failure since the lab began. If one has, print it.
 no_precondition_has_failed() { ! grep -h '"event": "precondition.changed"' "$LAB"/*/agent.log; }
 

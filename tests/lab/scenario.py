@@ -180,6 +180,8 @@ class Scenario(StrictModel):
     busy: Busy | None = None
     backups: bool = False
     """Whether the group has a pgBackRest repository that all hosts share. A script creates the stanza with `quorate backup setup`."""
+    webhook: bool = False
+    """Whether the agents notify a webhook on the client's host, for a script's `notified`."""
     other_groups: dict[Name, OtherGroup] = Field(default_factory=dict)
     before: tuple[Script, ...] = ()
     workload: Workload = Workload()

@@ -29,7 +29,7 @@ SCENARIOS = Path(__file__).parent / "scenarios"
 IN_MAKE_TEST = ("agent_and_watchdog_frozen",)
 IN_MAKE_TEST_ALL = (
     "redis_cut_off_wait",
-    "preconditions_consul_and_failsafe",
+    *("preconditions_consul_and_failsafe", "preconditions_in_doctor", "preconditions_redis_resynchronisation"),
     *("consul_down_and_primary_cut_off", "primary_cannot_send", "disk_full_state", "restarted_in_a_pause", "singleton_cut_off"),
     *("first_day", "forced_failover", "redis_forced_failover", "consul_data_lost", "paused_leader_lost", "quorum_lost"),
     *("point_in_time_restore", "standbys_stuck_after_power_cut", "singleton_recovered", "watchdog_killed", "remote_standby_is_rebuilt"),

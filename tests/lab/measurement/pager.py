@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import sys
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -25,6 +25,8 @@ class Notification:
     text: str
     is_outage: bool
     """Whether it reports the beginning of a write outage, or the loss of the active site, as critical."""
+    notices: list[str]
+    """The event and the stage of each notice."""
 
 
 def read_notifications(file: Path) -> list[Notification]:
@@ -38,8 +40,10 @@ class Receiver(BaseHTTPRequestHandler):
         is_outage = any(
             notice["event"] in OUTAGE_EVENTS and (notice["stage"], notice["level"]) == ("began", "bad") for notice in body["notices"]
         )
+        notices = [f"{notice['event']} {notice['stage']}" for notice in body["notices"]]
+        notification = Notification(now_ns(), body["node"], body["text"], is_outage, notices)
         with Path(sys.argv[2]).open("a", encoding="utf-8") as file:
-            file.write(json.dumps({"at_ns": now_ns(), "node": body["node"], "text": body["text"], "is_outage": is_outage}) + "\n")
+            file.write(json.dumps(asdict(notification)) + "\n")
         self.send_response(HTTPStatus.NO_CONTENT)
         self.end_headers()
 

@@ -231,7 +231,8 @@ def _faults(group: GroupStatus) -> Iterator[tuple[str, str]]:
         yield "required fencing is not in place", ", ".join(missing)
     for member in group.members:
         yield from ((member.name, route.sentence) for route in member.routes if route.state is VipState.CONFLICT)
-        yield from ((member.name, f"{endpoint.name}: {endpoint.sentence}") for endpoint in member.signposts if endpoint.sentence)
+        wrong = (endpoint for endpoint in member.signposts if endpoint.sentence and not endpoint.here)
+        yield from ((member.name, endpoint.describe_problem(member.name)) for endpoint in wrong)
     if group.fences.refused:
         yield "the watchdog could not be armed", group.fences.refused
     if group.fences.kernel_problem and FenceLayer.KERNEL in group.fences.required:

@@ -183,6 +183,8 @@ class Subsystems:
 
         for name, loop in parts.groups.items():
             loop.context.endpoints = await build(name, loop.context.runtime_state.set_endpoints)
+            if loop.context.endpoints is not None:
+                loop.context.runtime_state.endpoint_problem = loop.context.endpoints.lasting_problem
             loop.wake()
         for name, sentinel in parts.sentinel_groups.items():
             sentinel.follower.endpoints = await build(name, sentinel.set_endpoints)

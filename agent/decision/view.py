@@ -332,16 +332,24 @@ class CircuitState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class EndpointView:
-    """A DNS record or proxy that routes clients to the leader. Only the node that maintains it checks it."""
+    """A DNS record or proxy that routes clients to the leader. Only the node that maintains it checks it.
+
+    No field may be added, because released agents would reject the heartbeat.
+    """
 
     name: str
     epoch: int | None = None
     """The epoch for which this node points it at itself, or None if this node does not maintain it."""
     here: bool | None = None
-    """Whether it points entirely to this node, or None if that is unknown."""
+    """Whether it sends all its clients to this node, or None if that is unknown."""
     circuit: CircuitState = CircuitState.CLOSED
     sentence: str = ""
-    """The current problem, if any."""
+    """The current problem or, with `here`, a warning."""
+
+    def describe_problem(self, leader: str) -> str:
+        """Return the message for a route that is not `here`."""
+        verb = "is not known to send" if self.here is None else "does not send"
+        return f"{self.name} {verb} clients to {leader}{self.sentence and f' ({self.sentence})'}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ Several tasks of one event loop add coordinator reads, service facts and command
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
 from agent import __version__
@@ -126,6 +126,8 @@ class GroupRuntimeState:
     shutdown_since: Instant | None = None
     vips: tuple[VipView, ...] = ()
     endpoints: tuple[EndpointView, ...] = ()
+    endpoint_problem: Callable[[], str] = str
+    """Returns the lasting problem of a DNS record or proxy, which degrades the group."""
     last_hook_run: LastHookRun | None = None
     preconditions: PreconditionReport | None = None
     addresses: tuple[str, ...] = ()
@@ -514,7 +516,7 @@ class GroupRuntimeState:
             is_position_uncertain=service.is_reloaded and not service.is_position_final,
             is_append_only=service.is_append_only,
             is_delayed=service.is_delayed,
-            warning=service.warning,
+            warning=". ".join(filter(None, (self.endpoint_problem(), service.warning))),
             replication_name=service.replication_name,
             replay_lag_bytes=service.replay_lag_bytes,
             pending_restore=service.pending_restore,

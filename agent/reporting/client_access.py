@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from agent.decision.view import RefusalCause, VipState
 from agent.reporting.status import GroupStatus, Role
-from agent.reporting.verdict import REMEDIES, REMEDY_COMMANDS
+from agent.reporting.verdict import REMEDIES, REMEDY_COMMANDS, serving_phrase
 
 VERIFY_TIMEOUT_S = 60.0
 """How long a command waits, after its own steps, until clients can use the group."""
@@ -23,7 +23,10 @@ def client_problem(group: GroupStatus, former_leader: str | None = None) -> str:
         return f"{former_leader} is still the leader"
     if _reports_no_standby(group):
         return _strict_mode_problem(group)
-    return writes_problem(group) or _sync_problem(group) or routing_problem(group)
+    if problem := writes_problem(group) or _sync_problem(group):
+        return problem
+    problem = routing_problem(group)
+    return problem and f"{problem}, although {group.leader} {serving_phrase(group)}"
 
 
 def needs_operator(group: GroupStatus) -> bool:
@@ -67,6 +70,6 @@ def routing_problem(group: GroupStatus) -> str:
     leader = next((member for member in group.members if member.name == group.leader), None)
     if leader is None:
         return "the group has no leader"
-    misrouted = [vip.name for vip in leader.routes if vip.state is not VipState.PRESENT]
-    misrouted += [endpoint.name for endpoint in leader.signposts if not endpoint.here]
-    return "; ".join(f"{name} does not point to {leader.name}" for name in misrouted)
+    problems = [f"{vip.name} does not point to {leader.name}" for vip in leader.routes if vip.state is not VipState.PRESENT]
+    problems += [endpoint.describe_problem(leader.name) for endpoint in leader.signposts if not endpoint.here]
+    return "; ".join(problems)

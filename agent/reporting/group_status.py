@@ -48,6 +48,8 @@ def build_group_status(
     record = view.lease.record
     observed_lease = view.lease.observed_lease
     leader, epoch = leadership(view, now)
+    members = tuple(_member(view, name, now) for name in _nodes(view))
+    endpoints = (endpoint for member in members for endpoint in member.signposts)
     return GroupStatus(
         name=view.group.name,
         engine=view.group.engine,
@@ -63,7 +65,7 @@ def build_group_status(
         sync_set=None if record is None else record.sync_set,
         failover_possible=not blocking,
         blocking=blocking,
-        members=tuple(_member(view, name, now) for name in _nodes(view)),
+        members=members,
         votes=_votes(view, now),
         votes_needed=None if record is None else record.votes_needed,
         fences=_fences(view),
@@ -78,7 +80,7 @@ def build_group_status(
         left_out=()
         if record is None
         else tuple(name for name in record.excluded_nodes if name in view.group.voters or view.standby_site is None),
-        warnings=_site_warnings(view, now),
+        warnings=(*_site_warnings(view, now), *endpoint_warnings(endpoints)),
         differing_settings=tuple(differing_settings(inventories(view, now))),
         max_lag_bytes=None if view.group.engine == "service" else view.group.max_lag_bytes,
         is_strict=view.group.is_strict and view.group.durability is Durability.SYNC,
@@ -89,6 +91,11 @@ def _site_warnings(view: View, now: Instant) -> tuple[str, ...]:
     if view.standby_site is None or is_standby_site_reachable(view, now):
         return ()
     return (f"{view.node} cannot reach the coordinator of site {view.standby_site.name}, so the group cannot move there",)
+
+
+def endpoint_warnings(endpoints: Iterable[EndpointView]) -> tuple[str, ...]:
+    """Return the warnings of the DNS records and proxies that are right as far as can be seen."""
+    return tuple(f"{endpoint.name}: {endpoint.sentence}" for endpoint in endpoints if endpoint.here and endpoint.sentence)
 
 
 def reason_statuses(reasons: Iterable[Reason]) -> tuple[ReasonStatus, ...]:

@@ -35,6 +35,7 @@ STEPS: Mapping[str, Step] = MappingProxyType(
 END_PAUSE = "Start the server manually or, if the maintenance is over, let quorate restart it or fail over"
 WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
 WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
+FIX_ROUTE = Step("Correct the cause, or point the DNS record or proxy to the leader manually. quorate keeps trying")
 REMEDIES: Mapping[str, str] = MappingProxyType(
     {
         RefusalCause.OUT_OF_MEMORY: "Raise maxmemory on every member, or delete keys",
@@ -118,12 +119,12 @@ def _with_advice(verdict: Verdict, group: GroupStatus, local_node: str, advice: 
     return replace(verdict, step=step)
 
 
-def _serving_phrase(group: GroupStatus) -> str:
+def serving_phrase(group: GroupStatus) -> str:
     return "is serving" if group.engine == "service" else "accepts writes"
 
 
 def _no_failover_text(group: GroupStatus, writes: WritesStatus) -> str:
-    return f"{group.name}: DEGRADED, failover is not possible ({primary_name(group.engine)}: {writes.node}, which {_serving_phrase(group)})"
+    return f"{group.name}: DEGRADED, failover is not possible ({primary_name(group.engine)}: {writes.node}, which {serving_phrase(group)})"
 
 
 def error_line(node: str, error: str) -> str:
@@ -141,13 +142,13 @@ def _first_with_error(group: GroupStatus, local_node: str) -> MemberStatus | Non
 
 
 def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdict:
-    serving_phrase = _serving_phrase(group)
+    serves = serving_phrase(group)
     outage = "OUTAGE" if group.engine == "service" else "WRITE OUTAGE"
     cause = f"{writes.node}: {writes.sentence}" if writes.node else writes.sentence
     if writes.taken is None:
         return Verdict(
             Level.UNKNOWN,
-            f"{group.name}: UNKNOWN, {local_node} cannot determine whether the group {serving_phrase}",
+            f"{group.name}: UNKNOWN, {local_node} cannot determine whether the group {serves}",
             cause,
             _recommended_step(group, local_node),
         )
@@ -159,8 +160,9 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
             )
         return _outage_verdict(group, headline, cause, local_node)
     primary = f"{primary_name(group.engine)}: {writes.node}"
-    primary_note = f"({primary}, which {serving_phrase})"
-    problems = [f"{member.name}: {member.problem}" for member in group.members if not member.healthy]
+    primary_note = f"({primary}, which {serves})"
+    unhealthy = sorted((member for member in group.members if not member.healthy), key=lambda member: not _is_misrouted(member, group))
+    problems = [f"{member.name}: {member.problem}" for member in unhealthy]
     problem = "".join(problems[:1]) + (f" (and {len(problems) - 1} more)" if len(problems) > 1 else "")
     if group.blocking and group.paused:
         return Verdict(
@@ -170,12 +172,19 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
         return Verdict(Level.FAIR, _no_failover_text(group, writes), group.blocking[0], _recommended_step(group, local_node))
     if problem:
         step = _fix_error_step(group, local_node) or Step("For details", f"quorate explain {group.name}")
-        if unreachable := _unreachable_advice(group):
+        if _is_misrouted(unhealthy[0], group):
+            step = FIX_ROUTE
+        elif unreachable := _unreachable_advice(group):
             step = Step(unreachable, START_AGENTS.command)
         return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", problem, step)
     if finding := next((finding for finding in group.findings if finding.defeats_failover), None):
         return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", finding.problem, Step(finding.remedy))
     return Verdict(Level.GOOD, f"{group.name}: healthy ({primary})")
+
+
+def _is_misrouted(member: MemberStatus, group: GroupStatus) -> bool:
+    """Return whether this is the leader, and a DNS record or proxy does not send clients to it. That matters more than a standby."""
+    return member.name == group.leader and not all(endpoint.here for endpoint in member.signposts)
 
 
 def _outage_verdict(group: GroupStatus, headline: str, cause: str, local_node: str) -> Verdict:

@@ -30,6 +30,8 @@ FAST_POLL_DURATION_S = 60.0
 """How long a route is read at the shorter interval, if it is pending or may receive a former leader's late update."""
 PENDING_UPDATE_INTERVAL_S = 60.0
 """How often a pending route is written again, in case the provider has accepted the update and lost it."""
+DEGRADED_AFTER_S = 30.0
+"""How long a route may be wrong or unknown before it degrades the group."""
 GUARD_RETRY_S = 1.0
 """The delay after the lease guard refused an update. By then the decision core has stopped the updates, or the lease is valid again."""
 READ_TIMEOUT_S = 5.0
@@ -72,6 +74,10 @@ class LeaderEndpoints:
 
     def _publish_views(self) -> None:
         self._on_change(tuple(reconciler.view for reconciler in self._reconcilers))
+
+    def lasting_problem(self) -> str:
+        """Describe the first route that has not been right for DEGRADED_AFTER_S, or return "" if there is none."""
+        return next((item.view.describe_problem(self._leader.node) for item in self._reconcilers if item.is_overdue), "")
 
     def point_here(self, epoch: int, guard: Guard) -> None:
         """Start pointing the endpoints to this node, each in its own task. Returns immediately."""
@@ -179,6 +185,10 @@ class _Reconciler:
         self._updated_at = clock.now()
         self._unconfirmed_updates = 0
         """The number of consecutive reads that still showed another target after an update, as when DNS servers lag behind."""
+
+    @property
+    def is_overdue(self) -> bool:
+        return self.view.epoch is not None and not self.view.here and self._elapsed_s(self._started_at) >= DEGRADED_AFTER_S
 
     def begin(self, epoch: int) -> None:
         """Start a new epoch, and forget the failures of earlier ones."""

@@ -229,6 +229,7 @@ class SentinelLoop:
             self._endpoints,
             loss,
             self.servers.access,
+            "" if self.follower.endpoints is None else self.follower.endpoints.lasting_problem(),
         )
 
     def status(self) -> GroupStatus:

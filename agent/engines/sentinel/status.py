@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from agent.decision.view import EndpointView, RedisAccess, ServiceState, VipState, VipView
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, Verdict, newest_view, rank_members
 from agent.reporting.explanation import Explanation, RuleHeld
+from agent.reporting.group_status import endpoint_warnings
 from agent.reporting.status import FenceStatus, GroupStatus, MemberStatus, Role, SentinelStatus, VipStatus, WritesStatus
 from agent.reporting.usable_roles import UsableRoles
 from agent.reporting.verdict import with_verdict
@@ -35,6 +36,8 @@ class SentinelSnapshot:
     """Why a switchover from the current master would lose writes, and the remedy."""
     access: Mapping[str, RedisAccess] = field(default_factory=dict)
     """The ACL users and modules of each server, by address."""
+    endpoint_problem: str = ""
+    """The lasting problem of a DNS record or proxy. Only the master's host knows it."""
 
 
 def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instant) -> GroupStatus:
@@ -72,6 +75,7 @@ def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instan
 def _warnings(snapshot: SentinelSnapshot) -> Iterator[str]:
     if snapshot.switchover_loss:
         yield f"a switchover loses about 10 s of acknowledged writes, because {snapshot.switchover_loss}"
+    yield from endpoint_warnings(snapshot.endpoints)
 
 
 def access_of(snapshot: SentinelSnapshot) -> dict[str, RedisAccess]:
@@ -131,6 +135,8 @@ def _member_status(snapshot: SentinelSnapshot, node: str, redis: RedisView | Non
     is_leader = node == snapshot.verdict.leader
     local_vips = snapshot.vips if node == snapshot.node else ()
     problem = _problem(redis, local_vips, is_leader=is_leader, has_leader=snapshot.verdict.leader is not None)
+    if not problem and node == snapshot.node:
+        problem = snapshot.endpoint_problem
     is_linked = redis is not None and redis.is_linked and not redis.is_down
     return MemberStatus(
         name=node,

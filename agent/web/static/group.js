@@ -83,7 +83,7 @@ function problems(group) {
   for (const member of group.members) {
     for (const vip of member.routes) if (vip.state === "conflict") messages.push(`${member.name}: ${vip.sentence}.`);
     for (const endpoint of member.signposts)
-      if (endpoint.sentence) messages.push(`${member.name}: ${endpoint.name}: ${endpoint.sentence}.`);
+      if (endpoint.sentence && !endpoint.here) messages.push(`${member.name}: ${endpoint.name}: ${endpoint.sentence}.`);
   }
   for (const finding of group.findings ?? []) {
     const problem = [finding.sentence, finding.consequence].filter(Boolean).join(", so ");

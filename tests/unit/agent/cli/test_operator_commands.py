@@ -149,12 +149,15 @@ def test_request_records_the_sudo_user(quorate: Run, config: Path, fake_agent: F
     assert next(iter(fake_agent.intents.values())).who.startswith("anna@")
 
 
+ROUTE_IS_PENDING = "dns db does not send clients to pg2 (ns2 lags), although pg2 accepts writes"
+
+
 @pytest.mark.parametrize(
     ("command", "problem"),
     [
         ("switchover", "still the leader"),
         ("switchover", "disk full"),
-        ("switchover", "dns db"),
+        ("switchover", ROUTE_IS_PENDING),
         ("switchover", "commits wait"),
         ("resume", "disk full"),
     ],
@@ -166,11 +169,13 @@ def test_switchover_and_resume_fail_unless_clients_can_write_afterwards(
         (before,) = fake_agent.document.groups
         fake_agent.swap_leader()
         (group,) = fake_agent.document.groups
-        unrouted = tuple(replace(member, signposts=(EndpointView("dns db", 4, here=False),)) for member in group.members)
+        unrouted = tuple(
+            replace(member, signposts=(EndpointView("dns db", 4, here=False, sentence="ns2 lags"),)) for member in group.members
+        )
         after = {
             "still the leader": before,
             "disk full": replace(group, writes=WritesStatus(taken=False, node="pg2", for_s=1.0, sentence="disk full")),
-            "dns db": replace(group, members=unrouted),
+            ROUTE_IS_PENDING: replace(group, members=unrouted),
             "commits wait": replace(group, sync_set=("pg1",)),
         }
         fake_agent.document = replace(fake_agent.document, groups=(after[problem],))

@@ -145,7 +145,7 @@ def test_client_routing_and_its_problems_are_shown() -> None:
     endpoints = (EndpointView("dns db", 3, here=True), EndpointView("dns rw", 3, here=False, sentence="rw is 192.0.2.12"))
     members = tuple(replace(m, signposts=endpoints if m.name == "pg1" else ()) for m in document().groups[0].members)
     output = text(with_group_changes(members=members))
-    assert "  ! pg1: dns rw: rw is 192.0.2.12" in output
+    assert "  ! pg1: dns rw does not send clients to pg1 (rw is 192.0.2.12)" in output
     assert next("dns db" in line and "dns rw" not in line for line in output.splitlines() if line.startswith("  pg1 "))
 
 

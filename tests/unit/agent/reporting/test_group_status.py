@@ -201,3 +201,10 @@ def test_a_node_that_cannot_write_its_heartbeat_still_knows_its_own_vip(*, prese
     outdated = replace(with_vip(member("pg1", ServiceState.PRIMARY, 1), present=True), heartbeat_at=NOW.after(-60))
     view = replace(with_member(outdated), vips=(VipView("vip 192.0.2.100", present),))
     assert [vip.present for vip in member_of(view, "pg1").routes] == [present]
+
+
+def test_an_unverified_route_is_a_warning_and_no_problem() -> None:
+    routes = (EndpointView("traefik db", 3, here=True, sentence="no API"), EndpointView("dns db", 3, here=False, sentence="ns2 lags"))
+    view = with_member(replace(member("pg1", ServiceState.PRIMARY, 1), endpoints=routes))
+    assert build_group_status(view, "", "", "", (), NOW).warnings == ("traefik db: no API",)
+    assert member_of(view, "pg1").healthy

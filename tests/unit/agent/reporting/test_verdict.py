@@ -3,9 +3,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decision.forecast import Blocker
-from agent.decision.view import ServiceState
+from agent.decision.view import EndpointView, ServiceState
 from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
-from agent.reporting.verdict import STEPS, WAIT_FOR_FAILOVER, with_verdict
+from agent.reporting.verdict import FIX_ROUTE, STEPS, WAIT_FOR_FAILOVER, with_verdict
 from tests.unit.agent.reporting.samples import group_status
 
 HEALTHY = replace(group_status(), name="main", writes=WritesStatus(taken=True, node="pg1", for_s=900.0))
@@ -96,3 +96,10 @@ def test_a_server_that_fails_to_start_is_named_in_the_next_step() -> None:
     for group, name in ((HEALTHY, "pg2"), (outage, "pg1")):
         step = verdict_of(failing(group, name), "edge1").step
         assert (name in step.words, step.command) == (True, "journalctl -u quorate-agent")
+
+
+def test_wrong_route_is_the_cause_and_has_its_own_step() -> None:
+    route = EndpointView("dns db", 3, here=False, sentence="ns2 lags")
+    group = with_problems(HEALTHY, pg1=route.describe_problem("pg1"))
+    verdict = verdict_of(replace(group, members=tuple(replace(member, signposts=(route,)) for member in group.members)), "pg2")
+    assert (verdict.level, verdict.why, verdict.step) == (Level.FAIR, "pg1: dns db does not send clients to pg1 (ns2 lags)", FIX_ROUTE)

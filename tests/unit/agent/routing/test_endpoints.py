@@ -327,3 +327,22 @@ def test_late_update_of_a_former_leader_is_corrected_within_two_seconds() -> Non
     reads_before = endpoint.read_count
     harness.advance(3600)
     assert endpoint.read_count - reads_before == 360
+
+
+@pytest.mark.parametrize("fault", [{"errors": {"turn": ActionError("refused")}}, {"stale_reads": 1000}, {"hangs": True}])
+def test_route_that_is_not_right_for_30_seconds_is_a_lasting_problem(fault: dict) -> None:
+    broken = FakeDnsEndpoint("dns broken")
+    harness = Harness(FakeDnsEndpoint("dns well"), broken)
+    harness.advance(100)
+    assert harness.endpoints.lasting_problem() == "", "a standby has no routes"
+    harness.point_here()
+    harness.advance(105)
+    vars(broken).update(fault, updated_epoch=None)
+    while harness.views[1].here:
+        harness.advance(0.5)
+    harness.advance(29)
+    assert harness.endpoints.lasting_problem() == ""
+    harness.advance(1)
+    assert harness.endpoints.lasting_problem() == harness.views[1].describe_problem("pg1")
+    harness.point_here(epoch=8)
+    assert harness.endpoints.lasting_problem() == "", "each epoch has its own 30 s"

@@ -241,6 +241,8 @@ class DisconnectClients(Command, resource=Resource.SETTINGS):
     """Close the client connections of a former primary that are older than `older_than_s`, so that pools reconnect to the leader."""
 
     older_than_s: float
+    is_final: bool = True
+    """False while a route is not right yet, so that clients may come back."""
 
 
 # ------------------------------------------------------------------ client routing and hooks

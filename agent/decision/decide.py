@@ -112,6 +112,7 @@ def _updated_memory(ctx: Context) -> Memory:
         lease_free_since=since(ctx.is_lease_free, memory.lease_free_since),
         not_streaming_since=since(_is_not_streaming(ctx), memory.not_streaming_since),
         outranked_since=since(ctx.is_outranked, memory.outranked_since),
+        rerouting_since=since(stale_clients.is_rerouting(ctx), memory.rerouting_since),
         rerouted_since=since(stale_clients.is_rerouted(ctx), memory.rerouted_since),
         last_primary_epoch=held_lease.epoch if held_lease is not None and is_writable else memory.last_primary_epoch,
         leader_lsns=recent_positions.with_sample(memory.leader_lsns, _asynchronous_primary_lsn(ctx), ctx.group.renew_s, ctx.now),

@@ -34,6 +34,8 @@ class Memory:
     """Since when the local standby has had an upstream but has received nothing."""
     outranked_since: Instant | None = None
     """Since when a member with a higher priority than this leader has been eligible."""
+    rerouting_since: Instant | None = None
+    """Since when this node has been a standby while the leader maintains its DNS records and proxies."""
     rerouted_since: Instant | None = None
     """Since when another member has been the leader, with its DNS records and proxies pointing to it."""
     last_primary_epoch: int | None = None

@@ -352,7 +352,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _settings(
         "disconnect-clients",
-        "This node was the primary and cached DNS answers have expired. Disconnect its clients, so that pools reconnect to the leader.",
+        "This node was the primary, and clients may have been routed to it since. Disconnect them, so that pools reconnect to the leader.",
         stale_clients.must_disconnect,
         stale_clients.disconnect,
     ),

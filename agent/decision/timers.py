@@ -29,7 +29,7 @@ from agent.decision.election.succession import takeover_due_at
 from agent.decision.election.votes import silence_s
 from agent.decision.failsafe import binding_period_s
 from agent.decision.operator.order import ABANDON_AFTER_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S
-from agent.decision.routing.stale_clients import converged_after_s
+from agent.decision.routing.stale_clients import next_disconnect
 from agent.decision.routing.vips import CONFLICT_RETRY_S, PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.decision.safeguards import min_promotion_time_s
 from agent.decision.shutdown import CANDIDATE_WAIT_S, SYNC_SET_WAIT_S
@@ -165,7 +165,7 @@ def _service_limits(ctx: Context) -> list[TimeLimit]:
         (memory.not_streaming_since, NOT_STREAMING_GRACE_S),
         (ctx.view.shutdown_since, CANDIDATE_WAIT_S),
         (ctx.view.shutdown_since, SYNC_SET_WAIT_S),
-        (memory.rerouted_since, converged_after_s(ctx)),
+        next_disconnect(ctx),
         (memory.outranked_since, ctx.group.preempt_after_s or 0),
         (since, REPLICA_POSITION_WAIT_PERIODS * ctx.group.renew_s),
         (ctx.view.fences.watchdog_restarted_at, WATCHDOG_RESTART_INTERVAL_S),

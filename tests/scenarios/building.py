@@ -492,6 +492,7 @@ class SceneBuilder:
             "awaited_standbys": (),
             "immediate": False,
             "older_than_s": 0.0,
+            "is_final": raw_fields.get("is_final", True),
             "site": "west",
             "order": raw_fields.get("order", ""),
             **{

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision.view import ServiceState, VipView
+from agent.decision.view import EndpointView, ServiceState, VipView
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, evaluate
 from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
 from agent.reporting.status import GroupStatus, Role, StatusDocument, from_json, to_json
@@ -98,3 +98,10 @@ def test_status_shows_whether_the_master_accepts_writes() -> None:
     assert dead is not None
     assert dead.line.startswith("cache: WRITE OUTAGE for 0 s; r1: the Sentinels cannot reach it")
     assert group_status(make_snapshot(REFUSING_VIEW)).writes.taken is None  # type: ignore[union-attr]
+
+
+def test_lasting_problem_of_a_route_degrades_the_group_and_a_warning_does_not() -> None:
+    snapshot = replace(make_snapshot(), endpoints=(EndpointView("traefik db", 3, here=True, sentence="no API"),))
+    unverified = group_status(snapshot)
+    assert (unverified.warnings, unverified.members[0].healthy) == (("traefik db: no API",), True)
+    assert [member.problem for member in group_status(replace(snapshot, endpoint_problem="wrong")).members] == ["wrong", "", ""]

@@ -41,7 +41,7 @@ class Scope(StrEnum):
     MEMBER = "member"
     """For each group, on its members."""
     COMPARISON = "comparison"
-    """For each group, whenever its status is built. It compares what the nodes have reported, and does no I/O."""
+    """For each group, when its status is built. It compares what the nodes have reported, and does no I/O."""
     DOCTOR = "doctor"
     """Only in `quorate doctor`, on any host. It examines the agents' status, or Consul."""
 

@@ -14,6 +14,7 @@ from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Precondition, Scope, failed, unknown
 from agent.preconditions.results import ResultTracker
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import shielded
@@ -34,6 +35,7 @@ class Tester(ResultTracker):
         super().__init__(precondition, context)
         self._lock = asyncio.Lock()
         self._thread: asyncio.Future[list[Observation]] | None = None
+        self._compared_at: Instant | None = None
 
     async def run(self, *, counts_at_once: bool = False) -> tuple[PreconditionResult, ...]:
         """Run the test, and return the results from before it. With `counts_at_once`, a failure needs no confirmation."""
@@ -70,7 +72,11 @@ class Tester(ResultTracker):
         observations += found
 
     def compare(self) -> None:
-        """Run a test that does no I/O."""
+        """Run a test that does no I/O, unless it has run within its interval."""
+        now = self.context.clock.now()
+        if self._compared_at is not None and observer_elapsed_s(self._compared_at, now) < self.precondition.every_s:
+            return
+        self._compared_at = now
         try:
             if not self.precondition.runs_while(self.context):
                 self.clear()

@@ -28,6 +28,7 @@ def _comparison(needs: Callable[[Context], object], *engines: str, consequence: 
         applies=lambda context: context.group.engine in engines,
         runs_while=needs,
         needs_agent=True,
+        every_s=5.0,
         topic="status_warning",
     )
 

@@ -146,3 +146,14 @@ def test_every_precondition_has_its_own_name_and_a_description() -> None:
     entries = all_preconditions()
     assert len({entry.name for entry in entries}) == len(entries) > 0
     assert [entry.name for entry in entries if not entry.description] == []
+
+
+def test_a_comparison_is_not_repeated_for_every_status() -> None:
+    observations = [BROKEN]
+    rig = Rig(test=lambda _: iter(observations), every_s=5.0)
+    states = []
+    for rig.clock.shift_s in (0, 0, 5):
+        rig.tester.compare()
+        states += [result.state for result in rig.tester.results]
+        observations.clear()
+    assert states == ["failed", "failed", "passed"]

@@ -451,7 +451,8 @@ groups:                                # failover groups, each with one lease an
           #ttl: 60                     # at least 60
           #addresses: {}
           #zone_id: 0123456789abcdef0123456789abcdef
-          #proxied: false              # true (HTTP only): clients connect through Cloudflare's proxy
+          #proxied: false              # true (HTTP only): clients connect through Cloudflare's proxy; default: as the record is
+          #name_servers: [192.0.2.53]  # as for powerdns; default: those that Cloudflare has assigned to the zone
           #token_file: /etc/quorate/cloudflare.token   # default: the variable CLOUDFLARE_API_TOKEN
           #url: https://api.cloudflare.com/client/v4
           #ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
@@ -460,6 +461,7 @@ groups:                                # failover groups, each with one lease an
           #name: db                    # this key, and those below without a comment, work as for rfc2136
           #ttl: 5                      # the TTL of NAME.query.consul
           #addresses: {}
+          #name_servers: ["127.0.0.1:8600"]   # where NAME.query.consul is verified; default: only in the catalogue
           #url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
           #token: secret               # prefer token_file
           #token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
@@ -471,6 +473,7 @@ groups:                                # failover groups, each with one lease an
           #zone: example.test
           #ttl: 5
           #addresses: {}
+          #name_servers: [192.0.2.53, 192.0.2.54]   # where the name is verified (pip install 'quorate[dns]'); default: the zone's NS records
           #url: http://192.0.2.53:8081
           #ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
           #server_id: localhost
@@ -490,8 +493,11 @@ groups:                                # failover groups, each with one lease an
           #name: db                    # this key, and those below without a comment, work as for rfc2136
           #zone: example.test
           #ttl: 5
-          #addresses: {}
+          #addresses: {pg1: [lb.example.net]}
           #zone_id: Z0123456789ABC
+          #aliases:                    # host names in addresses that get an alias record, which the zone apex can have, instead of a CNAME
+            #lb.example.net: {zone_id: Z0123456789DEF, ipv6: false, evaluate_target_health: false}   # the target's hosted zone; ipv6 adds AAAA
+          #name_servers: [192.0.2.53]  # as for powerdns
           #set_identifier: quorate     # manage the PRIMARY record of a failover pair; default: a simple record
           #health_check: 01234567-89ab-cdef-0123-456789abcdef   # the health check of that PRIMARY record
           #profile: quorate            # a profile in the shared AWS configuration; default: boto3's credential chain

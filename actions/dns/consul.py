@@ -7,19 +7,22 @@ stored in the service's metadata.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Literal
 
 from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 from actions.dns.http_api import HttpApi
-from actions.dns.options import DnsOptions
-from actions.dns.zone import leader_addresses
-from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Superseded
+from actions.dns.name_servers import NameServers, served_state
+from actions.dns.options import DnsOptions, Server
+from actions.dns.records import RecordKey, Records
+from actions.dns.zone import DnsName, leader_addresses
+from actions.endpoint import EndpointState, Leader, Superseded
 from actions.proxies.consul_client import UNUSED_INDEX, current_token_header
 from actions.proxies.options import ConsulAccess
+from agent.toolkit.text import clean
 
 NODE = "quorate"
 NODE_ADDRESS = "127.0.0.1"
@@ -39,6 +42,8 @@ class ConsulOptions(DnsOptions, ConsulAccess):
     provider: Literal["consul"]
     site: str | None = None
     """Only a leader in this site updates it. Default: every leader."""
+    name_servers: tuple[Server, ...] = ()
+    """The DNS interfaces of Consul at which NAME.query.consul is verified, such as 127.0.0.1:8600. Without any, it is unverified."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +58,7 @@ class ServiceInstance:
     index: int = 0
 
 
-class ConsulName(LeaderEndpoint[ConsulOptions]):
+class ConsulName(DnsName[ConsulOptions]):
     """Updates one or more names in Consul's DNS."""
 
     kind: ClassVar[str] = "consul"
@@ -65,6 +70,7 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
     name: db                    # this key, and those below without a comment, work as for rfc2136
     ttl: 5                      # the TTL of NAME.query.consul
     addresses: {}
+    name_servers: ["127.0.0.1:8600"]   # where NAME.query.consul is verified; default: only in the catalogue
     url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
     token: secret               # prefer token_file
     token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
@@ -75,6 +81,7 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
     def __init__(self, options: ConsulOptions) -> None:
         super().__init__(options)
         self._api = HttpApi("Consul", options.url, lambda: current_token_header(options, "CONSUL_HTTP_TOKEN"), options.client_tls)
+        self._name_servers = NameServers("consul", options.name_servers)
 
     @property
     def name(self) -> str:
@@ -94,7 +101,28 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
                 )
             elif not self._is_query_correct(queries.get(name), name):
                 problem = problem or f"the prepared query {name} {'has a different definition' if name in queries else 'does not exist'}"
-        return EndpointState(not problem, max(epochs, default=None), problem or f"{self.name} points to {leader.node}")
+        state = EndpointState(not problem, max(epochs, default=None), problem or f"{self.name} points to {leader.node}")
+        if problem:
+            return state
+        targets = leader_addresses(self._options, leader)
+        desired = {
+            RecordKey(f"{name}.query.consul", kind): Records(values, None) if values else None
+            for name in self._options.names
+            for kind, values in targets.items()
+        }
+        state = served_state(state, await self._name_servers.ask(tuple(desired)), desired)
+        return replace(state, problem=await self._other_instances(leader)) if state.is_current else state
+
+    async def preview(self, members: Sequence[Leader]) -> list[str]:
+        changes = []
+        queries = await self._read_queries()
+        for name in self._options.names:
+            if not await self._read_instances(name):
+                addresses = ", ".join(instance.address for instance in self._desired_instances(name, members[0]))
+                changes.append(f"register the service {name} at {addresses}")
+            if not self._is_query_correct(queries.get(name), name):
+                changes.append(f"{'replace' if name in queries else 'create'} the prepared query {name}")
+        return changes
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         current = {name: await self._read_instances(name) for name in self._options.names}
@@ -130,6 +158,21 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
         if not isinstance(response, list):
             raise ActionError("Consul sent an invalid response")
         return tuple(_parse_instance(entry) for entry in response if entry["Node"] == NODE)
+
+    async def _other_instances(self, leader: Leader) -> str:
+        """Describe the addresses besides the leader's that NAME.service.consul returns. It omits instances with a critical check."""
+        for name in self._options.names:
+            expected = {instance.address for instance in self._desired_instances(name, leader)}
+            others = [
+                f"{address} (node {entry['Node']['Node']})"
+                for entry in await self._api.request_json("GET", f"/v1/health/service/{name}") or ()
+                if entry["Node"]["Node"] != NODE
+                and (address := entry["Service"]["Address"] or entry["Node"]["Address"]) not in expected
+                and all(check["Status"] != "critical" for check in entry["Checks"] or ())
+            ]
+            if others:
+                return clean(f"{name}.service.consul also returns instances that quorate did not register: {', '.join(sorted(others))}")
+        return ""
 
     def _desired_instances(self, name: str, leader: Leader) -> tuple[ServiceInstance, ...]:
         addresses = sorted(address for values in leader_addresses(self._options, leader).values() for address in values)

@@ -11,7 +11,7 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import Annotated, Self
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, PrivateAttr, model_validator
 
 from agent.toolkit.option_types import normalise
 
@@ -34,8 +34,8 @@ def _parse_address(text: str) -> str:
     return normalise(ip_address, text, "expected an IP address, such as 192.0.2.11 or 2001:db8::11")
 
 
-def is_alias(targets: tuple[str, ...]) -> bool:
-    """Return whether the targets contain a host name, which requires a CNAME record. This relies on no top-level domain being numeric."""
+def has_host_name(targets: tuple[str, ...]) -> bool:
+    """Return whether the targets contain a host name. This relies on no top-level domain being numeric."""
     return any(":" not in target and not target.rpartition(".")[2].isdigit() for target in targets)
 
 
@@ -43,13 +43,13 @@ def _parse_target(text: str) -> str:
     with suppress(ValueError):
         return _parse_address(text)
     with suppress(ValueError):
-        if "." in (name := _parse_domain(text)) and is_alias((name,)):
+        if "." in (name := _parse_domain(text)) and has_host_name((name,)):
             return name
     raise ValueError("expected an IP address or a fully qualified host name, such as 192.0.2.11 or lb.example.test")
 
 
-def _check_single_alias(targets: tuple[str, ...]) -> tuple[str, ...]:
-    if len(targets) > 1 and is_alias(targets):
+def _check_single_host_name(targets: tuple[str, ...]) -> tuple[str, ...]:
+    if len(targets) > 1 and has_host_name(targets):
         raise ValueError("expected either IP addresses or one host name, because a CNAME record cannot share its name with other records")
     return targets
 
@@ -79,7 +79,7 @@ def parse_server(text: str, default_port: int = 53) -> tuple[str, int]:
 Domain = Annotated[str, AfterValidator(_parse_domain)]
 HostName = Annotated[str, AfterValidator(_parse_host_name)]
 Targets = Annotated[
-    tuple[Annotated[str, AfterValidator(_parse_target)], ...], Field(min_length=1, max_length=8), AfterValidator(_check_single_alias)
+    tuple[Annotated[str, AfterValidator(_parse_target)], ...], Field(min_length=1, max_length=8), AfterValidator(_check_single_host_name)
 ]
 Server = Annotated[str, AfterValidator(_validate_server)]
 
@@ -103,12 +103,30 @@ class DnsOptions(BaseModel):
         """The names as they are written in the configuration."""
         return (self.name,) if isinstance(self.name, str) else self.name
 
+    @property
+    def location(self) -> str:
+        """What tells two copies of a zone at this provider apart, such as a public and a private one."""
+        return ""
+
+    def makes_cname(self, targets: tuple[str, ...]) -> bool:
+        return has_host_name(targets)
+
+
+class NameServerOptions(BaseModel):
+    """The options of providers that are updated through an API."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
+
+    name_servers: tuple[Server, ...] | None = None
+    """The authoritative name servers at which the name is verified, as HOST or HOST:PORT. Default: those that the zone names."""
+
 
 class ZonedOptions(DnsOptions):
     """The options of providers that manage zones."""
 
     zone: Domain
     """The zone that contains the record."""
+    _shows_location: bool = PrivateAttr(default=False)
 
     @model_validator(mode="after")
     def _check_names_are_relative(self) -> Self:
@@ -123,3 +141,14 @@ class ZonedOptions(DnsOptions):
     def full_names(self) -> tuple[str, ...]:
         """The fully qualified names, without the final dot."""
         return tuple(self.zone if name == APEX else f"{name}.{self.zone}" for name in self.names)
+
+    @property
+    def label(self) -> str:
+        """The provider in the route's name."""
+        return f"{self.provider} {self.location}" if self._shows_location else self.provider
+
+    def with_location_shown(self) -> Self:
+        """Return these options for a route that would otherwise have the name of another."""
+        options = self.model_copy()
+        options._shows_location = True  # noqa: SLF001 - its own class
+        return options

@@ -13,8 +13,20 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError
 from actions.dns.http_api import HttpApi
-from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, normalise_value, zone_file_values
+from actions.dns.options import NameServerOptions, ZonedOptions
+from actions.dns.records import (
+    Change,
+    ForeignSet,
+    Listing,
+    RecordKey,
+    Records,
+    RecordType,
+    normalise_name,
+    normalise_value,
+    types_excluded_by,
+    zone_file_values,
+)
+from actions.dns.zone import DnsEndpoint
 from actions.endpoint import Leader
 from actions.proxies.options import BaseUrl
 from actions.secret_file import read_credential
@@ -22,13 +34,15 @@ from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.tls_options import TlsOptions
 
 NOT_FOUND = 404
+DNSSEC_TYPES = frozenset({"RRSIG", "NSEC"})
+"""These may share a name with a CNAME record."""
 PRIMARY_ZONE_KINDS = frozenset({"Master", "Primary"})
 """The kinds of zone that secondaries transfer."""
 MANUAL_SERIAL_MODES = frozenset({None, "", "OFF"})
 """The values of SOA-EDIT-API with which the server does not increment the serial."""
 
 
-class PowerDnsOptions(ZonedOptions, TlsOptions):
+class PowerDnsOptions(NameServerOptions, ZonedOptions, TlsOptions):
     """Options for the HTTP API of a PowerDNS Authoritative Server."""
 
     provider: Literal["powerdns"]
@@ -38,6 +52,10 @@ class PowerDnsOptions(ZonedOptions, TlsOptions):
     """The server ID in the API."""
     api_key_file: AbsolutePath | None = None
     """A file that contains the API key. Defaults to the variable PDNS_API_KEY."""
+
+    @property
+    def location(self) -> str:
+        return self.url if self.server_id == "localhost" else f"{self.url} {self.server_id}"
 
 
 class PowerDns(DnsEndpoint[PowerDnsOptions]):
@@ -53,22 +71,25 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
     zone: example.test
     ttl: 5
     addresses: {}
+    name_servers: [192.0.2.53, 192.0.2.54]   # where the name is verified (pip install 'quorate[dns]'); default: the zone's NS records
     url: http://192.0.2.53:8081
     ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
     server_id: localhost
     api_key_file: /etc/quorate/powerdns.key   # default: the variable PDNS_API_KEY
 """
+    watches_for_late_updates: ClassVar[bool] = True
 
     def __init__(self, options: PowerDnsOptions) -> None:
-        super().__init__(options)
+        super().__init__(options, options.name_servers)
         self._api = HttpApi("PowerDNS", f"{options.url}/api/v1/servers/{options.server_id}", self._headers, options.client_tls)
 
     def _headers(self) -> Mapping[str, str]:
         key = read_credential("api_key_file", self._options.api_key_file, "PDNS_API_KEY")
         return {} if key is None else {"X-API-Key": key}
 
-    async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:
+    async def read(self, keys: tuple[RecordKey, ...]) -> Listing:
         record_sets: dict[RecordKey, Records] = {}
+        foreign = []
         for name in dict.fromkeys(key.name for key in keys):
             response = await self._api.request("GET", f"/zones/{self._options.zone}.", query={"rrset_name": f"{name}."})
             if response.status == NOT_FOUND:
@@ -77,12 +98,16 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
                 raise ActionError(f"PowerDNS returned HTTP {response.status} without the zone's records")
             for rrset in response.body["rrsets"]:
                 values = [record["content"] for record in rrset["records"] if not record["disabled"]]
-                if rrset["type"] in set(RecordType) and values:
-                    key = RecordKey(rrset["name"].rstrip(".").lower(), RecordType(rrset["type"]))
+                if not values or normalise_name(rrset["name"]) != name or rrset["type"] in DNSSEC_TYPES:
+                    continue
+                if (name, rrset["type"]) in keys:
+                    key = RecordKey(name, RecordType(rrset["type"]))
                     record_sets[key] = Records(frozenset(normalise_value(key.type, value) for value in values), rrset["ttl"])
-        return {key: records for key, records in record_sets.items() if key in keys}
+                else:
+                    foreign.append(ForeignSet(name, f"{rrset['type']} records", types_excluded_by(rrset["type"])))
+        return Listing(record_sets, tuple(foreign))
 
-    async def write(self, changes: tuple[Change, ...]) -> None:
+    async def write(self, changes: tuple[Change, ...], current: Listing) -> None:  # noqa: ARG002 - the changes have all it needs
         path = f"/zones/{self._options.zone}."
         zone = await self._api.request_json("GET", path, query={"rrset_name": f"{self._options.zone}."})
         await self._api.request_json("PATCH", path, {"rrsets": [*(_rrset(change) for change in changes), *_next_serial(zone)]})

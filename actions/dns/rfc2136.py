@@ -10,9 +10,11 @@ from typing import ClassVar
 
 from pydantic import BaseModel
 
+from actions.dns.name_servers import Answer, NameServer, served_state
+from actions.dns.records import Change, DesiredSets, Listing, RecordKey
 from actions.dns.rfc2136_options import Rfc2136Options
-from actions.dns.zone import Change, DnsEndpoint, RecordKey, RecordSets, ServerRecords
-from actions.endpoint import Leader
+from actions.dns.zone import DnsEndpoint
+from actions.endpoint import EndpointState, Leader
 
 
 class Rfc2136(DnsEndpoint[Rfc2136Options]):
@@ -20,7 +22,7 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
 
     kind: ClassVar[str] = "rfc2136"
     options_model: ClassVar[type[BaseModel]] = Rfc2136Options
-    description: ClassVar[str] = "a DNS record on your own server: BIND, Knot, PowerDNS or Windows (`pip install 'quorate[dns]'`)"
+    description: ClassVar[str] = "a DNS record on your own server: BIND, Knot or PowerDNS (`pip install 'quorate[dns]'`)"
     example: ClassVar[str] = """\
 - dns:                          # a DNS record for the leader; checked and corrected every 10 s, and never delays a failover
     provider: rfc2136           # dynamic updates on your own server: BIND, Knot, PowerDNS (pip install 'quorate[dns]')
@@ -37,16 +39,22 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
     def __init__(self, options: Rfc2136Options) -> None:
         from actions.dns.rfc2136_servers import ZoneServers  # noqa: PLC0415 - validating a configuration must not import dnspython
 
-        super().__init__(options)
         self._servers = ZoneServers(options)
+        super().__init__(options, options.secondaries, self._servers.read_from)
 
-    async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:
-        return await self._servers.read(keys)
+    async def read(self, keys: tuple[RecordKey, ...]) -> Listing:
+        return Listing(await self._servers.read_from(self._servers.primary, self._options.zone, keys))
 
-    async def read_everywhere(self, keys: tuple[RecordKey, ...]) -> tuple[ServerRecords, ...]:
-        return await self._servers.read_everywhere(keys)
+    async def find_name_servers(self, port: int = 53) -> tuple[NameServer, ...]:  # noqa: ARG002 - they use the primary's
+        servers = await super().find_name_servers(self._servers.primary[1])
+        return tuple(server for server in servers if (server.host, server.port) != self._servers.primary)
 
-    async def write(self, changes: tuple[Change, ...]) -> None:
+    def state_at_name_servers(self, written: EndpointState, answers: tuple[Answer, ...], stored: DesiredSets) -> EndpointState:
+        """The stored records are the answer of the primary, which is a name server too."""
+        primary = Answer(self._options.server, {key: records for key, records in stored.items() if records is not None})
+        return served_state(written, (primary, *answers), stored)
+
+    async def write(self, changes: tuple[Change, ...], current: Listing) -> None:  # noqa: ARG002 - the changes have all it needs
         await self._servers.write(changes)
 
     async def verify_access(self, candidate: Leader) -> None:

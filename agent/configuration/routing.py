@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import NamedTuple
 
-from actions.dns.options import APEX, DnsOptions, ZonedOptions, is_alias
+from actions.dns.options import APEX, DnsOptions, ZonedOptions
 from actions.vip.options import GatewayOptions, KeepalivedVipOptions, NetlinkVipOptions, Vip
 from agent.configuration.address import host_and_port, is_ip_address
 from agent.configuration.document import Path, Problem
@@ -58,8 +58,15 @@ def applies_in(site: str | None, options: object) -> bool:
 
 
 def managed_dns_names(dns: DnsOptions) -> tuple[str, ...]:
-    """Return the full DNS names that the entry updates. No other entry may update them."""
+    """Return the full DNS names that the entry updates. No other entry may update them in the same location."""
     return dns.full_names if isinstance(dns, ZonedOptions) else tuple(f"{name}.query.consul" for name in dns.names)
+
+
+def dns_options_of(group: Group, dns: DnsOptions) -> DnsOptions:
+    """Return the options of one of the group's entries, such that its route has a name that no earlier entry's has."""
+    entries = (entry.dns for entry in group.follows_leader if entry.dns is not None and entry.dns.provider == dns.provider)
+    first = next(other for other in entries if managed_dns_names(other)[0] == managed_dns_names(dns)[0])
+    return dns.with_location_shown() if first is not dns and isinstance(dns, ZonedOptions) else dns
 
 
 class _Claims:
@@ -125,10 +132,10 @@ def _hook_problems(path: Path, hook: Hook) -> Iterator[Problem]:
 def _dns_problems(path: Path, group: Group, dns: DnsOptions, configuration: Configuration, claims: _Claims) -> Iterator[Problem]:
     """Check that each DNS name follows only one leader, and that every member has a target address."""
     for name in managed_dns_names(dns):
-        if not claims.claim((dns.provider, name), getattr(dns, "site", None)):
+        if not claims.claim((dns.provider, dns.location, name), getattr(dns, "site", None)):
             yield Problem((*path, "name"), f"{name} is already used by another dns entry; a DNS name can follow only one leader")
     for key, targets in dns.addresses.items():
-        if problem := _address_key_error(key, group, _sites_of_members(configuration, group)) or _alias_error(dns, targets):
+        if problem := _address_key_error(key, group, _sites_of_members(configuration, group)) or _host_name_error(dns, targets):
             yield Problem((*path, "addresses", key), problem)
     for node in group.members:
         entry = configuration.nodes.get(node)
@@ -147,14 +154,15 @@ def _address_key_error(key: str, group: Group, sites: list[str]) -> str:
     )
 
 
-def _alias_error(dns: DnsOptions, targets: tuple[str, ...]) -> str:
-    if not is_alias(targets):
+def _host_name_error(dns: DnsOptions, targets: tuple[str, ...]) -> str:
+    if targets[0] in managed_dns_names(dns) and isinstance(dns, ZonedOptions):
+        return f"{targets[0]} would be a CNAME for itself; use the host name that it should point to"
+    if not dns.makes_cname(targets):
         return ""
     if not isinstance(dns, ZonedOptions):
         return f"a host name makes a CNAME record, which the provider {dns.provider} does not have; use IP addresses"
-    if APEX in dns.names:
-        return f"a host name makes a CNAME record, which the zone apex ({APEX}) cannot have; use IP addresses, or a name such as www"
-    return f"{targets[0]} would be a CNAME for itself; use the host name that it should point to" if targets[0] in dns.full_names else ""
+    remedy = "list it in `aliases`" if dns.provider == "route53" else "use IP addresses, or a name such as www"
+    return f"a host name makes a CNAME record, which the zone apex ({APEX}) cannot have; {remedy}" if APEX in dns.names else ""
 
 
 def _vip_problems(path: Path, group: str, vip: Vip, configuration: Configuration, vip_owners: dict[str, str]) -> Iterator[Problem]:

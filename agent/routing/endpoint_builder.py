@@ -13,7 +13,7 @@ from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointState, Leader, 
 from actions.loading import Package, known_kinds, load_kind
 from agent.configuration.engine_section import instance_of
 from agent.configuration.model import Configuration, FollowsLeaderEntry, Group
-from agent.configuration.routing import applies_in, site_of_node
+from agent.configuration.routing import applies_in, dns_options_of, site_of_node
 from agent.decision.view import EndpointView
 from agent.routing.endpoints import LeaderEndpoints
 from agent.toolkit.clock import Clock
@@ -29,13 +29,15 @@ def build_endpoints(name: str, group: Group, site: str | None = None) -> tuple[A
     """
     entries = enumerate(group.follows_leader)
     return tuple(
-        endpoint for number, entry in entries for endpoint in _endpoints_of_entry(f"groups.{name}.follows_leader[{number}]", entry, site)
+        endpoint
+        for number, entry in entries
+        for endpoint in _endpoints_of_entry(f"groups.{name}.follows_leader[{number}]", group, entry, site)
     )
 
 
-def _endpoints_of_entry(config_path: str, entry: FollowsLeaderEntry, site: str | None) -> Iterator[AnyEndpoint]:
+def _endpoints_of_entry(config_path: str, group: Group, entry: FollowsLeaderEntry, site: str | None) -> Iterator[AnyEndpoint]:
     if entry.dns is not None and applies_in(site, entry.dns):
-        yield _build_endpoint(config_path, "dns", load_kind(Package.DNS, entry.dns.provider), entry.dns)
+        yield _build_endpoint(config_path, "dns", load_kind(Package.DNS, entry.dns.provider), dns_options_of(group, entry.dns))
     for kind in known_kinds(Package.PROXIES):
         if (options := getattr(entry, kind)) is not None and applies_in(site, options):
             yield _build_endpoint(config_path, kind, load_kind(Package.PROXIES, kind), options)

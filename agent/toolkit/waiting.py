@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Iterable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -50,6 +51,15 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any] | None, timeout_s: float |
         task.add_done_callback(discard_error)
     if cancelled := [task for task in filter(None, tasks) if task.cancel()]:
         await asyncio.wait(cancelled, timeout=timeout_s)
+
+
+async def gather_or_cancel(awaitables: Iterable[Awaitable[T]]) -> list[T]:
+    """Like `asyncio.gather`, but the first error cancels the others. Unlike a task group, it raises that error itself."""
+    tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
+    try:
+        return await asyncio.gather(*tasks)
+    finally:
+        await cancel_and_wait(*tasks)
 
 
 def discard_error(future: asyncio.Future[Any]) -> None:

@@ -35,10 +35,12 @@ class DnsHarness(abc.ABC):
     has_cas = True
     """Whether the provider rejects an update if the records have changed since they were read."""
     has_aliases = True
+    has_name_server = True
+    name_servers_key = "name_servers"
 
     @abc.abstractmethod
-    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
-        """Return a new endpoint. Pass `secret` to give it wrong credentials."""
+    def endpoint(self, *, secret: str | None = None, **options: Any) -> LeaderEndpoint:
+        """Return a new endpoint. Pass `secret` to give it wrong credentials. `options` replace the usual ones."""
 
     @abc.abstractmethod
     def resolve(self) -> set[str]:
@@ -47,6 +49,10 @@ class DnsHarness(abc.ABC):
     @abc.abstractmethod
     def set_manually(self, address: str, epoch_text: str | None = None) -> None:
         """Set the IPv4 address as an operator would, and the epoch's TXT record if `epoch_text` is given. Leave other records unchanged."""
+
+    def create_cname(self, target: str) -> None:
+        """Make the name a CNAME record, as it was before quorate. Only for a provider that `has_aliases`."""
+        raise NotImplementedError
 
     @abc.abstractmethod
     def stop(self) -> None:

@@ -17,6 +17,7 @@ from tests.contract.dns_harness import ADDRESSES, ALIASES, DnsHarness, DnsHarnes
 from tests.guards import GUARD, ignore_step
 from tests.plugins.left_out import does_not_apply
 from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.servers.substitute_dns import name_server
 
 HARNESSES: DnsHarnesses = {
     name: harness
@@ -62,10 +63,36 @@ async def test_update_points_the_name_to_the_leader_and_read_state_reports_it(ha
     assert (before.is_current, before.epoch) == (False, None)
     assert "missing" in before.sentence or "points to nothing" in before.sentence
     await endpoint.update(FIRST, GUARD)
-    assert (await wait_until_current(endpoint, FIRST)).epoch == FIRST.epoch
+    state = await wait_until_current(endpoint, FIRST)
+    assert (state.epoch, not state.warning, state.problem) == (FIRST.epoch, harness.has_name_server, "")
     assert await asyncio.to_thread(harness.resolve) == set(ADDRESSES["pg1"])
     other = await endpoint.read_state(SECOND)
     assert (other.is_current, other.epoch) == (False, FIRST.epoch)
+
+
+async def test_existing_cname_is_replaced_in_one_update(harness: DnsHarness) -> None:
+    if not harness.has_aliases:
+        does_not_apply("this provider has no CNAME records")
+    await asyncio.to_thread(harness.create_cname, "old.example.invalid")
+    endpoint = harness.endpoint(addresses=ADDRESSES)
+    await endpoint.update(FIRST, GUARD)
+    await wait_until_current(endpoint, FIRST)
+    await endpoint.close()
+    assert await asyncio.to_thread(harness.resolve) == set(ADDRESSES["pg1"])
+
+
+async def test_name_is_pending_while_a_name_server_lags_and_unverified_while_one_is_dead(harness: DnsHarness) -> None:
+    with name_server(lambda _, kind: ["192.0.2.99"] if kind == "A" else []) as lagging:
+        endpoint = harness.endpoint(**{harness.name_servers_key: ("127.0.0.2:1", lagging)})
+        assert not (await endpoint.read_state(SECOND)).is_pending, "nothing has been written"
+        await endpoint.update(SECOND, GUARD)
+        state = await endpoint.read_state(SECOND)
+        assert (state.is_current, state.is_pending, state.epoch) == (False, True, SECOND.epoch)
+        assert "192.0.2.99" in state.sentence
+    state = await endpoint.read_state(SECOND)
+    await endpoint.close()
+    assert (state.is_current, state.problem) == (True, "")
+    assert "127.0.0.2" in state.warning
 
 
 async def test_repeated_update_writes_nothing(endpoint: LeaderEndpoint) -> None:

@@ -77,8 +77,11 @@ def _serves_zone(address: str, port: int) -> bool:
 class BindServer(OneProcess):
     """The zone's primary on 127.0.0.1, or a secondary of `primary` on ::1 with the same port, so that the NS records lead to both."""
 
-    def __init__(self, binary: Path, primary: BindServer | PowerDnsServer | None = None, at: ServerLocation | None = None) -> None:
+    def __init__(
+        self, binary: Path, primary: BindServer | PowerDnsServer | None = None, at: ServerLocation | None = None, records: str = ""
+    ) -> None:
         super().__init__("bind", at and at.directory)
+        self._zone_text = f"{ZONE_TEXT}{records}\n"
         self._binary = binary
         self._primary = primary
         self.address = at.address if at else "127.0.0.1" if primary is None else "::1"
@@ -86,15 +89,19 @@ class BindServer(OneProcess):
         self.secret = base64.b64encode(secrets.token_bytes(32)).decode()
         self.key_file = write_key(self.directory, "quorate", self.secret)
 
-    def start(self, also_notify: Sequence[BindServer] = ()) -> None:
+    def start(self, also_notify: Sequence[BindServer] = (), *, with_views: bool = False) -> None:
         """Start the name server. If it is a primary, wait until it answers queries for the zone."""
-        self.run(*self.prepare(also_notify))
+        self.run(*self.prepare(also_notify, with_views=with_views))
         if self._primary is None:
             self.wait()
 
-    def prepare(self, also_notify: Sequence[BindServer] = ()) -> list[str | Path]:
-        """Write the configuration and the zone, and return the command that starts the server."""
-        (self.directory / "zone").write_text(ZONE_TEXT, encoding="ascii")
+    def prepare(self, also_notify: Sequence[BindServer] = (), *, with_views: bool = False) -> list[str | Path]:
+        """Write the configuration and the zone, and return the command that starts the server.
+
+        `with_views` gives requests without the key a copy of the zone that never changes.
+        """
+        for file in ("zone", "unsigned"):
+            (self.directory / file).write_text(self._zone_text, encoding="ascii")
         notified = "".join(f"{secondary.address} port {secondary.port}; " for secondary in also_notify)
         role = f"""type primary; file "zone"; allow-transfer {{ any; }}; notify explicit; notify-delay 0; also-notify {{ {notified} }};
             update-policy {{
@@ -106,6 +113,10 @@ class BindServer(OneProcess):
             role = f'type secondary; file "copy"; allow-notify {{ any; }}; {primaries}'
         used_option, unused_option = ("listen-on", "listen-on-v6") if self._primary is None else ("listen-on-v6", "listen-on")
         listen = f"{used_option} port {self.port} {{ {self.address}; }}; {unused_option} {{ none; }};"
+        zones = f'zone "{ZONE}" {{ {role} }};'
+        if with_views:
+            unsigned = f'zone "{ZONE}" {{ type primary; file "unsigned"; notify no; }};'
+            zones = f"view signed {{ match-clients {{ key quorate; }}; {zones} }}; view unsigned {{ {unsigned} }};"
         configuration = f"""
             include "{self.key_file}";
             options {{
@@ -113,7 +124,7 @@ class BindServer(OneProcess):
                 recursion no; dnssec-validation no; pid-file none; session-keyfile "{self.directory}/session.key";
             }};
             controls {{ }};
-            zone "{ZONE}" {{ {role} }};
+            {zones}
         """
         (self.directory / "named.conf").write_text(configuration, encoding="ascii")
         return [self._binary, "-g", "-n", "1", "-c", self.directory / "named.conf"]

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import copy
 import secrets
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -13,7 +15,7 @@ import pytest
 from actions.base import ActionError
 from actions.dns import cloudflare as dns_cloudflare
 from actions.dns.cloudflare import CloudflareOptions
-from actions.endpoint import Leader, LeaderEndpoint, RateLimited
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint, RateLimited
 from tests.contract.dns_harness import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses
 from tests.guards import GUARD
 from tests.servers.cloudflare import ZONE_ID, Cloudflare, cloudflare
@@ -29,8 +31,90 @@ async def server(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cloudflare]:
         yield fake
 
 
-def options(server: Cloudflare, *, proxied: bool = False) -> CloudflareOptions:
-    return CloudflareOptions(provider="cloudflare", name="db", zone=ZONE, zone_id=ZONE_ID, url=server.url, proxied=proxied)
+def options(server: Cloudflare, name: str | tuple[str, ...] = "db", **more: Any) -> CloudflareOptions:
+    return CloudflareOptions(provider="cloudflare", name=name, zone=ZONE, zone_id=ZONE_ID, url=server.url, **more)
+
+
+async def updated(server: Cloudflare, **more: Any) -> EndpointState:
+    """Update the name with a new endpoint, and return its state."""
+    endpoint = dns_cloudflare.Cloudflare(options(server, **more))
+    try:
+        await endpoint.update(LEADER, GUARD)
+        return await endpoint.read_state(LEADER)
+    finally:
+        await endpoint.close()
+
+
+PROPERTIES = {"proxied": True, "comment": "managed by the platform team", "tags": ["team:platform"]}
+
+
+async def test_record_is_changed_in_place_and_stays_proxied(server: Cloudflare) -> None:
+    record_id = server.put("A", NAME, "192.0.2.99", 1, **PROPERTIES)
+    before = dict(server.records[record_id])
+    state = await updated(server)
+    assert server.records[record_id] == before | {"content": "192.0.2.11"}
+    assert state.is_current
+    assert "proxied" in state.warning
+
+
+async def test_record_that_is_already_right_is_the_one_that_is_kept(server: Cloudflare) -> None:
+    ids = [server.put("A", NAME, address, 300) for address in ("192.0.2.1", "192.0.2.11", "192.0.2.99")]
+    assert (await updated(server)).is_current
+    assert [(r["id"], r["content"], r["ttl"]) for r in server.records.values() if r["type"] == "A"] == [(ids[1], "192.0.2.11", 60)]
+
+
+@pytest.mark.parametrize(("kind", "content"), [("CNAME", "old.example.invalid"), ("A", "192.0.2.11")])
+async def test_new_records_inherit_the_properties_of_the_name(server: Cloudflare, kind: str, content: str) -> None:
+    server.put(kind, NAME, content, 1, **PROPERTIES)
+    assert (await updated(server, addresses={"pg1": ("192.0.2.11", "2001:db8::11")})).is_current
+    found = {r["type"]: {key: r[key] for key in PROPERTIES} for r in server.records.values() if r["name"] == NAME}
+    assert found == {"A": PROPERTIES, "AAAA": PROPERTIES}
+
+
+async def test_record_of_another_product_is_left_alone(server: Cloudflare) -> None:
+    server.put("AAAA", NAME, "100::", 1, proxied=True, meta={"read_only": True})
+    with pytest.raises(ActionError, match=f"{NAME} .* read-only AAAA"):
+        await updated(server)
+    assert [request for request in server.requests if request.startswith("POST")] == []
+
+
+async def test_proxied_name_is_pending_until_its_epoch_is_published(server: Cloudflare) -> None:
+    server.put("A", NAME, "192.0.2.99", 1, proxied=True)
+    server.published = copy.deepcopy(server.records)
+    assert (await updated(server)).is_pending
+
+
+async def test_flattened_cname_is_unverified(server: Cloudflare) -> None:
+    server.put("CNAME", NAME, "old.example.invalid", settings={"flatten_cname": True})
+    state = await updated(server, addresses={"pg1": ("lb.east.invalid",)})
+    assert state.is_current
+    assert "flatten" in state.warning
+
+
+@pytest.mark.parametrize("cause", ["permission", "quorate[dns]", "name_servers"])
+async def test_name_is_unverified_if_no_name_server_can_be_asked(server: Cloudflare, monkeypatch: pytest.MonkeyPatch, cause: str) -> None:
+    server.published = {}
+    server.may_read_zone = cause != "permission"
+    if cause == "quorate[dns]":
+        monkeypatch.setitem(sys.modules, "actions.dns.queries", None)
+    state = await updated(server, **({"name_servers": ()} if cause == "name_servers" else {}))
+    assert state.is_current
+    assert cause in state.warning
+
+
+@pytest.mark.parametrize(("other_records", "requests"), [(500, 1), (1500, 17)])
+async def test_sixteen_names_are_read_with_one_request_unless_the_zone_is_large(
+    server: Cloudflare, other_records: int, requests: int
+) -> None:
+    for number in range(other_records):
+        server.put("A", f"other{number}.{ZONE}", "192.0.2.99")
+    endpoint = dns_cloudflare.Cloudflare(options(server, tuple(f"site{number}" for number in range(16))))
+    await endpoint.update(LEADER, GUARD)
+    await endpoint.read_state(LEADER)
+    server.requests.clear()
+    state = await endpoint.read_state(LEADER)
+    await endpoint.close()
+    assert (state.is_current, state.warning, len(server.requests)) == (True, "", requests)
 
 
 async def test_proxied_name_uses_the_automatic_ttl(server: Cloudflare) -> None:
@@ -43,9 +127,11 @@ async def test_proxied_name_uses_the_automatic_ttl(server: Cloudflare) -> None:
     records = {(record["type"], record["content"], record["ttl"], record["proxied"]) for record in server.records.values()}
     assert records == {("A", "192.0.2.11", 1, True), ("TXT", '"7 pg1"', 60, False), ("MX", "left.alone.test", 60, False)}
     await proxied_endpoint.close()
-    direct_endpoint = dns_cloudflare.Cloudflare(options(server))
+    direct_endpoint = dns_cloudflare.Cloudflare(options(server, proxied=False))
     assert not (await direct_endpoint.read_state(LEADER)).is_current
     await direct_endpoint.close()
+    assert (await updated(server, proxied=False)).warning == ""
+    assert [(r["ttl"], r["proxied"]) for r in server.records.values() if r["type"] == "A"] == [(60, False)]
 
 
 async def test_rate_limit_is_reported_with_its_retry_delay(server: Cloudflare) -> None:
@@ -84,7 +170,7 @@ class CloudflareHarness(DnsHarness):
         file.write_text(secret or self.server.token, encoding="ascii")
         url = "http://127.0.0.1:1" if self._stopped else self.server.url
         options = CloudflareOptions(
-            provider="cloudflare", zone=ZONE, zone_id=ZONE_ID, url=url, token_file=file, **COMMON_OPTIONS, **extra_options
+            provider="cloudflare", zone=ZONE, zone_id=ZONE_ID, url=url, token_file=file, **{**COMMON_OPTIONS, **extra_options}
         )
         return dns_cloudflare.Cloudflare(options)
 
@@ -95,6 +181,9 @@ class CloudflareHarness(DnsHarness):
         for kind, name, content in (("A", NAME, address), ("TXT", EPOCH_RECORD, f'"{epoch_text}"'))[: 1 if epoch_text is None else 2]:
             self.server.remove(kind, name)
             self.server.put(kind, name, content)
+
+    def create_cname(self, target: str) -> None:
+        self.server.put("CNAME", NAME, target)
 
     def stop(self) -> None:
         self._stopped = True

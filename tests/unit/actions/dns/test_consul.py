@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -45,7 +46,8 @@ def consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsulServer]:
 
 def options(consul: ConsulServer, *names: str) -> ConsulOptions:
     addresses = {"pg1": ("192.0.2.11", "192.0.2.111", "2001:db8::11")}
-    return ConsulOptions(provider="consul", url=consul.plan.url, name=names, ttl=3, addresses=addresses)
+    name_servers = (f"{consul.plan.address}:{consul.plan.dns_port}",)
+    return ConsulOptions(provider="consul", url=consul.plan.url, name=names, ttl=3, addresses=addresses, name_servers=name_servers)
 
 
 async def test_names_resolve_to_the_leader_through_consul_dns(consul: ConsulServer) -> None:
@@ -55,7 +57,8 @@ async def test_names_resolve_to_the_leader_through_consul_dns(consul: ConsulServ
         return answers(consul.plan.address, consul.plan.dns_port, name, kind)
 
     await endpoint.update(FIRST, GUARD)
-    assert (await endpoint.read_state(FIRST)).is_current
+    state = await endpoint.read_state(FIRST)
+    assert (state.is_current, state.warning) == (True, "")
     for name in ("db.query.consul", "rw.query.consul"):
         assert await asyncio.to_thread(resolve, name, "A") == {"192.0.2.11": 3, "192.0.2.111": 3}
     assert await asyncio.to_thread(resolve, "db.service.consul", "AAAA") == {"2001:db8::11": 0}
@@ -77,17 +80,22 @@ async def test_manually_changed_prepared_query_is_repaired(consul: ConsulServer)
     await endpoint.close()
 
 
-async def test_service_instances_registered_by_others_are_left_alone(consul: ConsulServer) -> None:
+async def test_service_instances_registered_by_others_are_reported_and_left_alone(consul: ConsulServer) -> None:
     """A service of the same name on one of Consul's own nodes does not belong to quorate."""
     consul.request("/v1/agent/service/register", "PUT", json.dumps({"Name": "shared", "Address": "203.0.113.9"}))
     eventually(lambda: json.loads(consul.request("/v1/catalog/service/shared")))
     endpoint = dns_consul.ConsulName(options(consul, "shared"))
     await endpoint.update(SECOND, GUARD)
-    assert (await endpoint.read_state(SECOND)).is_current
+    state = await endpoint.read_state(SECOND)
+    assert state.is_current
+    assert "203.0.113.9" in state.problem
     addresses = {entry["ServiceAddress"] for entry in json.loads(consul.request("/v1/catalog/service/shared"))}
     assert addresses == {"203.0.113.9", "192.0.2.12"}
     resolved = await asyncio.to_thread(answers, consul.plan.address, consul.plan.dns_port, "shared.query.consul", "A")
     assert resolved == {"192.0.2.12": 3}, "clients are sent only to the leader"
+    consul.request("/v1/agent/service/maintenance/shared?enable=true", "PUT")
+    eventually(lambda: len(json.loads(consul.request("/v1/health/service/shared?passing"))) == 1)
+    assert (await endpoint.read_state(SECOND)).problem == "", "DNS does not return an instance that fails its checks"
     await endpoint.close()
 
 
@@ -120,16 +128,19 @@ class ConsulHarness(DnsHarness):
     """One Consul server with ACLs."""
 
     has_aliases = False
+    has_name_server = False
 
     def __init__(self, cluster: ConsulCluster, directory: Path) -> None:
         self.server = cluster.servers[0]
         self._directory = directory
         self.token = cluster.create_token('node "quorate" {policy="write"} service "db" {policy="write"} query "db" {policy="write"}')
 
-    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None, **options: Any) -> LeaderEndpoint:
         file = self._directory / f"token-{secret is None}"
         file.write_text(secret or self.token, encoding="ascii")
-        return dns_consul.ConsulName(ConsulOptions(provider="consul", url=self.server.plan.url, token_file=file, **COMMON_OPTIONS))
+        return dns_consul.ConsulName(
+            ConsulOptions(provider="consul", url=self.server.plan.url, token_file=file, **COMMON_OPTIONS, **options)
+        )
 
     def resolve(self) -> set[str]:
         reply = json.loads(self.server.request("/v1/query/db/execute"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -12,8 +13,8 @@ from actions.base import ActionError
 from actions.dns import powerdns as dns_powerdns
 from actions.dns import rfc2136 as dns_rfc2136
 from actions.dns.powerdns import PowerDnsOptions
+from actions.dns.records import RecordKey, RecordType
 from actions.dns.rfc2136_options import Rfc2136Options
-from actions.dns.zone import RecordKey, RecordType
 from actions.endpoint import Leader, LeaderEndpoint
 from tests.contract.dns_harness import COMMON_OPTIONS, EPOCH_RECORD, NAME, DnsHarness, DnsHarnesses, async_harness, resolve_at, send
 from tests.guards import GUARD
@@ -65,6 +66,16 @@ async def test_update_propagates_to_a_secondary(soa_edit: str) -> None:
         await endpoint.close()
 
 
+async def test_name_with_other_records_does_not_become_a_cname(server: PowerDnsServer) -> None:
+    harness = PowerDnsHarness(server)
+    harness.put((NAME, "A", "192.0.2.99"), (NAME, "MX", "10 mail.example.invalid."))
+    endpoint = harness.endpoint()
+    with pytest.raises(ActionError, match=f"{NAME} cannot .* MX records"):
+        await endpoint.update(Leader("pg-main", 7, "e1", "192.0.2.11", site="east"), GUARD)
+    await endpoint.close()
+    assert harness.resolve() == {"192.0.2.99"}
+
+
 async def test_unknown_zone_is_reported(server: PowerDnsServer) -> None:
     endpoint = dns_powerdns.PowerDns(options(server, "elsewhere.test"))
     with pytest.raises(ActionError, match=r"PowerDNS has no zone elsewhere\.test"):
@@ -77,7 +88,7 @@ async def test_the_key_may_come_from_the_environment(server: PowerDnsServer, mon
     with pytest.raises(ActionError, match="denied access"):
         await endpoint.read((RecordKey(ZONE, RecordType.A),))
     monkeypatch.setenv("PDNS_API_KEY", server.api_key)
-    assert await endpoint.read((RecordKey(f"ns1.{ZONE}", RecordType.A),))
+    assert (await endpoint.read((RecordKey(f"ns1.{ZONE}", RecordType.A),))).records
     await endpoint.close()
 
 
@@ -92,20 +103,24 @@ class PowerDnsHarness(DnsHarness):
     def __init__(self, server: PowerDnsServer) -> None:
         self.server = server
 
-    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None, **options: Any) -> LeaderEndpoint:
         key = self.server.key_file
         if secret is not None:
             key = self.server.directory / "wrong.key"
             key.write_text(secret, encoding="ascii")
-        return dns_powerdns.PowerDns(
-            PowerDnsOptions(provider="powerdns", zone=ZONE, url=self.server.url, api_key_file=key, **COMMON_OPTIONS)
-        )
+        options = {"name_servers": (f"127.0.0.1:{self.server.port}",), **COMMON_OPTIONS, **options}
+        return dns_powerdns.PowerDns(PowerDnsOptions(provider="powerdns", zone=ZONE, url=self.server.url, api_key_file=key, **options))
 
     def resolve(self) -> set[str]:
         return resolve_at("127.0.0.1", self.server.port)
 
     def set_manually(self, address: str, epoch_text: str | None = None) -> None:
-        records = [(NAME, "A", address), *([] if epoch_text is None else [(EPOCH_RECORD, "TXT", f'"{epoch_text}"')])]
+        self.put((NAME, "A", address), *([] if epoch_text is None else [(EPOCH_RECORD, "TXT", f'"{epoch_text}"')]))
+
+    def create_cname(self, target: str) -> None:
+        self.put((NAME, "CNAME", f"{target}."))
+
+    def put(self, *records: tuple[str, str, str]) -> None:
         rrsets = [
             {
                 "name": f"{name}.",
@@ -127,12 +142,13 @@ class PowerDnsRfc2136Harness(PowerDnsHarness):
     """PowerDNS, updated through RFC 2136 dynamic updates, which support compare-and-set."""
 
     has_cas = True
+    name_servers_key = "secondaries"
 
-    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None, **options: Any) -> LeaderEndpoint:
         key = self.server.tsig_file if secret is None else write_key(self.server.directory, "quorate", secret)
         server = f"127.0.0.1:{self.server.port}"
-        options = Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, secondaries=(), tsig_file=key, **COMMON_OPTIONS)
-        return dns_rfc2136.Rfc2136(options)
+        options = {"secondaries": (), **COMMON_OPTIONS, **options}
+        return dns_rfc2136.Rfc2136(Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, tsig_file=key, **options))
 
 
 @contextmanager

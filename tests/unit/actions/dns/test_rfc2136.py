@@ -51,13 +51,28 @@ async def test_several_names_are_updated_together_and_reach_the_secondary(server
         assert await asyncio.to_thread(answers, "::1", secondary.port, f"{name}.{ZONE}", "A") == {"192.0.2.11": 3}
 
 
-async def test_state_is_not_current_while_a_secondary_is_unreachable(servers: tuple[BindServer, BindServer]) -> None:
-    primary = servers[0]
-    dns_endpoint = make_endpoint(primary, name="rw", secondaries=[f"127.0.0.1:{primary.port}", "127.0.0.1:1"])
-    await dns_endpoint.update(LEADER, GUARD)
-    state = await dns_endpoint.read_state(LEADER)
-    assert (state.is_current, state.epoch) == (False, 7)
-    assert state.sentence == "cannot query 127.0.0.1: Connection refused"
+async def test_secondary_that_the_ns_records_name_is_asked() -> None:
+    """The secondary is not notified, and does not have the key."""
+    binary = require_part("BIND")
+    with BindServer(binary) as primary, BindServer(binary, primary) as secondary:
+        primary.start()
+        secondary.start()
+        secondary.wait()
+        dns_endpoint = make_endpoint(primary)
+        await dns_endpoint.update(LEADER, GUARD)
+        state = await dns_endpoint.read_state(LEADER)
+        assert (state.is_current, state.is_pending, state.epoch) == (False, True, 7)
+        assert f"ns2.{ZONE}" in state.sentence
+
+
+async def test_name_follows_in_the_view_that_the_key_selects() -> None:
+    with BindServer(require_part("BIND")) as server:
+        server.start(with_views=True)
+        dns_endpoint = make_endpoint(server, secondaries=[])
+        for leader in (LEADER, Leader("pg-main", 8, "pg2", "192.0.2.12")):
+            await dns_endpoint.update(leader, GUARD)
+            assert (await dns_endpoint.read_state(leader)).is_current
+        assert answers(server.address, server.port, NAME, "A") == {}, "the other view is unchanged"
 
 
 # ------------------------------------------------------------------ harness for tests/contract
@@ -66,14 +81,15 @@ async def test_state_is_not_current_while_a_secondary_is_unreachable(servers: tu
 class Rfc2136Harness(DnsHarness):
     """A BIND primary with one secondary."""
 
+    name_servers_key = "secondaries"
+
     def __init__(self, primary: BindServer, secondary: BindServer) -> None:
         self.primary = primary
         self.secondary = secondary
 
-    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None, **options: Any) -> LeaderEndpoint:
         key = self.primary.key_file if secret is None else write_key(self.primary.directory, "quorate", secret)
-        server = f"127.0.0.1:{self.primary.port}"
-        return dns_rfc2136.Rfc2136(Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, tsig_file=key, **COMMON_OPTIONS))
+        return make_endpoint(self.primary, tsig_file=key, **{**COMMON_OPTIONS, **options})
 
     def resolve(self) -> set[str]:
         return resolve_at(self.secondary.address, self.secondary.port)
@@ -81,6 +97,9 @@ class Rfc2136Harness(DnsHarness):
     def set_manually(self, address: str, epoch_text: str | None = None) -> None:
         epoch_commands = () if epoch_text is None else (f"del {EPOCH_RECORD} TXT", f'add {EPOCH_RECORD} 5 TXT "{epoch_text}"')
         self.primary.update(f"del {NAME} A", f"add {NAME} 5 A {address}", *epoch_commands)
+
+    def create_cname(self, target: str) -> None:
+        self.primary.update(f"add {NAME} 300 CNAME {target}.")
 
     def stop(self) -> None:
         self.primary.kill()

@@ -91,3 +91,18 @@ async def test_cname_update_is_refused_for_a_name_that_has_other_records(primary
     with pytest.raises(ActionError, match=f"app.{ZONE} cannot be a CNAME because it has TXT records"):
         await make_endpoint(primary, name="app", addresses={"pg1": ("lb.east.invalid",)}).update(LEADER, GUARD)
     assert answers(primary.address, primary.port, f"app.{ZONE}", "A") == {"192.0.2.77": 5}
+
+
+async def test_key_that_may_not_change_cnames_creates_a_name_under_a_wildcard_but_leaves_a_real_cname() -> None:
+    for owner in ("*", "rw"):
+        with BindServer(require_part("BIND"), records=f"{owner} CNAME elsewhere.invalid.") as server:
+            server.start()
+            endpoint = make_endpoint(server, name="rw")
+            if owner == "*":
+                await endpoint.update(LEADER, GUARD)
+                assert answers(server.address, server.port, f"rw.{ZONE}", "A") == {"192.0.2.11": 5}
+                continue
+            with pytest.raises(ActionError, match=r"may not change .*CNAME"):
+                await endpoint.update(LEADER, GUARD)
+            assert answers(server.address, server.port, f"rw.{ZONE}", "CNAME") == {"elsewhere.invalid.": 60}
+            assert answers(server.address, server.port, f"_quorate.rw.{ZONE}", "TXT") == {}

@@ -3,19 +3,10 @@ from __future__ import annotations
 import pytest
 
 from actions.base import ActionError
+from actions.dns.name_servers import NameServer
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import (
-    Change,
-    ConcurrentUpdate,
-    DnsEndpoint,
-    RecordKey,
-    Records,
-    RecordSets,
-    RecordType,
-    ServerRecords,
-    normalise_value,
-    parse_epoch,
-)
+from actions.dns.records import Change, Listing, RecordKey, Records, RecordSets, RecordType, normalise_value
+from actions.dns.zone import READS_PER_DISCOVERY, ChangeRejected, DnsEndpoint, parse_epoch
 from actions.endpoint import Leader, Superseded
 from tests.guards import GUARD
 
@@ -26,29 +17,32 @@ EPOCH_RECORD = RecordKey("_quorate.db.example.test", RecordType.TXT)
 
 
 class InMemoryZone(DnsEndpoint[ZonedOptions]):
-    """A zone in memory.
-
-    `secondary_records` adds a second server that lags behind. Another client writes `concurrent_writes` right before each change.
-    """
+    """A zone in memory, with one name server. Another client writes `concurrent_writes` right before each change."""
 
     def __init__(self, record_sets: RecordSets, **extra_options: object) -> None:
-        super().__init__(ZonedOptions.model_validate({"provider": "memory", "name": ("db", "rw"), "zone": "example.test", **extra_options}))
+        options = ZonedOptions.model_validate({"provider": "memory", "name": ("db", "rw"), "zone": "example.test", **extra_options})
+        super().__init__(options, None, self._serve)
         self.record_sets = dict(record_sets)
-        self.secondary_records: RecordSets | None = None
+        self.served = self.record_sets
+        self.name_server = "ns1"
+        self.queries: list[tuple[str, RecordKey]] = []
         self.concurrent_writes: RecordSets = {}
         self.changes: tuple[Change, ...] = ()
 
-    async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:
-        return {key: records for key, records in self.record_sets.items() if key in keys}
+    async def read(self, keys: tuple[RecordKey, ...]) -> Listing:
+        return Listing({key: records for key, records in self.record_sets.items() if key in keys})
 
-    async def read_everywhere(self, keys: tuple[RecordKey, ...]) -> tuple[ServerRecords, ...]:
-        first = ServerRecords("ns1", await self.read(keys))
-        return (first,) if self.secondary_records is None else (first, ServerRecords("ns2", self.secondary_records))
+    async def find_name_servers(self, port: int = 53) -> tuple[NameServer, ...]:
+        return (NameServer(self.name_server, self.name_server, port),)
 
-    async def write(self, changes: tuple[Change, ...]) -> None:
+    async def _serve(self, server: tuple[str, int], _: str, keys: tuple[RecordKey, ...]) -> RecordSets:
+        self.queries += [(server[0], key) for key in keys]
+        return self.served
+
+    async def write(self, changes: tuple[Change, ...], _: Listing) -> None:
         self.record_sets |= self.concurrent_writes
         if any(self.record_sets.get(change.key) != change.before for change in changes):
-            raise ConcurrentUpdate
+            raise ChangeRejected
         self.changes = changes
         for change in changes:
             self.record_sets.pop(change.key, None)
@@ -70,29 +64,36 @@ async def test_update_writes_only_differing_records_and_always_compares_the_epoc
 @pytest.mark.parametrize(
     ("record_sets", "message"),
     [
-        ({}, "db.example.test A is missing at ns1, expected 192.0.2.11"),
-        ({DB: records("192.0.2.12")}, "db.example.test A is 192.0.2.12 at ns1, expected 192.0.2.11"),
-        ({DB: records("192.0.2.11", ttl=3600)}, "db.example.test A is 192.0.2.11 with TTL 3600 s at ns1, expected 192.0.2.11"),
+        ({}, "db.example.test A is missing, expected 192.0.2.11"),
+        ({DB: records("192.0.2.12")}, "db.example.test A is 192.0.2.12, expected 192.0.2.11"),
+        ({DB: records("192.0.2.11", ttl=3600)}, "db.example.test A is 192.0.2.11 with TTL 3600 s, expected 192.0.2.11"),
         (
             {DB: records("192.0.2.11"), RecordKey(DB.name, RecordType.AAAA): records("2001:db8::1")},
-            "AAAA is 2001:db8::1 at ns1, expected no record",
+            "AAAA is 2001:db8::1, expected no record",
         ),
-        ({DB: records("192.0.2.11"), RW: records("192.0.2.11"), EPOCH_RECORD: records("6 pg1")}, "TXT is 6 pg1 at ns1, expected 7 pg1"),
+        ({DB: records("192.0.2.11"), RW: records("192.0.2.11"), EPOCH_RECORD: records("6 pg1")}, "TXT is 6 pg1, expected 7 pg1"),
     ],
 )
-async def test_endpoint_state_reports_which_record_is_wrong_on_which_name_server(record_sets: RecordSets, message: str) -> None:
+async def test_endpoint_state_reports_which_record_is_wrong(record_sets: RecordSets, message: str) -> None:
     state = await InMemoryZone(record_sets).read_state(LEADER)
     assert not state.is_current
     assert message in state.sentence
 
 
-async def test_state_is_not_current_while_any_server_lags() -> None:
+async def test_name_servers_are_asked_for_all_names_until_they_have_them_and_are_looked_up_again() -> None:
     zone = InMemoryZone({DB: records("192.0.2.11"), RW: records("192.0.2.11"), EPOCH_RECORD: records("7 pg1")})
+    zone.served = zone.record_sets | {RW: records("192.0.2.12")}
+    for _ in range(2):
+        state = await zone.read_state(LEADER)
+        assert (state.is_pending, state.sentence) == (True, "rw.example.test A is 192.0.2.12 at ns1, expected 192.0.2.11")
+    zone.served = zone.record_sets
     assert (await zone.read_state(LEADER)).is_current
-    zone.secondary_records = {}
-    state = await zone.read_state(LEADER)
-    assert (state.is_current, state.epoch) == (False, 7)
-    assert "at ns2" in state.sentence
+    zone.queries.clear()
+    zone.name_server = "ns2"
+    for _ in range(READS_PER_DISCOVERY):
+        assert (await zone.read_state(LEADER)).is_current
+    assert {key.name for _, key in zone.queries} == {DB.name, EPOCH_RECORD.name}
+    assert (zone.queries[0][0], zone.queries[-1][0]) == ("ns1", "ns2")
 
 
 async def test_concurrent_write_by_another_client_fails_the_update() -> None:

@@ -13,6 +13,7 @@ from agent.configuration.model import Configuration
 from agent.reporting.events import EventLog
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.routing.endpoint_builder import UnavailableEndpoint, build_endpoints, local_endpoints, local_leader
+from agent.toolkit.errors import ConfigurationError
 from tests.contract.proxy_harness import MemoryPauses
 from tests.unit.agent.engines.sentinel.test_loop import CONFIG_TEXT as SENTINEL_CONFIG
 from tests.unit.agent.node_harness import ShiftedClock
@@ -44,6 +45,32 @@ async def test_each_dns_entry_gets_an_endpoint_with_a_distinct_name(configuratio
     names = [endpoint.name for endpoint in build_endpoints("pg-main", configuration.groups["pg-main"])]
     names_in_zone = [f"dns db.example.test ({provider})" for provider in ("rfc2136", "powerdns", "route53", "cloudflare")]
     assert names == [*names_in_zone, "dns db.query.consul (consul)"]
+
+
+def test_one_name_may_be_in_several_zones_and_the_first_entry_keeps_its_name() -> None:
+    entries = (
+        "provider: route53, zone_id: ZPUBLIC",
+        "provider: rfc2136, server: 192.0.2.54",
+        "provider: rfc2136, server: 192.0.2.53, tsig_file: /etc/outside.key",
+    )
+    text = CONFIG_TEXT + "".join(f"      - dns: {{name: db, zone: example.test, {entry}}}\n" for entry in entries)
+    names = [endpoint.name for endpoint in build_endpoints("pg-main", parse(text, "f", {}).groups["pg-main"])]
+    assert names[:5] == [endpoint.name for endpoint in build_endpoints("pg-main", parse(CONFIG_TEXT, "f", {}).groups["pg-main"])]
+    assert names[5:] == [
+        "dns db.example.test (route53 ZPUBLIC)",
+        "dns db.example.test (rfc2136 192.0.2.54)",
+        "dns db.example.test (rfc2136 192.0.2.53 /etc/outside.key)",
+    ]
+    with pytest.raises(ConfigurationError, match="already used"):
+        parse(text.replace("192.0.2.54", '"192.0.2.53:53"'), "f", {})
+
+
+def test_only_an_alias_lets_the_apex_point_to_a_host_name() -> None:
+    entry = "provider: route53, name: '@', zone: example.test, zone_id: Z1, addresses: {pg1: [lb.example.invalid]}"
+    parse(f"{CONFIG_TEXT}      - dns: {{{entry}, aliases: {{LB.example.invalid.: {{zone_id: Z2}}}}}}\n", "f", {})
+    for aliases, message in (("{}", "zone apex"), ("{other.example.invalid: {zone_id: Z2}}", "other.example.invalid")):
+        with pytest.raises(ConfigurationError, match=message):
+            parse(f"{CONFIG_TEXT}      - dns: {{{entry}, aliases: {aliases}}}\n", "f", {})
 
 
 def test_leader_address_uses_the_members_own_port(configuration: Configuration) -> None:

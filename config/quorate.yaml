@@ -549,6 +549,9 @@ groups:                                # failover groups, each with one lease an
           #service: pg-main
           #protocol: tcp               # or http, https
           #port: 5432
+          #api: ["http://192.0.2.21:8080"]   # the API of every Traefik that clients use; without it the route is not verified
+          #api_tls: {ca: /etc/quorate/traefik-ca.pem}   # TLS keys for the API, as for the http check
+          #headers_file: /etc/quorate/traefik.headers   # for the API, such as Authorization
           #root: traefik               # Traefik's providers.consul.rootKey
           #epoch_root: quorate-signposts   # where the epoch is stored; must be outside the keys that Traefik reads
           #url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
@@ -562,6 +565,9 @@ groups:                                # failover groups, each with one lease an
           #protocol: tcp
           #port: 5432
           #path: /etc/traefik/dynamic/pg-main.yaml   # a dedicated file; it must contain nothing else
+          #api: http://127.0.0.1:8080  # or a list; without it the route is not verified
+          #api_tls: {ca: /etc/quorate/traefik-ca.pem}
+          #headers_file: /etc/quorate/traefik.headers
           #load_balancer: {}           # additional load balancer settings for this service
           #timeout: 2s
           #site: dfw                   # only a leader in this site updates it; default: every leader

@@ -265,11 +265,12 @@ async def read_all(reads: Iterable[Awaitable[EndpointState]]) -> EndpointState:
     states = [state for state in outcomes if isinstance(state, EndpointState)]
     if not states:
         raise ActionError(_join(map(str, errors)))
-    problems = [state.sentence for state in states if not state.is_current]
-    sentence = _join((*problems, *map(str, errors))) or states[0].sentence
+    differences = [state.sentence for state in states if not state.is_current]
+    sentence = _join((*differences, *map(str, errors))) or states[0].sentence
     epochs = [state.epoch for state in states if state.epoch is not None]
     warning = _join(state.warning for state in states if state.warning)
-    return EndpointState(not problems and not errors, max(epochs, default=None), sentence, warning)
+    problem = _join(state.problem for state in states if state.problem)
+    return EndpointState(not differences and not errors, max(epochs, default=None), sentence, warning, problem)
 
 
 async def update_all(updates: Iterable[Awaitable[None]]) -> None:

@@ -8,6 +8,7 @@ store an epoch, so an older leader is held back only by its own permission.
 from __future__ import annotations
 
 import asyncio
+import csv
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
@@ -17,7 +18,7 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.common import read_all, request_deadline, split_socket, update_all
+from actions.proxies.common import poll_with_timeout, read_all, request_deadline, split_socket, update_all
 from actions.proxies.options import EndpointOptions, Identifier, Socket
 from agent.toolkit.text import as_suffix, clean
 
@@ -25,7 +26,11 @@ RESPONSE_LIMIT_BYTES = 1 << 20
 _MAINT = 0x01 | 0x02 | 0x20
 """The srv_admin_state bits for maintenance: set through the socket, inherited from a tracked server, or for a DNS failure."""
 _DRAIN = 0x08 | 0x10
-_RUNNING = 2
+_SERVING = (1, 2)
+"""The srv_op_state of a server that gets clients: in its slow start, or running."""
+FIRST_CHECK_WAIT_S = 5.0
+"""With HAProxy's defaults, a health check begins within 2 s and times out after another 2 s."""
+POLL_S = 0.1
 
 
 class Others(StrEnum):
@@ -130,6 +135,13 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
             state = self._evaluate(socket, await read_servers(socket, self._options.backend), server)
             if not state.is_current:
                 raise ActionError(f"{state.sentence} even after the update")
+        await poll_with_timeout(lambda: self._is_checked(socket, server), bool, FIRST_CHECK_WAIT_S, POLL_S)
+
+    async def _is_checked(self, socket: str, name: str) -> bool:
+        """Return whether the server's state is certain. One that has left maintenance gets clients at once, as `UP 1/3`, until a check."""
+        async with request_deadline(label_of(socket), self._options.timeout):
+            rows = csv.DictReader((await send_commands(socket, f"show stat {self._options.backend} 4 -1")).splitlines())
+        return not any(row.get("svname") == name and str(row.get("status")).startswith("UP ") for row in rows)
 
     def _server_of(self, leader: Leader) -> str:
         return self._options.servers.get(leader.node, leader.node)
@@ -140,10 +152,8 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
         if any(self._commands(servers, leader_name)):
             return EndpointState(is_current=False, sentence=f"{label_of(socket)} routes clients to {', '.join(ready) or 'no server'}")
         is_down = any(server.name == leader_name and not server.is_up for server in servers)
-        return EndpointState(
-            is_current=True,
-            sentence=f"{label_of(socket)} has {leader_name} ready{', but its health check reports DOWN' if is_down else ''}",
-        )
+        problem = f"the health check of {label_of(socket)} reports {leader_name} as DOWN" if is_down else ""
+        return EndpointState(is_current=True, sentence=f"{label_of(socket)} has {leader_name} ready", problem=problem)
 
     def _commands(self, servers: Sequence[Server], leader_name: str) -> Iterator[str]:
         """Yield the commands that are still needed. The leader is enabled before the others are disabled, so a server is always ready."""
@@ -185,7 +195,7 @@ def parse_servers(response: str) -> tuple[Server, ...]:
     return tuple(
         Server(
             row["srv_name"],
-            int(row["srv_op_state"]) == _RUNNING,
+            int(row["srv_op_state"]) in _SERVING,
             int(row["srv_admin_state"]),
             int(row["srv_uweight"]),
             int(row["srv_iweight"]),

@@ -12,6 +12,8 @@ healthy, a client can be rejected once ("server login has been failing") if it a
 
 With `prepared`, a leader that steps down as planned first pauses the databases, and the next leader resumes them. PgBouncer does not show
 who paused a database, so quorate records its own pauses beforehand and leaves all others alone. KILL pauses a database too.
+
+Processes that share a console's address are updated one after another, and never paused, because a RESUME might miss one of them.
 """
 
 from __future__ import annotations
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from actions.proxies.pgbouncer_console import Console
 
 POLL_S = 0.1
+SHARED_REMEDY = "Give each process an address of its own, and list these in `consoles`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,10 +89,11 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
 """
 
     def __init__(self, options: PgBouncerOptions) -> None:
-        from actions.proxies.pgbouncer_console import open_console  # noqa: PLC0415 - validating a configuration must not import psycopg
+        from actions.proxies.pgbouncer_console import Processes, open_console  # noqa: PLC0415 - validating options needs no psycopg
 
         super().__init__(options)
         self._console = partial(open_console, options)
+        self._processes = partial(Processes, options)
         self._file = None if options.include is None else MarkedFile(options.include, ";;", options.timeout)
         self._paused: dict[str, tuple[str, ...]] = {}
         """By console, what this agent has paused and not yet resumed. It is used only while the register cannot be read."""
@@ -132,33 +136,50 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
         return "\n".join(("[databases]", *lines, ""))
 
     async def _read_one(self, socket: str, leader: Leader) -> EndpointState:
-        async with self._console(socket) as console:
-            targets = await self._read_targets(console, leader)
-        names = ", ".join(targets.paused_manually)
-        warning = f"an operator has paused {names} in {console.name}, so its clients wait until RESUME" if names else ""
-        return EndpointState(targets.is_current, sentence=f"{console.name} {targets.sentence}", warning=warning)
+        manual: dict[str, None] = {}
+        async with self._processes(socket) as processes:
+            async for console in processes:
+                targets = await self._read_targets(console, leader)
+                manual |= dict.fromkeys(targets.paused_manually)
+                if not targets.is_current:
+                    break
+        warnings = [f"an operator has paused {', '.join(manual)} in {console.name}, so its clients wait until RESUME"] if manual else []
+        if processes.is_shared:
+            warnings.append(f"several processes share {socket} (so_reuseport), so one may be missed. {SHARED_REMEDY}")
+        return EndpointState(targets.is_current, sentence=f"{console.name} {targets.sentence}", warning="; ".join(warnings))
 
     async def _update_one(self, socket: str, leader: Leader, guard: Guard) -> None:
-        async with self._console(socket) as console:
+        async with self._processes(socket) as processes:
+            resumed = [await self._reroute(console, leader, guard) async for console in processes]
+            if any(resumed):
+                await self._forget_pause(socket, has_resumed=True)
+
+            async def has_drained() -> bool:
+                return not any([(await self._read_targets(console, leader)).lingering for console in processes.consoles])
+
+            await poll_with_timeout(has_drained, bool, self._options.patience, POLL_S)
+            for console in processes.consoles:
+                targets = await self._read_targets(console, leader)
+                if targets.lingering:
+                    await self._disconnect_lingering(console, targets, guard)
+                    targets = await self._read_targets(console, leader)
+                if not targets.is_current:
+                    hint = f"See its log and {self._file_for(leader)}"
+                    raise ActionError(f"{console.name} {targets.sentence} even after the update. {hint}")
+
+    async def _reroute(self, console: Console, leader: Leader, guard: Guard) -> bool:
+        """Send one process's new transactions to the leader, and return whether that has ended a pause."""
+        targets = await self._read_targets(console, leader)
+        if targets.misrouted:
+            if self._options.prepared is not None:
+                guard.permit()
+                await console.set_config_file(self._file_for(leader))
+            guard.permit()
+            await console.execute("RELOAD")
             targets = await self._read_targets(console, leader)
-            if targets.misrouted:
-                if self._options.prepared is not None:
-                    guard.permit()
-                    await console.set_config_file(self._file_for(leader))
-                guard.permit()
-                await console.execute("RELOAD")
-                targets = await self._read_targets(console, leader)
-            if targets.paused:
-                guard.permit()
-                await self._resume_databases(console, targets.paused)
-            read_targets = partial(self._read_targets, console, leader)  # wait until no client uses the old leader
-            targets = await poll_with_timeout(read_targets, lambda state: not state.lingering, self._options.patience, POLL_S)
-            if targets.lingering:
-                await self._disconnect_lingering(console, targets, guard)
-                targets = await self._read_targets(console, leader)
-            if not targets.is_current:
-                hint = f"See its log and {self._file_for(leader)}"
-                raise ActionError(f"{console.name} {targets.sentence} even after the update. {hint}")
+        if targets.paused:
+            guard.permit()
+        return await _resume(console, targets.paused)
 
     async def _disconnect_lingering(self, console: Console, targets: DatabaseTargets, guard: Guard) -> None:
         to_resume = tuple(name for name in targets.lingering if name not in targets.paused_manually)
@@ -167,7 +188,8 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
         guard.permit()
         for name in targets.lingering:
             await console.execute_for_database("KILL", name)
-        await self._resume_databases(console, to_resume)  # no new permission check, because KILL alone would leave all clients waiting
+        has_resumed = await _resume(console, to_resume)  # no new permission check, because KILL alone would leave all clients waiting
+        await self._forget_pause(console.socket, has_resumed=has_resumed)
 
     # ------------------------------------------------------------------ pauses
 
@@ -176,7 +198,10 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
             await update_all(map(self._pause_one, self._options.consoles))
 
     async def _pause_one(self, socket: str) -> None:
-        async with self._console(socket) as console:
+        async with self._processes(socket) as processes:
+            console, *_ = [console async for console in processes]
+            if processes.is_shared:
+                raise ActionError(f"{console.name} was not paused, because several processes share it (so_reuseport). {SHARED_REMEDY}")
             if await console.is_all_paused():
                 return
             rows = await _databases(console)
@@ -197,20 +222,21 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
 
     async def _resume_one(self, socket: str) -> None:
         if names := await self._recorded_pauses(socket, only_own=True):
-            async with self._console(socket) as console:
-                rows = await _databases(console)
-                await self._resume_databases(console, tuple(name for name in names if name in rows and rows[name]["paused"]))
+            has_resumed = False
+            async with self._processes(socket) as processes:
+                async for console in processes:
+                    rows = await _databases(console)
+                    has_resumed |= await _resume(console, tuple(name for name in names if name in rows and rows[name]["paused"]))
+            await self._forget_pause(socket, has_resumed=has_resumed)
 
-    async def _resume_databases(self, console: Console, names: tuple[str, ...]) -> None:
-        """Resume databases, and delete the record of the pause.
+    async def _forget_pause(self, socket: str, *, has_resumed: bool) -> None:
+        """Delete the record of a pause.
 
         Another node's record is deleted only if there was a pause to end. A console on loopback is a different PgBouncer on each host.
         """
-        for name in names:
-            await console.execute_for_database("RESUME", name)
-        self._paused.pop(console.socket, None)
+        self._paused.pop(socket, None)
         with contextlib.suppress(CoordinationError):  # the node that wrote the record tries again
-            await self.register.clear(console.socket, only_own=not names)
+            await self.register.clear(socket, only_own=not has_resumed)
 
     async def _record_pause(self, socket: str, names: tuple[str, ...]) -> None:
         self._paused[socket] = names
@@ -252,6 +278,13 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
         recorded = await self._recorded_pauses(console.socket) if paused else frozenset()
         paused_manually = databases if await console.is_all_paused() else tuple(name for name in paused if name not in recorded)
         return DatabaseTargets(misrouted, tuple(name for name in paused if name in recorded), lingering, paused_manually)
+
+
+async def _resume(console: Console, names: tuple[str, ...]) -> bool:
+    """Resume these databases, and return whether there were any."""
+    for name in names:
+        await console.execute_for_database("RESUME", name)
+    return bool(names)
 
 
 async def _databases(console: Console) -> dict[str, Mapping[str, Any]]:

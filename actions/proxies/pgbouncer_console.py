@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
-from typing import Any, LiteralString
+from typing import Any, LiteralString, Self
 
 import psycopg
 from psycopg import sql
@@ -22,6 +22,10 @@ from agent.toolkit.threads import in_thread
 
 SOCKET_NAME = ".s.PGSQL."
 SHOW_STATE_VERSION = (1, 19)
+PROBE_CONNECTIONS = 12
+"""If this many connections reach one process, it has the address to itself. With two processes, that happens once in 2,000 times."""
+SHARED_CONNECTIONS = 32
+"""This many connections miss a given one of eight processes once in 70 times."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,9 +61,12 @@ class Console:
             return None
         return any(row["value"] == "yes" for row in await self.execute("SHOW STATE") if row["key"] in {"paused", "suspended"})
 
+    async def settings(self) -> Mapping[str, str]:
+        return {row["key"]: str(row["value"]) for row in await self.execute("SHOW CONFIG")}
+
     async def is_admin(self, user: str) -> bool:
         """Return whether the user, who has logged in, may also change something. One of `stats_users` may only read."""
-        settings = {row["key"]: str(row["value"]) for row in await self.execute("SHOW CONFIG")}
+        settings = await self.settings()
         return user == "pgbouncer" or settings["auth_type"] == "any" or user in settings["admin_users"].replace(",", " ").split()
 
     @property
@@ -107,3 +114,37 @@ async def open_console(options: PgBouncerOptions, socket: str) -> AsyncIterator[
         yield Console(socket, name, connection, options.timeout)
     finally:
         await connection.close()
+
+
+class Processes(AsyncExitStack):
+    """Iterates over connections to the processes behind one console address, which stay open until the block ends.
+
+    With `so_reuseport`, the kernel gives each TCP connection to any of the processes that share the address. They cannot be listed or told
+    apart, so many connections are opened, and several of them reach the same process.
+    """
+
+    def __init__(self, options: PgBouncerOptions, socket: str) -> None:
+        super().__init__()
+        self._options = options
+        self._socket = socket
+        self.consoles: list[Console] = []
+        self.is_shared = False
+        """Whether several processes were found. It is known once the iteration has ended."""
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Console:
+        if not await self._may_have_more():
+            raise StopAsyncIteration
+        self.consoles.append(await self.enter_async_context(open_console(self._options, self._socket)))
+        return self.consoles[-1]
+
+    async def _may_have_more(self) -> bool:
+        if len(self.consoles) == 1:
+            return not self._socket.startswith("/") and (await self.consoles[0].settings()).get("so_reuseport") == "1"
+        if len(self.consoles) == PROBE_CONNECTIONS:
+            pools = await self.consoles[0].execute("SHOW POOLS")
+            self.is_shared = sum(pool["cl_active"] for pool in pools if pool["database"] == "pgbouncer") < PROBE_CONNECTIONS
+            return self.is_shared
+        return len(self.consoles) < SHARED_CONNECTIONS

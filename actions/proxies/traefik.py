@@ -6,25 +6,30 @@ connections survive any configuration change, so clients leave an old leader onl
 
 Traefik rereads everything under its root in Consul whenever a key changes, and discards all of it if one key is unknown. The keys of one
 change are therefore written in one transaction, and the epoch is stored outside that root.
+
+One invalid file or key makes Traefik keep its old configuration, so a route is current only once Traefik's API shows it.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, ClassVar, Self
 
-from pydantic import AfterValidator, BaseModel, Field, JsonValue, model_validator
+from pydantic import AfterValidator, AliasChoices, AliasPath, BaseModel, Field, JsonValue, TypeAdapter, model_validator
 
 from actions.base import Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, port_of
+from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, port_of, read_all
 from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation, kv_operation, retry_cas
-from actions.proxies.options import ConsulConfig, EndpointOptions, KeyPrefix, Port
+from actions.proxies.options import BaseUrl, ConsulConfig, EndpointOptions, KeyPrefix, Port
+from actions.proxies.traefik_api import Service, TraefikApi
 from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
+from agent.toolkit.tls_options import TlsOptions
 
 
 class Protocol(StrEnum):
@@ -44,6 +49,12 @@ class RouteOptions(EndpointOptions):
     """The protocol between Traefik and the leader: tcp, http or https."""
     port: Port | None = None
     """The leader's port. Defaults to the port of the group's service."""
+    api: BaseUrl | tuple[BaseUrl, ...] = ()
+    """The URL of Traefik's API, or a list with one for every Traefik that clients use. Without it, the route cannot be verified."""
+    api_tls: TlsOptions = Field(default_factory=TlsOptions)
+    """TLS settings for the API."""
+    headers_file: AbsolutePath | None = None
+    """File of `Name: value` lines for the requests to the API, such as Authorization."""
 
 
 def _section(protocol: Protocol) -> str:
@@ -54,6 +65,47 @@ def _section(protocol: Protocol) -> str:
 def _address_field(protocol: Protocol) -> str:
     """Return the name of the field that holds a server's address."""
     return "address" if protocol is Protocol.TCP else "url"
+
+
+# ------------------------------------------------------------------ what Traefik has loaded
+
+
+class _Server(BaseModel):
+    target: str = Field(default="", validation_alias=AliasChoices("address", "url"))
+
+
+class _LoadedService(Service):
+    targets: tuple[_Server, ...] = Field(default=(), validation_alias=AliasPath("loadBalancer", "servers"))
+
+
+_LOADED_SERVICE = TypeAdapter(_LoadedService)
+
+
+async def _verified(written: EndpointState, options: RouteOptions, provider: str, leader: Leader) -> EndpointState:
+    """Return the state of the route in every Traefik. `written` is its state in the file or in Consul."""
+    urls = (options.api,) if isinstance(options.api, str) else options.api
+    if not written.is_current:  # an unusable API must not delay the update
+        return written
+    if not urls:
+        return replace(written, warning="quorate cannot verify that Traefik has loaded the route. Set `api` to the URL of Traefik's API")
+    loaded = await read_all(_read_loaded(url, options, provider, leader) for url in urls)
+    return replace(loaded, epoch=written.epoch, is_pending=not loaded.is_current)
+
+
+async def _read_loaded(url: str, options: RouteOptions, provider: str, leader: Leader) -> EndpointState:
+    name = f"{options.service}@{provider}"
+    api = TraefikApi(url, options.api_tls, options.headers_file, options.timeout)
+    service = await api.read(_LOADED_SERVICE, f"{_section(options.protocol)}/services/{name}")
+    targets = [] if service is None else [server.target for server in service.targets]
+    sentence = f"Traefik at {url} routes {name} to {', '.join(targets) or 'nothing'}"
+    if service is None or targets != [_server_address(options, leader)]:
+        return EndpointState(is_current=False, sentence=f"{sentence}. If it does not load the update, see its log")
+    problem = ""
+    if service.is_disabled:
+        problem = f"Traefik at {url} has disabled {name}{service.quoted_error}"
+    elif service.is_down:
+        problem = f"the health check of Traefik at {url} reports {leader.node} as DOWN"
+    return EndpointState(is_current=True, sentence=sentence, problem=problem)
 
 
 # ------------------------------------------------------------------ keys in Consul
@@ -85,6 +137,9 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
     service: pg-main
     protocol: tcp               # or http, https
     port: 5432
+    api: ["http://192.0.2.21:8080"]   # the API of every Traefik that clients use; without it the route is not verified
+    api_tls: {ca: /etc/quorate/traefik-ca.pem}   # TLS keys for the API, as for the http check
+    headers_file: /etc/quorate/traefik.headers   # for the API, such as Authorization
     root: traefik               # Traefik's providers.consul.rootKey
     epoch_root: quorate-signposts   # where the epoch is stored; must be outside the keys that Traefik reads
     url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
@@ -111,9 +166,10 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
         _, mark, keys = await self._read()
         target = ", ".join(sorted(value for name, value in keys.items() if self._is_address_key(name))) or "nothing"
         is_current = mark == UpdateMark.of(leader) and not any(self._needed_operations(keys, leader))
-        return EndpointState(
+        written = EndpointState(
             is_current, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {target}"
         )
+        return await _verified(written, self._options, "consul", leader)
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         await retry_cas(lambda: self._update_once(leader, guard), f"Consul key {self._epoch_key}")
@@ -196,6 +252,9 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
     protocol: tcp
     port: 5432
     path: /etc/traefik/dynamic/pg-main.yaml   # a dedicated file; it must contain nothing else
+    api: http://127.0.0.1:8080  # or a list; without it the route is not verified
+    api_tls: {ca: /etc/quorate/traefik-ca.pem}
+    headers_file: /etc/quorate/traefik.headers
     load_balancer: {}           # additional load balancer settings for this service
     timeout: 2s
     site: dfw                   # only a leader in this site updates it; default: every leader
@@ -213,9 +272,10 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
         text, mark = await self._file.read()
         is_current = text == self._file.text(leader, self._body(leader))
         target = "nothing" if mark is None else f"{mark.node}{'' if is_current else ', or was changed since'}"
-        return EndpointState(
+        written = EndpointState(
             is_current, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {target}"
         )
+        return await _verified(written, self._options, "file", leader)
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         await self._file.update(leader, self._body(leader), guard)

@@ -8,23 +8,21 @@ from __future__ import annotations
 import asyncio
 import json
 from dataclasses import replace
-from typing import Annotated, ClassVar, TypeVar
+from typing import Annotated, ClassVar
 from urllib.parse import quote
 
-from pydantic import BaseModel, Field, TypeAdapter, ValidationError
+from pydantic import BaseModel, Field, TypeAdapter
 
 from actions.base import ActionError
 from actions.proxies.common import AtomicFile, poll_with_timeout
 from actions.proxies.options import BaseUrl
 from actions.proxies.traefik import YamlPath
+from actions.proxies.traefik_api import Element, Service, TraefikApi
 from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_managed_file
 from actions.weights.traefik_metrics import parse_counters
-from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.option_types import AbsolutePath
-from agent.toolkit.text import as_suffix
 from agent.toolkit.tls_options import TlsOptions
 
-T = TypeVar("T")
 MAX_SERVICES = 10_000
 ServiceName = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(@[a-z]+)?$")]
 
@@ -67,29 +65,12 @@ class _Children(BaseModel):
     fallback: str = ""
 
 
-class _Element(BaseModel):
-    """A router or a service."""
-
-    name: str
-    status: str
-    error: tuple[str, ...] = ()
-
-    @property
-    def is_disabled(self) -> bool:
-        return self.status == "disabled"
-
-    @property
-    def quoted_error(self) -> str:
-        return as_suffix("; ".join(self.error))
-
-
-class _Service(_Element):
+class _Service(Service):
     weighted: _Children = _Children()
     mirroring: _Children = _Children()
     failover: _Children = _Children()
     hashed: _Children = Field(default=_Children(), alias="highestRandomWeight")
     routers: tuple[str, ...] = Field(default=(), alias="usedBy")
-    servers: dict[str, str] = Field(default={}, alias="serverStatus")
 
     @property
     def children(self) -> set[str]:
@@ -99,7 +80,7 @@ class _Service(_Element):
         return {name if "@" in name else f"{name}@{provider}" for name in names if name}
 
 
-_ROUTER = TypeAdapter(_Element)
+_ROUTER = TypeAdapter(Element)
 _SERVICE = TypeAdapter(_Service)
 _SERVICES = TypeAdapter(tuple[_Service, ...])
 
@@ -114,6 +95,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
     def __init__(self, options: TraefikWeightOptions) -> None:
         super().__init__(options)
         self._file = AtomicFile(options.path, options.timeout)
+        self._api = TraefikApi(options.api, options, options.headers_file, options.timeout)
         self._name = f"{options.service}@file"
         self._services = {side: name if "@" in name else f"{name}@file" for side, name in options.services.items()}
 
@@ -126,7 +108,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
                 missing[side] = f"Traefik has no service {name} (the side is stopped, or the name is wrong)"
             elif service.is_disabled:
                 missing[side] = f"Traefik has disabled the service {name}{service.quoted_error}"
-            elif service.servers and "UP" not in service.servers.values():
+            elif service.is_down:
                 down[side] = f"every server of {name} fails Traefik's health check"
         split = await self._service(self._name)
         weights = self._weights_of(split)
@@ -154,7 +136,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
 
     async def counters(self, slow_s: float | None) -> Reading:
         url = self._options.metrics or f"{self._options.api}/metrics"
-        response = await self._get("Traefik's metrics endpoint", url)
+        response = await self._api.get("Traefik's metrics endpoint", url)
         if response.is_truncated:
             raise ActionError(f"the metrics at {url} are larger than 4 MiB. Use `counts` to query Prometheus instead")
         if response.status != 200 or "\ntraefik_" not in response.text:
@@ -185,7 +167,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         parents = [split]
         for parent in parents:  # grows, but has each service only once
             for name in parent.routers:
-                router = await self._api(_ROUTER, f"routers/{quote(name, safe='@')}")
+                router = await self._api.read(_ROUTER, f"http/routers/{quote(name, safe='@')}")
                 if router is None:
                     continue
                 if not router.is_disabled:
@@ -203,26 +185,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         return percentages({side: children.get(name, 0) for side, name in self._services.items()})
 
     async def _service(self, name: str) -> _Service | None:
-        return await self._api(_SERVICE, f"services/{name}")
+        return await self._api.read(_SERVICE, f"http/services/{name}")
 
     async def _all_services(self) -> tuple[_Service, ...]:
-        return await self._api(_SERVICES, f"services?per_page={MAX_SERVICES}") or ()
-
-    async def _api(self, model: TypeAdapter[T], path: str) -> T | None:
-        """Read an object from Traefik's API. Return None if it has no such router or service."""
-        api = self._options.api
-        response = await self._get(f"Traefik's API at {api}", f"{api}/api/http/{path}")
-        if response.status == 404 and ("service not found" in response.text or "router not found" in response.text):
-            return None
-        try:
-            return model.validate_json(response.text)
-        except ValidationError:
-            hint = "Set headers_file" if response.status in (401, 403) else "Enable it, or set `api` to the URL of its entry point"
-            raise ActionError(f"Traefik's API is not available at {api} (HTTP {response.status}). {hint}") from None
-
-    async def _get(self, label: str, url: str) -> HttpResponse:
-        from actions.http_exchange import Request, exchange, read_headers  # noqa: PLC0415 - validating options needs no client
-
-        options = self._options
-        headers = await read_headers(options.headers_file, options.timeout)
-        return await exchange(label, Request("GET", url, tls=options.client_tls), headers, options.timeout)
+        return await self._api.read(_SERVICES, f"http/services?per_page={MAX_SERVICES}") or ()

@@ -18,12 +18,12 @@ from inspect import isabstract
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import Leader, LeaderEndpoint, Superseded
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Superseded
 from actions.loading import Package, known_kinds
 from tests.contract.proxy_harness import ProxyHarness
 from tests.guards import GUARD, ignore_step
 from tests.plugins.left_out import does_not_apply
-from tests.polling import WAIT_LIMIT_S, eventually
+from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
 
 pytestmark = pytest.mark.slow
 
@@ -98,7 +98,13 @@ async def wait_for_clients(harness: ProxyHarness, node: str) -> None:
 
 
 async def is_current(endpoint: LeaderEndpoint, leader: Leader) -> bool:
-    state = await endpoint.read_state(leader)
+    """Return whether the route is current, once the proxy has loaded what was written."""
+
+    async def settled_state() -> EndpointState | None:
+        state = await endpoint.read_state(leader)
+        return None if state.is_pending else state
+
+    state = await eventually_async(settled_state, what="the route is no longer pending")
     assert state.sentence
     return state.is_current
 

@@ -34,6 +34,7 @@ class ClusterOptions:
     """Additional configuration keys of the group."""
     postgres: Mapping[str, object] = field(default_factory=dict)
     """Additional keys of its `postgres` section."""
+    notifications: Mapping[str, object] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict)
     """Environment variables for the agents."""
     addresses: Mapping[str, str] = field(default_factory=dict)
@@ -64,7 +65,7 @@ class Cluster(demo_cluster.Cluster):
             tree["nodes"][name]["address"] = address
         tree["groups"][GROUP] |= {"lease": dict(self.options.lease), **self.options.group}
         tree["groups"][GROUP]["postgres"] |= self.options.postgres
-        return tree
+        return tree | ({"notifications": dict(self.options.notifications)} if self.options.notifications else {})
 
 
 @dataclass(slots=True)

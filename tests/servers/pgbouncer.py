@@ -41,6 +41,8 @@ class PgBouncerServer(OneProcess):
         super().__init__("pgbouncer")
         self.port = free_port()
         self.ports = ports
+        self.settings = ""
+        """Additional lines for the [pgbouncer] section."""
         self._binary = for_all_users(binary)
         self._mode = mode
         self._including = including
@@ -77,7 +79,7 @@ class PgBouncerServer(OneProcess):
     def _write_configurations(self) -> Path:
         """Write all configuration files and return the one to start with."""
         self._write("users.txt", "".join(f'"{user}" "{PASSWORDS[user]}"\n' for user in ("quorate", "postgres")))
-        base = self._write("base.ini", CONFIG.format(port=self.port, folder=self.directory, mode=self._mode))
+        base = self._write("base.ini", CONFIG.format(port=self.port, folder=self.directory, mode=self._mode) + self.settings)
         including = self._write("including.ini", f"%include {base}\n%include {self.include}\n")
         leader_configs = [
             self._write(f"leader-{node}.ini", f"%include {base}\n[databases]\n{DATABASE} = host=127.0.0.1 port={port} dbname=postgres\n")
@@ -87,14 +89,14 @@ class PgBouncerServer(OneProcess):
 
     def _is_ready(self) -> bool:
         try:
-            self.console("SHOW VERSION")
+            self.connect("quorate", "pgbouncer", host=str(self.directory)).close()
         except psycopg.OperationalError:
             return False
         return True
 
-    def connect(self, user: str = "postgres", database: str = DATABASE) -> psycopg.Connection[tuple[object, ...]]:
+    def connect(self, user: str = "postgres", database: str = DATABASE, host: str = "127.0.0.1") -> psycopg.Connection[tuple[object, ...]]:
         """Return a new client connection through PgBouncer."""
-        conninfo = f"host=127.0.0.1 port={self.port} dbname={database} user={user} password={PASSWORDS[user]} connect_timeout=5"
+        conninfo = f"host={host} port={self.port} dbname={database} user={user} password={PASSWORDS[user]} connect_timeout=5"
         return psycopg.connect(conninfo, autocommit=True, prepare_threshold=None)
 
     def console(self, command: str) -> None:

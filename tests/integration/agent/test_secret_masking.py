@@ -179,6 +179,7 @@ def consul_configuration(plant: Planter, url: str, redis_port: int, directory: P
         "pg_hba": [f'host all app 192.0.2.0/24 ldap ldapbindpasswd="{plant.secret()} x"'],
     }
     traefik = {"path": str(directory / "shop.yaml"), "service": "shop", "services": {"a": "a", "b": "b"}, "api": url, **plant.headers()}
+    route = {"path": str(directory / "db.yaml"), "service": "db", "api": url, **plant.headers()}
     counts = {"prometheus": url, "requests": 'r{side="{side}"}[{window}]', "errors": 'e{side="{side}"}[{window}]', **plant.headers()}
     sentinels = plant.both("cache", "password", sentinel)
     return {
@@ -192,7 +193,7 @@ def consul_configuration(plant: Planter, url: str, redis_port: int, directory: P
                 name: {"engine": "sentinel", "members": {"a": {"port": free_port()}}, "sentinel": entry}
                 for name, entry in sentinels.items()
             },
-            "main": {"engine": "postgres", "members": {"b": {}}, "postgres": postgres},
+            "main": {"engine": "postgres", "members": {"b": {}}, "postgres": postgres, "follows_leader": [{"traefik_file": route}]},
         },
         "traffic": {
             "shop": {

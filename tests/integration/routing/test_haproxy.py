@@ -14,7 +14,7 @@ from actions.endpoint import Leader
 from actions.proxies.haproxy import HAProxyEndpoint, HAProxyOptions
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
-from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually
 from tests.servers.haproxy import BACKEND, HAProxyServer
 from tests.servers.named_backend import name_behind, named_backend
 
@@ -28,8 +28,8 @@ def ports() -> Iterator[Mapping[str, int]]:
 
 
 @pytest.fixture
-def haproxy(ports: Mapping[str, int]) -> Iterator[HAProxyServer]:
-    with HAProxyServer(require_part("HAProxy"), ports, "weight 10 check inter 100ms") as server:
+def haproxy(ports: Mapping[str, int], request: pytest.FixtureRequest) -> Iterator[HAProxyServer]:
+    with HAProxyServer(require_part("HAProxy"), ports, getattr(request, "param", "weight 10 check inter 100ms")) as server:
         server.start()
         yield server
 
@@ -87,6 +87,7 @@ async def test_sessions_on_the_old_leader_are_closed_only_with_close_sessions(ha
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("haproxy", ["weight 10"], indirect=True, ids=["no health check, for which each update would wait"])
 async def test_new_clients_are_served_at_every_moment(haproxy: HAProxyServer) -> None:
     one = endpoint(haproxy, close_sessions=False)
 
@@ -123,17 +124,21 @@ async def test_zero_weight_of_the_leader_is_corrected(haproxy: HAProxyServer) ->
     assert name_behind("127.0.0.1", haproxy.port) == "pg1"
 
 
-async def test_leader_that_haproxy_marks_down_is_reported(ports: Mapping[str, int]) -> None:
-    with HAProxyServer(require_part("HAProxy"), {**ports, "pg2": 1}, "check inter 100ms fall 1") as haproxy:
+async def test_first_read_after_an_update_reports_a_leader_that_haproxy_cannot_reach(ports: Mapping[str, int]) -> None:
+    """HAProxy presumes that a server which leaves maintenance is up, until its first health check."""
+    with HAProxyServer(require_part("HAProxy"), {**ports, "pg2": 1}, "check inter 1s disabled") as haproxy:
         haproxy.start()
         await endpoint(haproxy).update(PG2, GUARD)
+        state = await endpoint(haproxy).read_state(PG2)
+        assert (state.is_current, state.problem) == (True, f"the health check of HAProxy at {haproxy.socket} reports pg2 as DOWN")
 
-        async def is_reported() -> bool:
-            state = await endpoint(haproxy).read_state(PG2)
-            assert state.is_current, "the route is correct, so another update would not help"
-            return state.sentence.endswith("has pg2 ready, but its health check reports DOWN")
 
-        await eventually_async(is_reported, what="HAProxy marks the server down")
+async def test_leader_in_its_slow_start_is_no_problem(ports: Mapping[str, int]) -> None:
+    with HAProxyServer(require_part("HAProxy"), ports, "slowstart 1h disabled") as haproxy:
+        haproxy.start()
+        await endpoint(haproxy).update(PG1, GUARD)
+        state = await endpoint(haproxy).read_state(PG1)
+        assert (state.is_current, state.problem, name_behind("127.0.0.1", haproxy.port)) == (True, "", "pg1")
 
 
 async def test_haproxy_errors_are_reported_clearly(haproxy: HAProxyServer) -> None:

@@ -76,7 +76,7 @@ async def registers(tmp_path: Path) -> AsyncIterator[Mapping[str, ProxyPauses]]:
 
 
 def is_paused(server: PgBouncerServer) -> bool:
-    with server.connect("quorate", "pgbouncer") as console:
+    with server.connect("quorate", "pgbouncer", host=str(server.directory)) as console:
         return any(row["paused"] for row in console.cursor(row_factory=dict_row).execute("SHOW DATABASES"))
 
 
@@ -260,3 +260,60 @@ async def test_rejected_console_login_is_reported_without_the_password(
     with pytest.raises(ActionError, match=r"cannot connect to .* as postgres") as caught:
         await endpoint(server, user="postgres").read_state(leader(nodes, "pg1"))
     assert PASSWORDS["quorate"] not in str(caught.value)
+
+
+# ------------------------------------------------------------------ several processes on one port
+
+
+@pytest.fixture
+def processes(nodes: Mapping[str, PostgresServer]) -> Iterator[list[PgBouncerServer]]:
+    """Provide three processes that share a port on 127.0.0.1. Each also has its own address, 127.0.0.2 and so on, and its own socket."""
+    ports = {node: server.port for node, server in nodes.items()}
+    with ExitStack() as stack:
+        servers = [stack.enter_context(PgBouncerServer(require_part("PgBouncer"), ports)) for _ in range(3)]
+        for number, server in enumerate(servers, start=2):
+            server.port = servers[0].port
+            server.settings = f"so_reuseport = 1\nlisten_addr = 127.0.0.1, 127.0.0.{number}\n"
+            server.start()
+        yield servers
+
+
+def ports_behind(processes: list[PgBouncerServer]) -> set[int | None]:
+    with ExitStack() as stack:
+        return {port_behind(stack.enter_context(server.connect(host=str(server.directory)))) for server in processes}
+
+
+async def test_processes_behind_one_console_are_all_updated_never_paused_and_reported(processes, nodes) -> None:
+    shared = endpoint(processes[0], consoles=[processes[0].address])
+    new_leader = leader(nodes, "pg2")
+    with pytest.raises(ActionError, match="so_reuseport"):
+        await shared.pause()
+    assert not any(map(is_paused, processes))
+    await endpoint(processes[0], consoles=[server.socket for server in processes[1:]]).update(new_leader, GUARD)
+    assert not any([(await shared.read_state(new_leader)).is_current for _ in range(5)]), "one process still has the old leader"
+    await shared.update(new_leader, GUARD)
+    assert ports_behind(processes) == {nodes["pg2"].port}
+    await shared.update(leader(nodes, "pg1"), GUARD)
+    assert ports_behind(processes) == {nodes["pg1"].port}
+    state = await shared.read_state(leader(nodes, "pg1"))
+    assert (state.is_current, state.warning.count("so_reuseport")) == (True, 1)
+
+
+async def test_pause_of_one_process_behind_a_shared_console_is_ended(processes, nodes) -> None:
+    """An older agent paused whichever process it reached."""
+    shared = endpoint(processes[0], consoles=[processes[0].address])
+    for end_pause in (shared.resume, lambda: shared.update(leader(nodes, "pg2"), GUARD)):
+        await shared.register.add(processes[0].address, [DATABASE])
+        for server in processes[:2]:
+            await endpoint(server).pause()
+        await end_pause()
+        assert not any(map(is_paused, processes))
+
+
+async def test_processes_with_their_own_addresses_are_paused_and_verified(processes, nodes) -> None:
+    each = endpoint(processes[0], consoles=[f"127.0.0.{number}:{processes[0].port}" for number in (2, 3, 4)])
+    await each.pause()
+    assert all(map(is_paused, processes))
+    await each.update(leader(nodes, "pg2"), GUARD)
+    state = await each.read_state(leader(nodes, "pg2"))
+    assert (state.is_current, state.warning, ports_behind(processes)) == (True, "", {nodes["pg2"].port})

@@ -80,7 +80,7 @@ class TraefikConsulHarness(ConsulHarness):
         self.traefik.start()
 
     def options(self) -> Mapping[str, object]:
-        return {**super().options(), "service": "app"}
+        return {**super().options(), "service": "app", "api": self.traefik.url}
 
     def reached_node(self) -> str | None:
         nodes = {name_behind("127.0.0.1", self.traefik.web_port) for _ in NODES}  # repeated, because Traefik uses round robin
@@ -112,7 +112,13 @@ class TraefikFileHarness(ProxyHarness):
 
     def options(self) -> Mapping[str, object]:
         health = {"path": "/", "interval": "1s"}
-        return {"path": str(self.file), "service": "app", "protocol": "http", "load_balancer": {"healthCheck": health}}
+        return {
+            "path": str(self.file),
+            "service": "app",
+            "protocol": "http",
+            "load_balancer": {"healthCheck": health},
+            "api": self.traefik.url,
+        }
 
     def reached_node(self) -> str | None:
         return name_behind("127.0.0.1", self.traefik.web_port)

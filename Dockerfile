@@ -2,7 +2,7 @@
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm
 
 FROM ${PYTHON_IMAGE} AS build
-ARG EXTRAS=net,dns,grpc,notify
+ARG EXTRAS=net,dns,grpc,hetzner,notify
 COPY . /source
 RUN python3 -m venv --without-pip /opt/quorate \
  && python3 -m pip --python /opt/quorate/bin/python3 install --no-cache-dir --constraint /source/requirements.lock "/source[${EXTRAS}]" \

@@ -104,6 +104,8 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
 
     It is for a system without compare-and-set, in which a former leader's request can take effect after this leader's.
     """
+    timeout_s: float = 0.0
+    """How long a read or an update may take, if that is longer than usual."""
 
     def __init__(self, options: OptionsT) -> None:
         self._options = options

@@ -432,17 +432,37 @@ groups:                                # failover groups, each with one lease an
           #others: 1
           #patience: 5s                # time allowed for keepalived to assign the address; more than 4 times its advert_int
       #- vip:
-          #mode: exec                  # custom commands (argument lists, no shell), which receive QUORATE_GROUP, _NODE, _ADDRESS and
-                                       # _INTERFACE. `down` does not run if the agent has died, so `up` must take the address away from its
-                                       # previous host
+          #mode: exec                  # custom commands (argument lists, no shell) make a provider send the address to the leader's host.
+                                       # They receive QUORATE_GROUP, _NODE, _ADDRESS and _INTERFACE
           #address: 203.0.113.7/32
           #interface: eth0             # only passed to the commands
           #site: dfw                   # as above
           #reset_connections: true     # as above
-          #up: [/usr/local/bin/vip, up]        # exit code 0: the address is assigned to this host
-          #down: [/usr/local/bin/vip, down]    # exit code 0: the address is removed
-          #check: [/usr/local/bin/vip, check]  # runs every second on every member; exit code 0: assigned, 1: not
+          #up: [/usr/local/bin/vip, up]        # takes the address from whichever host has it; exit code 0: done
+          #down: [/usr/local/bin/vip, down]    # optional: undoes `up` on a former leader, if its agent is running
+          #check: [/usr/local/bin/vip, check]  # runs on the leader every 10 s; exit code 0: assigned to this host, 1: not
+          #local_address: true         # give the leader's host the address; false if the provider translates it
           #timeout: 10s                # a command that takes longer is killed
+      #- vip:
+          #mode: cloud                 # a floating address in a cloud; the default if `cloud` is set
+          #address: 203.0.113.8/32
+          #interface: eth0             # default: lo
+          #site: dfw                   # as above
+          #reset_connections: true     # as above
+          #cloud:
+            #provider: hetzner         # a Floating IP of Hetzner Cloud (pip install 'quorate[hetzner]')
+            #servers: {pg1: 4711, pg2: 4712, pg3: 4713}   # the ID of each member's server
+            #token_file: /etc/quorate/hetzner.token       # an API token that may read and write; default: the variable HCLOUD_TOKEN
+            #url: https://api.hetzner.cloud/v1
+      #- vip:
+          #address: 198.51.100.8/32
+          #cloud:
+            #provider: aws             # Amazon EC2 (pip install 'quorate[aws]')
+            #region: eu-central-1
+            #instances: {pg1: i-0123456789abcdef1, pg2: i-0123456789abcdef2, pg3: i-0123456789abcdef3}
+            #route_tables: [rtb-0123456789abcdef0]        # tables with a route to the address; default: the address is an Elastic IP
+            #profile: quorate          # a profile in the shared AWS configuration; default: boto3's credential chain
+            #endpoint_url: https://ec2.eu-central-1.amazonaws.com   # an alternative URL for the API
       # written:begin followers
       #- dns:
           #provider: cloudflare        # Cloudflare

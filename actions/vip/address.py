@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import contextlib
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from ipaddress import ip_interface
 
 from actions.base import ActionError, ActionTooLate, Guard, Lifetime
 from actions.vip import interfaces
@@ -20,6 +21,7 @@ from actions.vip.packets import mac_text
 
 MIN_LIFETIME_S = 1
 """The kernel counts in whole seconds, and rejects 0."""
+LOOPBACK = "lo"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +32,13 @@ class Vip:
     interface: str | None = None
     label: str | None = None
     """Shown beside an IPv4 address by `ip addr`."""
+    is_routed: bool = False
+    """A provider sends the address to this host. It then needs no neighbours, and is assigned to the loopback interface by default."""
+
+    @property
+    def local(self) -> Interface:
+        """The address as it is assigned. A routed one has no network, all of which would be local on the loopback interface."""
+        return ip_interface(self.address.ip) if self.is_routed else self.address
 
     @property
     def text(self) -> str:
@@ -118,11 +127,11 @@ class NetlinkVip:
         return [] if self._index is None else interfaces.addresses_on(self._index, self.vip.address.version)
 
     def _own(self, addresses: list[InterfaceAddress]) -> InterfaceAddress | None:
-        return next((assigned for assigned in addresses if assigned.interface == self.vip.address), None)
+        return next((assigned for assigned in addresses if assigned.interface == self.vip.local), None)
 
     async def _put(self, netlink: Netlink, index: int, addresses: list[InterfaceAddress], lifetime: Lifetime) -> None:
         """Add or renew the address. Check the deadline again afterwards, and remove the address at once if it was too late."""
-        address = self.vip.address
+        address = self.vip.local
         has_prefix_route = any(other.interface.network == address.network and other.interface.ip != address.ip for other in addresses)
         await netlink.put_address(index, address, address_lifetime_s(lifetime()), has_prefix_route=has_prefix_route, label=self.vip.label)
         try:
@@ -150,10 +159,11 @@ def _displaces_source(vip: InterfaceAddress, addresses: list[InterfaceAddress]) 
 
 def _find_link(vip: Vip) -> Link:
     """Return the interface for the address. Raises ActionError if there is none."""
+    name = vip.interface or (LOOPBACK if vip.is_routed else None)
     with kernel_errors():
-        link = interfaces.link_towards(vip.address.ip) if vip.interface is None else interfaces.link_named(vip.interface)
+        link = interfaces.link_towards(vip.address.ip) if name is None else interfaces.link_named(name)
     if link is not None:
-        return link
+        return replace(link, mac=None) if vip.is_routed else link  # a cloud may answer a probe for any address
     if vip.interface is not None:
         raise ActionError(f"cannot assign {vip.text}: this host has no interface {vip.interface}")
     raise ActionError(f"cannot assign {vip.text}: no interface of this host has an address in {vip.address.network}. Set `interface`")

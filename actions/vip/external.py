@@ -1,4 +1,4 @@
-"""The base for a VIP that keepalived or the operator's commands move. Both can be slow.
+"""The base for a VIP that keepalived moves, or that the operator's command removes. Both can be slow.
 
 Polling, assigning and removing must not wait for them, because lease renewals queue behind these calls. Work that takes longer than WAIT_S
 continues in the background, one task at a time, and the next poll sees the result. An address that was just requested counts as present

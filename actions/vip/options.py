@@ -6,17 +6,19 @@ import re
 from collections.abc import Mapping
 from enum import StrEnum
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
-from typing import Annotated, Literal, Self
+from typing import Annotated, Literal, Self, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Discriminator, Field, Tag, model_validator
 
-from actions.proxies.options import Command
+from actions.proxies.options import BaseUrl, Command
 from agent.toolkit.option_types import AbsolutePath, Duration, normalise
 
 DEFAULT_ROUTE = "default"
 MAX_LABEL_LENGTH = 15
 """IFNAMSIZ without the terminating NUL."""
 MAIN_TABLE = 254
+
+IdsT = TypeVar("IdsT", bound=Mapping[str, object])
 
 
 class Mode(StrEnum):
@@ -25,6 +27,7 @@ class Mode(StrEnum):
     NETLINK = "netlink"
     KEEPALIVED = "keepalived"
     EXEC = "exec"
+    CLOUD = "cloud"
 
 
 def _validate_interface_address(text: str) -> str:
@@ -95,7 +98,7 @@ class VipOptions(BaseModel):
     address: InterfaceAddress | Annotated[tuple[InterfaceAddress, ...], Field(min_length=1, max_length=16)]
     """The IPv4 or IPv6 address with its prefix, or a list of addresses that move together."""
     interface: Annotated[str, AfterValidator(_validate_interface_name)] | None = None
-    """The network interface. Defaults to the one that has an address in the same network."""
+    """The network interface. Defaults to the one that has an address in the same network, or to lo in a cloud."""
     site: str | None = None
     """Only a leader in this site assigns the address. Default: every leader."""
     reset_connections: bool = True
@@ -105,6 +108,11 @@ class VipOptions(BaseModel):
     def addresses(self) -> tuple[IPv4Interface | IPv6Interface, ...]:
         """The configured addresses, parsed."""
         return tuple(ip_interface(text) for text in ((self.address,) if isinstance(self.address, str) else self.address))
+
+    @property
+    def is_assigned_by_the_agent(self) -> bool:
+        """Whether the agent alone adds the address to the leader's host, and must be able to."""
+        return self.mode is Mode.NETLINK
 
 
 class NetlinkVipOptions(VipOptions):
@@ -149,7 +157,7 @@ class KeepalivedVipOptions(VipOptions):
 
 
 class ExecVipOptions(VipOptions):
-    """Custom commands assign, remove and locate the address. No shell is used unless a command names one."""
+    """Custom commands make a provider send the address to the leader's host. No shell is used unless a command names one."""
 
     mode: Literal[Mode.EXEC]
     """Custom commands assign the address."""
@@ -157,25 +165,113 @@ class ExecVipOptions(VipOptions):
     """Assigns the address to this host, wherever it was; exit code 0 means success. It is repeated until `check` agrees, so it must be
     idempotent.
     """
-    down: Command
-    """Removes the address from this host; exit code 0 means success. It must be idempotent too."""
+    down: Command | None = None
+    """Undoes `up` on a former leader; exit code 0 means success. It must be idempotent too. Needed only if `up` changes this host."""
     check: Command
-    """Runs every second on every member. Exit code 0 means that the address is on this host, 1 that it is not, and any other code unknown.
+    """Runs on the leader, every 10 s. Exit code 0 means that the address is assigned to this host, 1 that it is not, and any other code
+    unknown.
     """
+    local_address: bool = True
+    """Give the leader's host the address. Turn it off if the provider translates the address to the host's own."""
     timeout: Duration = 10.0
     """A command that takes longer is killed, together with its child processes."""
+
+    @property
+    def is_assigned_by_the_agent(self) -> bool:
+        return self.local_address and self.down is None
+
+
+def _like(example: str, pattern: str) -> AfterValidator:
+    def validate(text: str) -> str:
+        if re.fullmatch(pattern, text) is None:
+            raise ValueError(f"expected a value such as {example}")
+        return text
+
+    return AfterValidator(validate)
+
+
+def _validate_ids(ids: IdsT) -> IdsT:
+    if len(set(ids.values())) < len(ids):
+        raise ValueError("expected a different ID for each member")
+    return ids
+
+
+class HetznerOptions(BaseModel):
+    """A Floating IP of Hetzner Cloud."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
+
+    provider: Literal["hetzner"]
+    """Hetzner Cloud."""
+    servers: Annotated[dict[str, Annotated[int, Field(ge=1)]], AfterValidator(_validate_ids)]
+    """The ID of each member's server."""
+    token_file: AbsolutePath | None = None
+    """A file with an API token that may read and write. It is read on every use. Default: the variable HCLOUD_TOKEN."""
+    url: BaseUrl = "https://api.hetzner.cloud/v1"
+    """The URL of the API."""
+
+    @property
+    def requests_per_test(self) -> int:
+        """The number of requests with which a member tests its access to one address."""
+        return 2
+
+
+class AwsOptions(BaseModel):
+    """An Elastic IP, or an address that route tables lead to an instance. boto3 finds the credentials."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
+
+    provider: Literal["aws"]
+    """Amazon EC2."""
+    region: Annotated[str, _like("eu-central-1", "[a-z]+(-[a-z]+)+-[0-9]+")]
+    """The region of the instances."""
+    instances: Annotated[dict[str, Annotated[str, _like("i-0123456789abcdef0", "i-[0-9a-f]{8,17}")]], AfterValidator(_validate_ids)]
+    """The ID of each member's instance."""
+    route_tables: Annotated[tuple[Annotated[str, _like("rtb-0123456789abcdef0", "rtb-[0-9a-f]{8,17}")], ...], Field(max_length=16)] = ()
+    """The route tables that have a route to the address. Without them, the address is an Elastic IP."""
+    profile: str | None = None
+    """The profile in the shared AWS configuration."""
+    endpoint_url: BaseUrl | None = None
+    """An alternative URL for the API, such as a VPC endpoint."""
+
+    @property
+    def requests_per_test(self) -> int:
+        """The number of requests with which a member tests its access to one address."""
+        return 2 + max(1, len(self.route_tables))
+
+
+class CloudVipOptions(VipOptions):
+    """The agent assigns the address to the leader's host, with a lifetime, and makes a cloud send it there."""
+
+    mode: Literal[Mode.CLOUD] = Mode.CLOUD
+    """A cloud's API moves the address. This is the default if `cloud` is set."""
+    cloud: Annotated[HetznerOptions | AwsOptions, Field(discriminator="provider")]
+    """The provider, and each member's identity there."""
+
+    @property
+    def is_assigned_by_the_agent(self) -> bool:
+        """AWS translates an Elastic IP, so no host has it."""
+        return isinstance(self.cloud, HetznerOptions) or bool(self.cloud.route_tables)
+
+    @model_validator(mode="after")
+    def _check_elastic_ip(self) -> Self:
+        if not self.is_assigned_by_the_agent and (len(self.addresses) > 1 or self.addresses[0].version == 6):
+            raise ValueError("expected one IPv4 address for an Elastic IP; other addresses need cloud.route_tables")
+        return self
 
 
 def mode(entry: object) -> str:
     """Return the mode that selects an entry's model. The function is named after the key, because validation errors show its name."""
-    value = entry.get("mode", Mode.NETLINK) if isinstance(entry, Mapping) else getattr(entry, "mode", Mode.NETLINK)
-    return str(value)
+    if isinstance(entry, Mapping):
+        return str(entry.get("mode", Mode.CLOUD if "cloud" in entry else Mode.NETLINK))
+    return str(getattr(entry, "mode", Mode.NETLINK))
 
 
 Vip = Annotated[
     Annotated[NetlinkVipOptions, Tag("netlink")]
     | Annotated[KeepalivedVipOptions, Tag("keepalived")]
-    | Annotated[ExecVipOptions, Tag("exec")],
+    | Annotated[ExecVipOptions, Tag("exec")]
+    | Annotated[CloudVipOptions, Tag("cloud")],
     Discriminator(mode),
 ]
 """A virtual IP address that is assigned only to the leader's host."""

@@ -10,7 +10,7 @@ from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import NamedTuple
 
 from actions.dns.options import APEX, DnsOptions, ZonedOptions
-from actions.vip.options import GatewayOptions, KeepalivedVipOptions, NetlinkVipOptions, Vip
+from actions.vip.options import CloudVipOptions, GatewayOptions, HetznerOptions, KeepalivedVipOptions, NetlinkVipOptions, Vip
 from agent.configuration.address import host_and_port, is_ip_address
 from agent.configuration.document import Path, Problem
 from agent.configuration.error_messages import did_you_mean
@@ -99,6 +99,7 @@ def validate_routing(configuration: Configuration) -> Iterator[Problem]:
             if routing.vip is not None:
                 yield from _vip_problems((*path, index, "vip"), name, routing.vip, configuration, vip_owners)
                 yield from _vip_conflicts((*path, index, "vip"), routing.vip, claims)
+                yield from _cloud_problems((*path, index, "vip", "cloud"), group, routing.vip, configuration)
             if routing.hook is not None:
                 yield from _hook_problems((*path, index, "hook"), routing.hook)
             if routing.dns is not None:
@@ -189,6 +190,16 @@ def _vip_conflicts(path: Path, vip: Vip, claims: _Claims) -> Iterator[Problem]:
     for index, route in enumerate(vip.routes if isinstance(vip, NetlinkVipOptions) else ()):
         if not claims.claim(_route_key(route), vip.site):
             yield Problem((*path, "routes", index), "another VIP already has this route; give one of them a different metric or table")
+
+
+def _cloud_problems(path: Path, group: Group, vip: Vip, configuration: Configuration) -> Iterator[Problem]:
+    """Check that each member that may hold the address has an ID at the provider. Other nodes may have one too."""
+    if not isinstance(vip, CloudVipOptions):
+        return
+    key, ids = ("servers", vip.cloud.servers) if isinstance(vip.cloud, HetznerOptions) else ("instances", vip.cloud.instances)
+    for node in group.members:
+        if node not in ids and applies_in(site_of_node(configuration, group, node), vip):
+            yield Problem((*path, key), f"expected an ID for the member {node}")
 
 
 def _route_key(route: GatewayOptions) -> object:

@@ -1,16 +1,18 @@
-"""Builds a group's DNS and proxy updaters from the configuration. Client libraries are imported only if they are needed."""
+"""Builds a group's updaters of DNS records, proxies and floating addresses. Client libraries are imported only if they are needed."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
+from ipaddress import IPv4Interface, IPv6Interface
 
 from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
-from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointState, Leader, LeaderEndpoint, PausableEndpoint, PauseRegister
+from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointState, Leader, LeaderEndpoint, OptionsT, PausableEndpoint, PauseRegister
 from actions.loading import Package, known_kinds, load_kind
+from actions.vip.options import CloudVipOptions, ExecVipOptions, HetznerOptions
 from agent.configuration.engine_section import instance_of
 from agent.configuration.model import Configuration, FollowsLeaderEntry, Group
 from agent.configuration.routing import applies_in, dns_options_of, site_of_node
@@ -18,12 +20,12 @@ from agent.decision.view import EndpointView
 from agent.routing.endpoints import LeaderEndpoints
 from agent.toolkit.clock import Clock
 
-EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53"}
+EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53", "pyroute2": "net"}
 """The quorate extra that installs each library."""
 
 
 def build_endpoints(name: str, group: Group, site: str | None = None) -> tuple[AnyEndpoint, ...]:
-    """Return the DNS records and proxies that must point to a leader in `site`, in configuration order.
+    """Return the routes that must point to a leader in `site`, in configuration order.
 
     An endpoint whose Python package is not installed is still returned, and reports the missing package on every use.
     """
@@ -41,14 +43,34 @@ def _endpoints_of_entry(config_path: str, group: Group, entry: FollowsLeaderEntr
     for kind in known_kinds(Package.PROXIES):
         if (options := getattr(entry, kind)) is not None and applies_in(site, options):
             yield _build_endpoint(config_path, kind, load_kind(Package.PROXIES, kind), options)
+    if isinstance(entry.vip, CloudVipOptions | ExecVipOptions) and applies_in(site, entry.vip):
+        extra = entry.vip.cloud.provider if isinstance(entry.vip, CloudVipOptions) else ""
+        for address in entry.vip.addresses:
+            yield _build_endpoint(config_path, f"floating_ip {address.ip}", partial(_floating_ip, address, group), entry.vip, extra)
 
 
-def _build_endpoint(config_path: str, key: str, kind: type[AnyEndpoint], options: BaseModel) -> AnyEndpoint:
+def _floating_ip(address: IPv4Interface | IPv6Interface, group: Group, options: CloudVipOptions | ExecVipOptions) -> AnyEndpoint:
+    if isinstance(options, ExecVipOptions):
+        from actions.clouds.commands import CommandAssignment  # noqa: PLC0415 - each provider is imported only if it is configured
+
+        return CommandAssignment(options, address, group.lease.ttl)
+    if isinstance(options.cloud, HetznerOptions):
+        from actions.clouds.hetzner import HetznerFloatingIp  # noqa: PLC0415
+
+        return HetznerFloatingIp(options.cloud, address.ip)
+    from actions.clouds.aws import ElasticIp, VpcRoutes  # noqa: PLC0415
+
+    return (VpcRoutes if options.cloud.route_tables else ElasticIp)(options.cloud, address.ip)
+
+
+def _build_endpoint(
+    config_path: str, key: str, build: Callable[[OptionsT], AnyEndpoint], options: OptionsT, extra: str = ""
+) -> AnyEndpoint:
     try:
-        return kind(options)
+        return build(options)
     except ImportError as error:
         package = (error.name or "").partition(".")[0]
-        install_command = f"pip install 'quorate[{EXTRAS.get(package, package)}]'"
+        install_command = f"pip install 'quorate[{extra or EXTRAS.get(package, package)}]'"
         return UnavailableEndpoint(
             options, f"{key} of {config_path}", f"{config_path} requires the Python package {package}. Install it with {install_command}"
         )

@@ -220,7 +220,7 @@ class _Reconciler:
             if state is None or self._needs_update(state):
                 if state is not None:
                     self._report_drift(state)
-                async with asyncio.timeout(UPDATE_TIMEOUT_S):
+                async with asyncio.timeout(max(UPDATE_TIMEOUT_S, self.endpoint.timeout_s)):
                     await self.endpoint.update(leader, guard)
                 self._updated_at = self._clock.now()
                 state = await self._read(leader)
@@ -251,7 +251,7 @@ class _Reconciler:
             return None
 
     async def _read(self, leader: Leader) -> EndpointState:
-        async with asyncio.timeout(READ_TIMEOUT_S):
+        async with asyncio.timeout(max(READ_TIMEOUT_S, self.endpoint.timeout_s)):
             return await self.endpoint.read_state(leader)
 
     def _record_result(self, leader: Leader, state: EndpointState) -> float:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from actions.vip.options import ExecVipOptions, KeepalivedVipOptions
+from actions.vip.options import CloudVipOptions, ExecVipOptions, KeepalivedVipOptions, NetlinkVipOptions
 from actions.vip.options import Vip as Options
 from agent.configuration.model import Group
 from agent.configuration.routing import applies_in, vips_of
@@ -17,7 +17,7 @@ from agent.toolkit.errors import ConfigurationError
 
 def build_vips(name: str, group: Group, node: str, site: str | None = None) -> tuple[VipDriver, ...]:
     """Return the VIPs that `node` in `site` holds while it leads. Raises ConfigurationError if the package they need is missing."""
-    entries = [entry.vip for entry in group.follows_leader if entry.vip is not None and applies_in(site, entry.vip)]
+    entries = [entry.vip for entry in group.follows_leader if entry.vip is not None and _has_local_part(entry.vip, site)]
     try:
         return tuple(driver for options in entries for driver in _build_drivers(options, name, node))
     except ImportError as error:
@@ -28,6 +28,12 @@ def build_vips(name: str, group: Group, node: str, site: str | None = None) -> t
         raise ConfigurationError((message,)) from None
 
 
+def _has_local_part(options: Options, site: str | None) -> bool:
+    """Return whether the leader's host has anything to assign or remove. A provider's part is built by endpoint_builder.py."""
+    is_moved_by_others = isinstance(options, KeepalivedVipOptions) or (isinstance(options, ExecVipOptions) and options.down is not None)
+    return applies_in(site, options) and (options.is_assigned_by_the_agent or is_moved_by_others)
+
+
 def _build_drivers(options: Options, group: str, node: str) -> Iterator[VipDriver]:
     """Yield a driver for each address and then for each route, because a route needs its source address."""
     from actions.vip.address import NetlinkVip, Vip  # noqa: PLC0415 - imported only if a VIP is configured
@@ -36,10 +42,13 @@ def _build_drivers(options: Options, group: str, node: str) -> Iterator[VipDrive
         from actions.vip.keepalived import KeepalivedVip  # noqa: PLC0415
 
         yield from (KeepalivedVip(Vip(address, options.interface), options) for address in options.addresses)
-    elif isinstance(options, ExecVipOptions):
-        from actions.vip.exec import ExecVip  # noqa: PLC0415
+    elif isinstance(options, ExecVipOptions) and options.down is not None:
+        from actions.vip.exec import ExecVip, VipCommands  # noqa: PLC0415
 
-        yield from (ExecVip(Vip(address, options.interface), options, group, node) for address in options.addresses)
+        yield from (ExecVip(address, VipCommands(options, address, group, node), options.down) for address in options.addresses)
+    elif not isinstance(options, NetlinkVipOptions):
+        interface = options.interface if isinstance(options, CloudVipOptions) else None  # the commands' `interface` may not exist yet
+        yield from (NetlinkVip(Vip(address, interface, is_routed=True)) for address in options.addresses)
     else:
         from agent.routing.gateway_route import GatewayRoute  # noqa: PLC0415
 
@@ -51,4 +60,4 @@ def _build_drivers(options: Options, group: str, node: str) -> Iterator[VipDrive
 
 def addresses_to_reset(group: Group, site: str | None) -> tuple[str, ...]:
     """Return the addresses whose connections a leader in `site` ends when they move."""
-    return tuple(vip.address for vip in vips_of(group) if vip.options.reset_connections and applies_in(site, vip.options))
+    return tuple(vip.address for vip in vips_of(group) if vip.options.reset_connections and _has_local_part(vip.options, site))

@@ -1,4 +1,4 @@
-"""The contract of every VIP driver: netlink, a real keepalived, and external commands.
+"""The contract of every VIP driver: netlink, a real keepalived, and the host's part of a floating address.
 
 Assigning and removing are idempotent, a renewed address stays, a removed one is gone from the host, and nothing is assigned if the guard
 refuses.
@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.vip import exec as vip_exec
 from actions.vip import external as vip_moved
 from agent.configuration.model import Group
 from agent.routing.vip_builder import build_vips
@@ -22,7 +21,7 @@ from agent.routing.vips import VipDriver
 from tests.guards import GUARD, ignore_step
 from tests.plugins.left_out import require_part
 from tests.servers.keepalived import Keepalived
-from tests.unit.actions.netns import VIP_SCRIPT, ip, veth_pair
+from tests.unit.actions.netns import ip, veth_pair
 
 IPV4_VIP = "192.0.2.100/24"
 IPV6_VIP = "2001:db8::64/64"
@@ -40,18 +39,17 @@ def keepalived_options(_: Path, stack: ExitStack) -> Mapping[str, object]:
     return {"mode": "keepalived", "address": IPV4_VIP, "track_file": str(keepalived.track_file)}
 
 
-def exec_options(directory: Path, _: ExitStack) -> Mapping[str, object]:
-    script = directory / "move"
-    script.write_text(VIP_SCRIPT)
-    script.chmod(0o755)
-    return {"mode": "exec", "address": IPV4_VIP, "interface": "near", **{verb: (str(script), verb) for verb in ("up", "down", "check")}}
+def cloud_options(address: str, **options: str) -> OptionsFactory:
+    cloud = {"provider": "hetzner", "servers": {"pg1": 1}, "url": "http://127.0.0.1:1"}
+    return lambda _directory, _stack: {"address": address, "cloud": cloud, **options}
 
 
 MODES: Mapping[str, OptionsFactory] = {
     "netlink ipv4": netlink_options(IPV4_VIP, "192.0.2.254"),
     "netlink ipv6": netlink_options(IPV6_VIP, "2001:db8::fe"),
     "keepalived": keepalived_options,
-    "exec": exec_options,
+    "cloud ipv4": cloud_options(IPV4_VIP, interface="near"),
+    "cloud ipv6": cloud_options(IPV6_VIP),
 }
 
 
@@ -61,7 +59,6 @@ MODES: Mapping[str, OptionsFactory] = {
 def drivers(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[VipDriver, ...]]:
     """The drivers for one `follows_leader` entry, in a private network namespace. Their timeouts are raised for slow machines."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 20.0)
-    monkeypatch.setattr(vip_exec, "CHECK_WAIT_S", 20.0)
     with veth_pair(), ExitStack() as stack:
         vip = request.param(tmp_path, stack)
         group = Group.model_validate({"engine": "postgres", "members": {"pg1": {}}, "follows_leader": ({"vip": vip},)})
@@ -80,7 +77,7 @@ async def assigned_drivers(drivers: tuple[VipDriver, ...]) -> tuple[VipDriver, .
 
 def is_on_host() -> bool:
     output = ip("-o", "addr", "show")
-    return IPV4_VIP in output or IPV6_VIP in output
+    return any(f" {vip.partition('/')[0]}/" in output for vip in (IPV4_VIP, IPV6_VIP))
 
 
 async def test_assigned_vip_is_present_and_assigning_is_idempotent(assigned_drivers: tuple[VipDriver, ...]) -> None:

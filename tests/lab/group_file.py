@@ -26,13 +26,14 @@ def configuration(
     paths: Mapping[str, Path],
     engine_config: EngineConfig,
     dns: ConfigTree | None = None,
+    cloud: ConfigTree | None = None,
     *,
     other_configs: Mapping[str, EngineConfig] | None = None,
 ) -> ConfigTree:
     """Return the configuration for the host `local_host`. Hosts differ only in that each lists its own Consul server first.
 
     `paths` has the directories "state", "secrets" and "backups". `engine_config` is the engine's part, and `other_configs` the same for
-    each of `other_groups`. `dns` configures the DNS record that points to the leader.
+    each of `other_groups`. `dns` configures the DNS record that points to the leader, and `cloud` the provider of the VIP.
     """
 
     def urls_of(cluster: Collection[str]) -> list[JsonValue]:
@@ -53,7 +54,9 @@ def configuration(
     if scenario.backups:
         overrides = merged({"backups": {"pgbackrest": {"config": str(paths["backups"] / "{node}.conf")}}}, overrides)
     groups: ConfigTree = {
-        GROUP: merged(_group(scenario, scenario.engine, engine_config, _routing(scenario, str(urls_of([local_host])[0]), dns)), overrides)
+        GROUP: merged(
+            _group(scenario, scenario.engine, engine_config, _routing(scenario, str(urls_of([local_host])[0]), dns, cloud)), overrides
+        )
     }
     checks = dict(engine_config.checks)
     for name, other_config in (other_configs or {}).items():
@@ -74,11 +77,12 @@ def configuration(
     }
 
 
-def _routing(scenario: Scenario, consul: str, dns: ConfigTree | None) -> list[JsonValue]:
+def _routing(scenario: Scenario, consul: str, dns: ConfigTree | None, cloud: ConfigTree | None) -> list[JsonValue]:
     """Convert the scenario's short form of `follows_leader` to quorate's list."""
     short_form = scenario.routing
+    placement: ConfigTree = {"interface": INTERFACE} if cloud is None else {"cloud": cloud}
     entries: Sequence[tuple[str, ConfigTree | None]] = (
-        ("vip", {"address": short_form.vip, "interface": INTERFACE} if short_form.vip else None),
+        ("vip", {"address": short_form.vip, **placement} if short_form.vip else None),
         ("dns", dns),
         ("consul_service", {"name": short_form.consul_service, "url": consul} if short_form.consul_service else None),
     )

@@ -29,6 +29,7 @@ from agent.configuration.loader import load
 from agent.toolkit.errors import ConfigurationError
 from tests.install import needs
 from tests.lab import busy
+from tests.lab.cloud import start_cloud
 from tests.lab.dns_endpoints import CONSUL_DNS_PORT, DnsEndpoints
 from tests.lab.engines import ENGINES
 from tests.lab.engines.base import ConfigTree, LeaderSource
@@ -285,11 +286,19 @@ class Lab:
         keys = self.engine.config(self.members(), secrets)
         other_keys = {group.name: group.engine.config(group.members, secrets) for group in self.other_groups}
         channels = self._start_pager() if self.scenario.webhook or self.scenario.expect.notified_after_s_max is not None else {}
+        cloud = self._start_cloud()
         for name, host in self.hosts.items():
             paths = {"state": host.state_dir, "secrets": secrets, "backups": self.directory / BACKUPS_DIRECTORY}
-            tree = configuration(self.scenario, addresses, name, paths, keys, self.endpoints.dns, other_configs=other_keys) | channels
-            host.config_file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
+            tree = configuration(self.scenario, addresses, name, paths, keys, self.endpoints.dns, cloud, other_configs=other_keys)
+            host.config_file.write_text(yaml.safe_dump(tree | channels, sort_keys=False), encoding="utf-8")
         self._check_configuration(next(iter(self.hosts.values())).config_file)
+
+    def _start_cloud(self) -> ConfigTree | None:
+        routing = self.scenario.routing
+        if routing.vip is None or routing.cloud_delay is None:
+            return None
+        members = {host.name: host.address for host in self.members()}
+        return start_cloud(self.client.host, self.directory, routing.vip, routing.cloud_delay, members)
 
     def _start_pager(self) -> ConfigTree:
         """Start the webhook receiver, and return the part of quorate.yaml that sends notifications to it."""

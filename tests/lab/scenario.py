@@ -89,6 +89,8 @@ class Routing(StrictModel):
     """Client routing (`follows_leader`), in the lab's short form."""
 
     vip: str | None = None
+    cloud_delay: Seconds | None = None
+    """Makes the VIP a floating address, whose assignment takes this long."""
     dns: Literal["bind", "powerdns"] | None = None
     consul_service: Name | None = None
 

@@ -1,14 +1,17 @@
-"""Whether a member could point the group's DNS records and proxies to itself."""
+"""Whether a member could point the group's DNS records, proxies and floating addresses to itself."""
 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
 from actions.base import ActionError
 from actions.endpoint import AccessUnknown, AnyEndpoint, Leader, RateLimited
-from agent.configuration.routing import applies_in, site_of_node
+from actions.vip.options import CloudVipOptions, Mode
+from agent.configuration.model import Group
+from agent.configuration.routing import applies_in, site_of_node, vips_of
 from agent.decision.election.fitness import planned_change
 from agent.decision.preconditions import PreconditionState
 from agent.decision.severity import Severity
@@ -18,14 +21,16 @@ from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 INTERVAL_S = 40.0
-"""The time between two requests for one route. Three members then send 270 an hour. The runs in between use the last result."""
+"""The least time between two tests of one route. The runs in between use the last result."""
+REQUESTS_PER_INTERVAL = 3
+"""What the members together may send one provider in that time, which makes 270 an hour."""
 CONFIRM_S = 15.0
 TIMEOUT_S = 6.0
 
 
 @dataclass(slots=True)
 class _Route:
-    """One DNS entry or proxy, and its last test. The entries of one DNS provider share its rate limit, so each is tested less often."""
+    """One route, and its last test. The routes of one provider share its rate limit, so each is tested less often."""
 
     endpoint: AnyEndpoint
     interval_s: float
@@ -47,7 +52,9 @@ class _Route:
 
 def _has_routes(context: Context) -> bool:
     site = site_of_node(context.configuration, context.group, context.node)
-    entries = (entry for entry in context.group.follows_leader if entry.vip is None and entry.hook is None)
+    entries = (
+        entry for entry in context.group.follows_leader if entry.hook is None and (entry.vip is None or entry.vip.mode is Mode.CLOUD)
+    )
     return any(options is not None and applies_in(site, options) for entry in entries for _, options in entry)
 
 
@@ -62,7 +69,7 @@ def _has_routes(context: Context) -> bool:
     confirm_s=CONFIRM_S,
 )
 async def routing_access(context: Context) -> AsyncIterator[Observation]:
-    """Each member could update every DNS record and proxy."""
+    """Each member could update every DNS record, proxy and floating address."""
     await import_in_thread("actions.http_exchange")
     routes = await context.once_in_thread(_build_routes)
     change = "" if context.view is None else planned_change(context.view)
@@ -79,9 +86,23 @@ async def routing_access(context: Context) -> AsyncIterator[Observation]:
 
 def _build_routes(context: Context) -> list[_Route]:
     groups = (group for group in context.configuration.groups.values() if context.node in group.members)
-    providers = [entry.dns.provider for group in groups for entry in group.follows_leader if entry.dns is not None]
+    requests = sum(map(_requests_per_round, groups), Counter[str]())
     endpoints = build_endpoints(context.group_name, context.group, site_of_node(context.configuration, context.group, context.node))
-    return [_Route(endpoint, INTERVAL_S * max(1, providers.count(getattr(endpoint, "kind", "")))) for endpoint in endpoints]
+    kinds = ((endpoint, getattr(endpoint, "kind", "")) for endpoint in endpoints)
+    return [
+        _Route(endpoint, INTERVAL_S * max(1, requests[kind] / REQUESTS_PER_INTERVAL))
+        for endpoint, kind in kinds
+        if kind != Mode.EXEC  # the commands have no dry run
+    ]
+
+
+def _requests_per_round(group: Group) -> Counter[str]:
+    """Return how many requests each provider receives when every member tests every route. A small group counts as three members."""
+    requests = Counter(entry.dns.provider for entry in group.follows_leader if entry.dns is not None)
+    for _, options in vips_of(group):
+        if isinstance(options, CloudVipOptions):
+            requests[options.cloud.provider] += options.cloud.requests_per_test
+    return Counter({provider: count * max(REQUESTS_PER_INTERVAL, len(group.members)) for provider, count in requests.items()})
 
 
 async def _observe(endpoint: AnyEndpoint, candidate: Leader) -> Observation:

@@ -36,9 +36,15 @@ def _vips(context: Context, *modes: Mode) -> list[tuple[Address, Vip]]:
     return [(ip_interface(vip.address).ip, vip.options) for vip in vips]
 
 
+def _assigned_vips(context: Context, *modes: Mode) -> list[tuple[Address, Vip]]:
+    """Return the addresses that the agent itself assigns, and those in these modes."""
+    return [(address, options) for address, options in _vips(context, *Mode) if options.is_assigned_by_the_agent or options.mode in modes]
+
+
 def _vips_with_a_link(context: Context) -> list[tuple[Address, Vip]]:
-    """An address that commands move may exist only in a cloud or a router, unless the entry names an interface."""
-    return [(address, options) for address, options in _vips(context, *Mode) if options.mode is not Mode.EXEC or options.interface]
+    """A provider may deliver an address through any interface, unless the entry names one."""
+    vips = _vips(context, *Mode)
+    return [(address, options) for address, options in vips if options.mode not in (Mode.EXEC, Mode.CLOUD) or options.interface]
 
 
 @precondition(
@@ -111,7 +117,7 @@ def _link_observation(node: str, address: Address, options: Vip, link: Link | No
     Severity.CRITICAL,
     consequence="it could not assign the VIP",
     remedy="Add them to AmbientCapabilities in its systemd unit, or to cap_add in its container, and restart it",
-    applies=lambda context: _vips(context, Mode.NETLINK),
+    applies=_assigned_vips,
     rules_out_successor=True,
     needs_agent=True,
     every_s=3600.0,
@@ -162,7 +168,7 @@ def _should_listen(context: Context) -> bool:
     Severity.CRITICAL,
     consequence="it refuses the clients of the VIP as the leader",
     remedy="Let it listen on all addresses (Postgres: listen_addresses, Redis: bind), and restart it",
-    applies=lambda context: _vips(context, Mode.NETLINK, Mode.KEEPALIVED) and _port_behind_the_vip(context),
+    applies=lambda context: _assigned_vips(context, Mode.KEEPALIVED) and _port_behind_the_vip(context),
     runs_while=_should_listen,
     rules_out_successor=True,
     every_s=15.0,
@@ -180,7 +186,7 @@ def vip_listener(context: Context) -> Iterator[Observation]:
     if not listening:
         yield unknown("", f"nothing listens at port {port} on {context.node}")
         return
-    for address, _ in _vips(context, Mode.NETLINK, Mode.KEEPALIVED):
+    for address, _ in _assigned_vips(context, Mode.KEEPALIVED):
         if any(local == address or (local.is_unspecified and local.version == address.version) for local in listening):
             yield passed(f"vip {address}")
         else:

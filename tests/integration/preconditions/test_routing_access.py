@@ -23,6 +23,7 @@ from agent.preconditions.definitions.routing import routing_access
 from tests.plugins.left_out import require_part
 from tests.servers.cloudflare import ZONE_ID, cloudflare
 from tests.servers.haproxy import BACKEND, HAProxyServer
+from tests.servers.hetzner import READ_ONLY_TOKEN, TOKEN, Hetzner
 from tests.servers.name_servers import ZONE, BindServer, answers, write_key
 from tests.servers.pgbouncer import DATABASE, PASSWORDS, PgBouncerServer
 from tests.unit.agent.node_harness import ShiftedClock
@@ -36,9 +37,15 @@ OLD_SECRET = "b2xkIGJ1dCB3ZWxsIGZvcm1lZA=="
 class Member:
     """The test on pg2, in a group that Sentinel fails over, with a clock that moves only when it is told to."""
 
-    def __init__(self, *routes: Mapping[str, object]) -> None:
-        group = {"engine": "sentinel", "members": {"pg2": {}}, "sentinel": {"sentinels": ["127.0.0.1:1"]}, "follows_leader": routes}
-        tree = {"coordination": {"consul": {}}, "nodes": {"pg2": {"address": "192.0.2.12"}}, "groups": {"main": group}}
+    def __init__(self, *routes: Mapping[str, object], members: int = 1) -> None:
+        nodes = {f"pg{number}": {"address": f"192.0.2.1{number}", "api": f"192.0.2.1{number}:8480"} for number in range(2, 2 + members)}
+        group = {
+            "engine": "sentinel",
+            "members": {name: {} for name in nodes},
+            "sentinel": {"sentinels": ["127.0.0.1:1"]},
+            "follows_leader": routes,
+        }
+        tree = {"coordination": {"consul": {}}, "nodes": nodes, "groups": {"main": group}}
         self.clock = ShiftedClock()
         context = Context(parse(json.dumps(tree), "quorate.yaml", {}), "pg2", self.clock, "main")
         assert routing_access.applies(context)
@@ -146,6 +153,22 @@ async def test_member_sends_a_provider_at_most_100_requests_an_hour(token: str, 
         await member.run_for(3600)
         assert [result.state for result in member.tester.results] == [state] * 3
         assert 80 <= len(server.requests) <= 100
+
+
+@pytest.mark.parametrize(("members", "token", "state"), [(3, TOKEN, "passed"), (7, TOKEN, "passed"), (3, READ_ONLY_TOKEN, "failed")])
+async def test_group_sends_a_cloud_at_most_300_requests_an_hour(
+    members: int, token: str, state: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HCLOUD_TOKEN", token)
+    monkeypatch.setattr("actions.clouds.hetzner_client.TIMEOUTS_S", (60.0, 60.0))
+    api = Hetzner(["203.0.113.10", "2001:db8::/64"], range(10))
+    async with api.serving():
+        cloud = {"provider": "hetzner", "servers": {f"pg{number}": number for number in range(2, 9)}, "url": api.url}
+        commands = {"address": "203.0.113.11/32", "mode": "exec", "up": ["/bin/false"], "check": ["/bin/false"]}
+        member = Member({"vip": {"address": ["203.0.113.10/32", "2001:db8::64/64"], "cloud": cloud}}, {"vip": commands}, members=members)
+        await member.run_for(3600)
+    assert [result.state for result in member.tester.results] == [state] * 2
+    assert 120 <= len(api.requests) * members <= 300
 
 
 async def test_single_failure_is_not_confirmed_by_its_own_result() -> None:

@@ -107,6 +107,13 @@ def test_address_that_only_a_cloud_has_needs_neither_a_link_nor_a_listener() -> 
     assert not any(precondition.applies(context) for precondition in (vip_link, vip_listener, vip_capabilities))
 
 
+def test_floating_address_on_the_host_needs_a_listener_and_the_capabilities() -> None:
+    hetzner = {"cloud": {"provider": "hetzner", "servers": {"h1": 1}, "url": "http://127.0.0.1:1"}}
+    for vip in (hetzner, {key: value for key, value in EXEC.items() if key != "down"}):
+        context = context_of(vip, port=443)
+        assert [bool(test.applies(context)) for test in (vip_link, vip_listener, vip_capabilities)] == [False, True, True]
+
+
 async def states_with_capabilities(kept: tuple[int, ...], precondition: Precondition, context: Context) -> dict[str, str]:
     def run() -> dict[str, str]:
         capabilities.keep_only(kept)  # this affects only this thread, and those that it starts

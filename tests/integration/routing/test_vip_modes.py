@@ -156,7 +156,7 @@ def test_every_vip_is_on_the_leader_and_nowhere_else() -> None:
         leader_host.run(["ip", "route", "del", ROUTED_NETWORK])
         log = lab.network.directory / f"{leader}.log"
         leader = eventually(lab.leader, 60, "manual changes are corrected")
-        assert f"vip {EXEC_VIP}: present -> absent" in log.read_text(), "the loss is logged (keepalived may fix its VIP before a poll)"
+        assert f"floating_ip {EXEC_VIP} (exec): changed externally" in log.read_text(), "the loss is logged"
         lab.hosts[leader].stop_unit("agent", signal.SIGKILL)
         new_leader = lab.other(leader)
         eventually(lambda: lab.all_are_on(new_leader), 60, "all VIPs move, keepalived's through its second condition")

@@ -232,3 +232,15 @@ async def test_vip_is_renewed_while_the_host_has_no_address_of_its_own() -> None
     await driver.assign(GUARD, lambda: 600.0)
     ip("addr", "del", "192.0.2.1/24", "dev", "near")
     assert await driver.renew(lambda: 600.0)
+
+
+@pytest.mark.usefixtures("network")
+async def test_routed_address_has_no_network_and_is_neither_probed_nor_announced() -> None:
+    driver = NetlinkVip(Vip(IPV4_VIP.address, "near", is_routed=True))
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK) as arp:
+        arp.bind(("far", 0x0806))
+        await driver.assign(GUARD, lambda: 600.0)
+        assert await driver.probe_conflict() is None
+        with pytest.raises(BlockingIOError):
+            arp.recv(2048)
+    assert "192.0.2.100/32" in ip("addr", "show", "dev", "near")

@@ -10,7 +10,7 @@ from pydantic import BaseModel, SecretStr, ValidationError
 
 from actions.loading import Package
 from actions.loading import known_kinds as known_followers
-from actions.vip.options import ExecVipOptions, KeepalivedVipOptions, NetlinkVipOptions
+from actions.vip.options import AwsOptions, CloudVipOptions, ExecVipOptions, HetznerOptions, KeepalivedVipOptions, NetlinkVipOptions
 from agent.configuration import model
 from agent.configuration.document import Document, read_document
 from agent.configuration.engine_section import postgres_of
@@ -118,7 +118,7 @@ def test_every_option_of_every_kind_of_check_is_in_the_annotated_file(kind: str)
     assert set(keys_to_show(load_kind(kind).options_model)) <= shown_keys
 
 
-VIPS = (NetlinkVipOptions, KeepalivedVipOptions, ExecVipOptions)
+VIPS = (NetlinkVipOptions, KeepalivedVipOptions, ExecVipOptions, CloudVipOptions)
 
 
 @pytest.mark.parametrize("options", VIPS, ids=lambda options: str(options.__name__))
@@ -126,9 +126,15 @@ def test_every_option_of_every_kind_of_vip_is_in_the_annotated_file(options: typ
     file: Any = uncommented().values
     entries = [item["vip"] for item in file["groups"]["pg-main"]["follows_leader"] if "vip" in item]
     (mode,) = get_args(options.model_fields["mode"].annotation)
-    (shown_entry,) = [entry for entry in entries if entry["mode"] == mode]
+    (shown_entry,) = [entry for entry in entries if entry.get("mode") == mode]
     assert set(shown_entry) == set(options.model_fields)
     assert options.model_validate_json(json.dumps(shown_entry), strict=False)
+
+
+def test_every_option_of_every_cloud_is_in_the_annotated_file() -> None:
+    file: Any = uncommented().values
+    clouds = [item["vip"]["cloud"] for item in file["groups"]["pg-main"]["follows_leader"] if "cloud" in item.get("vip", ())]
+    assert [set(cloud) for cloud in clouds] == [set(HetznerOptions.model_fields), set(AwsOptions.model_fields)]
 
 
 def test_uncommented_values_in_the_annotated_file_are_the_defaults() -> None:

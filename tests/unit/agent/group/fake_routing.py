@@ -80,6 +80,7 @@ class FakeEndpoint:
     update_count: int = 0
     closed: bool = False
     watches_for_late_updates = False
+    timeout_s = 0.0
 
     async def _record_call(self, call: str) -> None:
         if self.hangs:

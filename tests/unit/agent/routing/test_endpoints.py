@@ -123,6 +123,15 @@ def test_hanging_endpoint_does_not_delay_the_others() -> None:
     assert [view.here for view in harness.views] == [True, True]
 
 
+def test_endpoint_may_take_as_long_as_its_own_timeout() -> None:
+    slow = FakeDnsEndpoint(hangs=True)
+    slow.timeout_s = 60.0
+    harness = Harness(slow)
+    harness.point_here()
+    harness.advance(119.0)
+    assert (slow.read_count, slow.update_count, harness.events) == (1, 1, [])
+
+
 def test_endpoint_is_updated_even_if_reading_its_state_times_out() -> None:
     """Regression test: with the first of two name servers down, every read timed out, and the record kept pointing to the old leader."""
     endpoint = FakeDnsEndpoint(hanging_reads=1)

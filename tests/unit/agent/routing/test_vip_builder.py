@@ -35,7 +35,10 @@ def test_each_address_gets_its_own_vip_and_routes_come_after_their_source() -> N
     assert types_and_names({"mode": "exec", "address": "192.0.2.100/32", "up": command, "down": command, "check": command}) == [
         ("ExecVip", "vip 192.0.2.100")
     ]
-    assert types_and_names() == []
+    elastic_ip = {"provider": "aws", "region": "eu-central-1", "instances": {"pg1": "i-00000001"}}
+    routed = {**elastic_ip, "route_tables": ("rtb-00000001",)}
+    assert types_and_names({"address": "192.0.2.100/32", "cloud": routed}) == [("NetlinkVip", "vip 192.0.2.100")]
+    assert types_and_names({"address": "192.0.2.100/32", "cloud": elastic_ip}) == types_and_names() == []
 
 
 def test_vip_without_pyroute2_gives_one_configuration_error(monkeypatch: pytest.MonkeyPatch) -> None:

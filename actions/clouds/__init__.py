@@ -1,0 +1,1 @@
+"""Floating addresses: the part that tells a cloud, or your own commands, which host is to receive an address."""

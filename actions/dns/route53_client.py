@@ -1,75 +1,54 @@
-"""The boto3 client for Route 53. It blocks, so it runs in dedicated threads with its own timeouts. Only this module needs boto3."""
+"""The requests to Route 53, within its rate limit. Importing this module needs boto3."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection
-from typing import Any
+from typing import Any, ClassVar
 
-import boto3
-from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
-
+from actions.aws_client import AwsClient
 from actions.base import ActionError
 from actions.dns.records import normalise_name
 from actions.dns.route53_options import Route53Options
 from actions.dns.zone import ChangeRejected
 from actions.endpoint import RateLimited
-from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import gather_or_cancel
 
-CLIENT_CONFIG = Config(connect_timeout=2, read_timeout=4, retries={"total_max_attempts": 1}, region_name="us-east-1")
-"""The agent does its own retries. The Route 53 API exists in only one region."""
-THROTTLING_CODES = frozenset({"Throttling", "ThrottlingException", "PriorRequestNotComplete"})
-THROTTLE_DELAY_S = 1.0
-"""The least delay. The agent's backoff lengthens it if the throttling continues."""
+REGION = "us-east-1"
+"""The Route 53 API exists in only one region."""
 REQUESTS_PER_S = 5
 """The lowest limit that Amazon has documented for an account."""
 PAGE_SIZE = 100
 MAX_MESSAGE_LENGTH = 200
 INVALID_BATCH_CODE = "InvalidChangeBatch"
-OUTDATED_KEY_CODES = frozenset({"InvalidClientTokenId", "SignatureDoesNotMatch", "ExpiredToken"})
 
 
 class RequestRefused(ActionError):
     """Route 53 has refused a request, and would do so again."""
 
 
-class Route53Client:
+class Route53Client(AwsClient):
     """The Route 53 API, with the credentials of one profile."""
 
-    def __init__(self, options: Route53Options) -> None:
-        self._options = options
-        self._client: Any = None
-        self._request_slots = asyncio.Semaphore(REQUESTS_PER_S)
+    service: ClassVar[str] = "route53"
+    title: ClassVar[str] = "Route 53"
 
-    def _get_client(self) -> Any:
-        """Return the client, and create it on first use. Call this in a worker thread: creation reads files and takes half a second."""
-        if self._client is None:
-            session = boto3.session.Session(profile_name=self._options.profile)
-            self._client = session.client("route53", config=CLIENT_CONFIG, endpoint_url=self._options.endpoint_url)
-        return self._client
+    def __init__(self, options: Route53Options) -> None:
+        super().__init__(REGION, options.profile, options.endpoint_url)
+        self._options = options
+        self._request_slots = asyncio.Semaphore(REQUESTS_PER_S)
 
     async def call(self, operation: Callable[[Any], Any]) -> Any:
         """Run `operation` on the boto3 client in a thread and return its result. Raises ActionError, RateLimited and ChangeRejected."""
         await self._request_slots.acquire()
         asyncio.get_running_loop().call_later(1.0, self._request_slots.release)
-        try:
-            return await in_thread(lambda: operation(self._get_client()))
-        except ClientError as error:
-            code = error.response.get("Error", {}).get("Code", "")
-            if code == INVALID_BATCH_CODE:
-                raise ChangeRejected(str(error.response["Error"].get("Message", ""))[:MAX_MESSAGE_LENGTH]) from None
-            if code in THROTTLING_CODES:
-                raise RateLimited("Route 53 is rate limiting requests", THROTTLE_DELAY_S) from None
-            if code in OUTDATED_KEY_CODES:
-                await self._forget_credentials()
-            is_temporary = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0) >= 500
-            raise (ActionError if is_temporary else RequestRefused)(f"Route 53 rejected the request: {code}") from None
-        except BotoCoreError as error:
-            if isinstance(error, NoCredentialsError):
-                await self._forget_credentials()
-            raise ActionError(f"the request to Route 53 failed ({type(error).__name__})") from None
+        return await super().call(operation)
+
+    def rejection(self, code: str, error: Any) -> Exception:
+        if code == INVALID_BATCH_CODE:
+            return ChangeRejected(str(error.response["Error"].get("Message", ""))[:MAX_MESSAGE_LENGTH])
+        is_temporary = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0) >= 500
+        return (ActionError if is_temporary else RequestRefused)(f"Route 53 rejected the request: {code}")
 
     async def list_record_sets(self, names: Collection[str]) -> dict[str, list[dict[str, Any]]]:
         """Return all the record sets of each name.
@@ -107,13 +86,3 @@ class Route53Client:
         except RequestRefused:
             return False
         return bool(response["ChangeInfo"]["Status"] == "PENDING")
-
-    async def _forget_credentials(self) -> None:
-        """Discard the client, because boto3 reads a credentials file only once."""
-        await self.close()
-        self._client = None
-
-    async def close(self) -> None:
-        """Close the client's connections."""
-        if self._client is not None:
-            await in_thread(self._client.close)

@@ -15,6 +15,7 @@ from agent.reporting.group_reporter import report_endpoint_event
 from agent.routing.endpoint_builder import UnavailableEndpoint, build_endpoints, local_endpoints, local_leader
 from agent.toolkit.errors import ConfigurationError
 from tests.contract.proxy_harness import MemoryPauses
+from tests.unit.actions.clouds.entries import PG1, endpoint_of
 from tests.unit.agent.engines.sentinel.test_loop import CONFIG_TEXT as SENTINEL_CONFIG
 from tests.unit.agent.node_harness import ShiftedClock
 
@@ -81,7 +82,8 @@ def test_leader_address_uses_the_members_own_port(configuration: Configuration) 
 async def test_missing_package_makes_only_its_own_endpoint_unavailable(
     configuration: Configuration, monkeypatch: pytest.MonkeyPatch, package: str, client: str, extra: str
 ) -> None:
-    for name in [name for name in sys.modules if name == package or name.startswith(f"{package}.") or name == f"actions.dns.{client}"]:
+    clients = (f"actions.dns.{client}", "actions.aws_client")
+    for name in [name for name in sys.modules if name == package or name.startswith(f"{package}.") or name in clients]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, package, None)
     endpoints = build_endpoints("pg-main", configuration.groups["pg-main"])
@@ -89,6 +91,15 @@ async def test_missing_package_makes_only_its_own_endpoint_unavailable(
     unavailable = next(endpoint for endpoint in endpoints if isinstance(endpoint, UnavailableEndpoint))
     with pytest.raises(ActionError, match=rf"follows_leader\[\d\] .* {package}\..* pip install 'quorate\[{extra}\]'$"):
         await unavailable.read_state(local_leader(configuration, "pg-main", "pg1"))
+
+
+async def test_missing_sdk_of_a_cloud_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("actions.clouds.hetzner", "actions.clouds.hetzner_client"):
+        monkeypatch.delitem(sys.modules, name, raising=False)
+    monkeypatch.setitem(sys.modules, "hcloud", None)
+    cloud = {"provider": "hetzner", "servers": {"pg1": 1}, "url": "http://127.0.0.1:1"}
+    with pytest.raises(ActionError, match=r"hcloud\..* pip install 'quorate\[hetzner\]'$"):
+        await endpoint_of({"address": "203.0.113.10/32", "cloud": cloud}).verify_access(PG1)
 
 
 async def test_sentinel_group_gets_endpoints_on_members_but_not_on_witnesses() -> None:

@@ -154,8 +154,10 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
             return parse_name_servers(zone["result"].get("name_servers") or (), port)
         except RateLimited:
             raise
-        except (ActionError, AttributeError, KeyError, TypeError, ValueError):
-            raise ActionError("Cloudflare did not name them; give the token the permission Zone Read, or set `name_servers`") from None
+        except ActionError as error:
+            raise ActionError(f"the zone's details could not be read ({error}); set `name_servers`") from None
+        except (AttributeError, KeyError, TypeError, ValueError):
+            raise ActionError("Cloudflare sent invalid details of the zone; set `name_servers`") from None
 
     def state_at_name_servers(self, written: EndpointState, answers: tuple[Answer, ...], stored: DesiredSets) -> EndpointState:
         """The name servers do not reveal the target of a proxied name or a flattened CNAME, so only its epoch is compared."""

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
+from actions.dns.zone import DnsName
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Superseded
 from actions.loading import Package, known_kinds
 from tests.contract.dns_harness import ADDRESSES, ALIASES, DnsHarness, DnsHarnesses
@@ -93,6 +94,13 @@ async def test_name_is_pending_while_a_name_server_lags_and_unverified_while_one
     await endpoint.close()
     assert (state.is_current, state.problem) == (True, "")
     assert "127.0.0.2" in state.warning
+
+
+async def test_preview_lists_the_first_update_but_no_change_of_leader(endpoint: DnsName) -> None:
+    assert any("192.0.2.11" in change for change in await endpoint.preview((FIRST, SECOND)))
+    assert (await endpoint.read_state(FIRST)).epoch is None
+    await endpoint.update(SECOND, GUARD)
+    assert await endpoint.preview((FIRST, SECOND)) == []
 
 
 async def test_repeated_update_writes_nothing(endpoint: LeaderEndpoint) -> None:

@@ -25,6 +25,7 @@ from tests.servers.name_servers import ZONE, BindServer, PowerDnsServer, ServerL
 PARTS = {"bind": "BIND", "powerdns": "PowerDNS"}
 """The program that each value of `follows_leader: {dns: ...}` needs."""
 NAME = "db"
+FULL_NAME = f"{NAME}.{ZONE}"
 CONSUL_DNS_PORT = 8600
 UNIT = "name server"
 MAX_SAMPLE_AGE_NS = 500_000_000
@@ -55,7 +56,7 @@ class DnsEndpoints:
             server = self._create_server(self.routing.dns)
             self._command = [str(arg) for arg in server.prepare()]
             self._start_server()
-            self._start_sampler(f"{NAME}.{ZONE}", server.port, [server.address])
+            self._start_sampler(FULL_NAME, server.port, [server.address])
         if self.routing.consul_service is not None:
             self._start_sampler(f"{self.routing.consul_service}.service.consul", CONSUL_DNS_PORT, list(self.consul.values()))
 
@@ -65,12 +66,14 @@ class DnsEndpoints:
             raise LabFailed(f"{part.left_out}; {part.hint}")
         location = ServerLocation(self.directory, self.server_host.address)
         common: ConfigTree = {"name": NAME, "zone": ZONE}
+        records = "\n".join(self.routing.dns_records)
         if kind == "bind":
-            bind = BindServer(binary, at=location)
+            bind = BindServer(binary, at=location, records=records)
             self.dns = {"provider": "rfc2136", **common, "server": bind.address, "tsig_file": str(bind.key_file), "secondaries": []}
             return bind
-        powerdns = PowerDnsServer(binary, location)
+        powerdns = PowerDnsServer(binary, location, records)
         self.dns = {"provider": "powerdns", **common, "url": powerdns.url, "api_key_file": str(powerdns.key_file)}
+        self.dns["name_servers"] = [powerdns.address]
         return powerdns
 
     def _start_server(self) -> None:

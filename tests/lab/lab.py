@@ -30,7 +30,7 @@ from agent.toolkit.errors import ConfigurationError
 from tests.install import needs
 from tests.lab import busy
 from tests.lab.cloud import start_cloud
-from tests.lab.dns_endpoints import CONSUL_DNS_PORT, DnsEndpoints
+from tests.lab.dns_endpoints import CONSUL_DNS_PORT, FULL_NAME, DnsEndpoints
 from tests.lab.engines import ENGINES
 from tests.lab.engines.base import ConfigTree, LeaderSource
 from tests.lab.faults import cgroups, disks
@@ -253,8 +253,9 @@ class Lab:
         observer_host = self.network.add("observer", OBSERVER_NUMBER)
         self.observer = Observer(observer_host, self.directory / "observer", addresses, self.engine.leader_source is LeaderSource.SENTINEL)
         vip = str(self.scenario.routing.vip).split("/")[0] if self.scenario.through == "vip" else None
-        plan = self.engine.client_plan(self.directory / CLIENT, self.members(), vip, self.scenario.workload.every)
-        plan = replace(plan, wait_for=self.scenario.workload.wait_for)
+        dns_name = FULL_NAME if self.scenario.through == "name" else ""
+        plan = self.engine.client_plan(self.directory / CLIENT, self.members(), dns_name or vip, self.scenario.workload.every)
+        plan = replace(plan, wait_for=self.scenario.workload.wait_for, dns_name=dns_name, name_server=f"192.0.2.{CLIENT_NUMBER}")
         if self.scenario.busy is not None:
             plan = busy.patient_client(plan)
         self.client = Client(self.network.add(CLIENT, CLIENT_NUMBER), plan, self.engine.client_module)

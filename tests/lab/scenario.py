@@ -92,6 +92,8 @@ class Routing(StrictModel):
     cloud_delay: Seconds | None = None
     """Makes the VIP a floating address, whose assignment takes this long."""
     dns: Literal["bind", "powerdns"] | None = None
+    dns_records: tuple[str, ...] = ()
+    """Lines that the zone has before quorate starts."""
     consul_service: Name | None = None
 
 
@@ -99,7 +101,7 @@ class Workload(StrictModel):
     """The settings of the client's writer."""
 
     every: Seconds = 0.02
-    through: Literal["vip", "leader"] | None = None
+    through: Literal["vip", "name", "leader"] | None = None
     wait_for: int = 0
 
 
@@ -245,8 +247,8 @@ class Scenario(StrictModel):
         return any(step.fault in {Fault.MEMORY_HOG, Fault.CPU_HOG} for step in self.steps)
 
     @property
-    def through(self) -> Literal["vip", "leader"]:
-        """Whether the client connects through the "vip" or directly to the "leader". The default is the VIP if there is one."""
+    def through(self) -> Literal["vip", "name", "leader"]:
+        """Whether the client connects through the "vip", the DNS "name" or directly to the "leader". The default is the VIP, if any."""
         return self.workload.through or ("vip" if self.routing.vip else "leader")
 
     @property
@@ -339,6 +341,8 @@ def _validate_routing(scenario: Scenario) -> list[Problem]:
         problems.append(Problem(("group", "vip"), f"expected it in `{ROUTING_KEY}`, which is given, too"))
     if scenario.workload.through == "vip" and not routing.vip:
         problems.append(Problem(("workload", "through"), "there is no vip in `group`"))
+    if scenario.workload.through == "name" and not (routing.dns and scenario.engine == "postgres"):
+        problems.append(Problem(("workload", "through"), "expected the engine postgres, and dns in `group`"))
     if scenario.expect.vip_overlap_s_max is not None and not routing.vip:
         problems.append(Problem(("expect", "vip_overlap_s_max"), "there is no vip in `group`"))
     if scenario.expect.vip_lag_s_max is not None and scenario.through != "vip":

@@ -143,8 +143,9 @@ class BindServer(OneProcess):
 class PowerDnsServer(OneProcess):
     """A PowerDNS server with an SQLite backend and its HTTP API."""
 
-    def __init__(self, binary: Path, at: ServerLocation | None = None) -> None:
+    def __init__(self, binary: Path, at: ServerLocation | None = None, records: str = "") -> None:
         super().__init__("pdns", at and at.directory)
+        self._zone_text = f"{ZONE_TEXT}{records}\n"
         self._binary = binary
         self.address = at.address if at else "127.0.0.1"
         self.port = at.port if at else free_port()
@@ -198,7 +199,7 @@ class PowerDnsServer(OneProcess):
         if not (self.directory / "pdns.sqlite3").exists():
             with closing(sqlite3.connect(self.directory / "pdns.sqlite3")) as store:
                 store.executescript(schema.read_text(encoding="utf-8"))
-            (self.directory / "zone").write_text(ZONE_TEXT, encoding="ascii")
+            (self.directory / "zone").write_text(self._zone_text, encoding="ascii")
             self.pdnsutil("load-zone", ZONE, str(self.directory / "zone"))
             self.pdnsutil("import-tsig-key", "quorate", "hmac-sha256", self.secret)
             self.pdnsutil("set-meta", ZONE, "TSIG-ALLOW-DNSUPDATE", "quorate")

@@ -21,7 +21,7 @@ import os
 import select
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import FrameType
@@ -54,6 +54,27 @@ class Plan:
     timeout_s: float = 0.2
     wait_for: int = 0
     """The number of standbys that must have a write before it counts as acknowledged, for engines whose client requests that."""
+    dns_name: str = ""
+    """The host name in `targets`, if there is one. The writer looks it up at `name_server`, and caches it for its TTL."""
+    name_server: str = ""
+
+
+def _caching_resolver(plan: Plan) -> Callable[[], str | None]:
+    """Return a function that looks up the plan's name. It may block, but the server is on this host."""
+    import dns.exception  # noqa: PLC0415 - most clients do not need it
+    import dns.resolver  # noqa: PLC0415
+
+    resolver = dns.resolver.Resolver(configure=False)
+    resolver.nameservers = [plan.name_server]
+    resolver.cache = dns.resolver.Cache()
+
+    def resolve() -> str | None:
+        try:
+            return str(resolver.resolve(plan.dns_name, "A", lifetime=plan.timeout_s)[0])
+        except dns.exception.DNSException:
+            return None
+
+    return resolve
 
 
 class Writer:
@@ -68,6 +89,7 @@ class Writer:
         self._row_id = 0
         self._next_ns = now_ns()
         self._logged_messages: set[str] = set()
+        self._resolve = _caching_resolver(plan) if plan.dns_name else None
 
     @property
     def due_ns(self) -> int:
@@ -80,7 +102,13 @@ class Writer:
         began_ns = now_ns()
         self._next_ns = began_ns + int(self._plan.every_s * 1e9)
         self._row_id += 1
-        self.connection.start_query(self._plan.targets[self._target_index], f"INSERT INTO lab_ledger (id) VALUES ({self._row_id})")  # noqa: S608 (a number)
+        target = self._plan.targets[self._target_index]
+        if self._resolve is not None and self.connection.stage is Stage.CLOSED:
+            if (address := self._resolve()) is None:
+                self._note(f"{self._plan.dns_name} cannot be resolved")
+                return
+            target += f" hostaddr={address}"
+        self.connection.start_query(target, f"INSERT INTO lab_ledger (id) VALUES ({self._row_id})")  # noqa: S608 (a number)
         if not self.connection.is_busy:
             self.record_result()
 

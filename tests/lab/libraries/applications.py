@@ -31,7 +31,7 @@ SNIPPETS = {
     "ioredis.js": ("ioredis", "js"),
     "bullmq.js": ("BullMQ", "js"),
 }
-SENTINEL_CLIENTS = 10
+SENTINEL_CLIENTS = 11
 _LINE = re.compile(r"^([0-9.]+)\t([^\t\n]+)\t(ok|error)\t([0-9]+)\t(.*)\n", re.MULTILINE)
 
 

@@ -101,3 +101,12 @@ def test_sentinel_clients_follow_the_primary_and_lose_nothing_in_a_switchover(ha
             assert acknowledged <= redis_numbers(lab, *command), name
         for fault in ("crash", "dead host") if has_vip else ("crash",):
             inject(lab, fault, applications, SENTINEL_CLIENTS)
+
+
+def test_sentinel_clients_that_start_find_the_primary_although_their_first_agent_is_cut_off() -> None:
+    with running_lab("redis", {"redis": {"discovery": {"master": "mymaster"}}}) as lab:
+        lab.network.partition(["h3"], ["h1", "h2"])
+        question = ["redis-cli", "-h", "192.0.2.13", "-p", "26379", "sentinel", "get-master-addr-by-name", "mymaster"]
+        eventually(lambda: "192.0.2.11" not in lab.client.host.run(question).stdout)
+        arguments = ["sentinel", "192.0.2.13,192.0.2.12,192.0.2.11", "mymaster"]
+        Applications(lab.client.host, lab.directory / "apps", arguments, {}).wait_until_working(SENTINEL_CLIENTS)

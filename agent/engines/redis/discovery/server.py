@@ -104,6 +104,9 @@ class DiscoveryServer:
             await self._limit.take(CONNECTION_STEPS if tls is None else TLS_CONNECTION_STEPS)
             with contextlib.suppress(ConnectionError):
                 connection, _ = await loop.sock_accept(listener)
+                if self._is_cut_off:
+                    connection.close()
+                    continue
                 if len(self._clients) >= self._settings.max_connections:
                     with connection:
                         connection.send(b"-ERR max number of clients reached\r\n" if tls is None else b"")
@@ -111,6 +114,14 @@ class DiscoveryServer:
                 task = asyncio.create_task(self._serve(connection, tls), name="Sentinel client")
                 self._clients.add(task)
                 task.add_done_callback(self._clients.discard)
+
+    @property
+    def _is_cut_off(self) -> bool:
+        """Whether clients must ask another agent.
+
+        Their connection is then closed without a reply: Lettuce asks no other Sentinel after an empty one, nor redis-py after an error.
+        """
+        return all(topology.is_cut_off for topology in self._topologies.values())
 
     async def _serve(self, connection: socket.socket, tls: ssl.SSLContext | None) -> None:
         loop = asyncio.get_running_loop()

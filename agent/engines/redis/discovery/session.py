@@ -225,29 +225,52 @@ def _instance(address: Address, role: str, *, is_up: bool) -> dict[str, Value]:
 
 
 def _master_address(_: str, topology: Topology) -> Value:
-    return None if topology.primary is None else [topology.primary.host, str(topology.primary.port)]
+    address = topology.primary or topology.fixed_address
+    return None if address is None else [address.host, str(address.port)]
+
+
+def _server(address: Address, role: str, topology: Topology, *, is_up: bool) -> dict[str, Value]:
+    """A server that has never sent a heartbeat has been silent for at least as long as it takes to be down."""
+    return _instance(address, role, is_up=is_up) | {
+        "role-reported": role,
+        "last-ok-ping-reply": _milliseconds(topology.heard_s.get(address, topology.down_after_s)),
+        "down-after-milliseconds": _milliseconds(topology.down_after_s),
+    }
+
+
+def _milliseconds(duration_s: float) -> str:
+    return str(round(1000 * duration_s))
 
 
 def _master(name: str, topology: Topology) -> Value:
     if topology.primary is None:
         return error("ERR this agent cannot confirm a primary now")
-    return _instance(topology.primary, "master", is_up=True) | {
+    return _server(topology.primary, "master", topology, is_up=True) | {
         "name": name,
-        "role-reported": "master",
         "config-epoch": str(topology.epoch),
         "num-slaves": str(len(topology.replicas)),
         "num-other-sentinels": str(len(topology.sentinels)),
-        "quorum": str((len(topology.sentinels) + 1) // 2 + 1),
+        "quorum": str(topology.majority),
     }
 
 
 def _replicas(_: str, topology: Topology) -> Value:
     host, port = topology.primary or ("?", 0)
-    upstream = {"role-reported": "slave", "master-host": host, "master-port": str(port), "slave-priority": "100"}
     return [
-        _instance(address, "slave", is_up=is_up) | upstream | {"master-link-status": "ok" if is_up else "err"}
+        _server(address, "slave", topology, is_up=is_up)
+        | {
+            "master-host": host,
+            "master-port": str(port),
+            "master-link-status": "ok" if is_up else "err",
+            "slave-priority": "100" if address in topology.candidates else "0",
+        }
         for address, is_up in topology.replicas.items()
     ]
+
+
+def _check_quorum(_: str, topology: Topology) -> Value:
+    usable = f"{topology.running_agents} usable Sentinels"
+    return Status(f"OK {usable}") if topology.running_agents >= topology.majority else error(f"NOQUORUM {usable}, which is no majority")
 
 
 def _sentinels(_: str, topology: Topology) -> Value:
@@ -260,4 +283,5 @@ _BY_MASTER: Mapping[bytes, Callable[[str, Topology], Value]] = {
     b"replicas": _replicas,
     b"slaves": _replicas,
     b"sentinels": _sentinels,
+    b"ckquorum": _check_quorum,
 }

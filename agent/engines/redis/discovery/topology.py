@@ -1,13 +1,13 @@
 """What this node tells clients about a group's servers. Pure.
 
-The primary is named only while this node can confirm it. A partitioned node that kept naming itself would keep the clients that ask it
-first away from the new primary.
+A member is named as the primary only while this node can confirm it. A partitioned node that kept naming itself would keep the
+clients that ask it first away from the new primary.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
@@ -45,6 +45,27 @@ class Topology:
     epoch: int
     replicas: Mapping[Address, bool]
     sentinels: Mapping[Address, bool]
+    candidates: frozenset[Address] = frozenset()
+    """The replicas whose settings allow a promotion."""
+    down_after_s: float = 0.0
+    """The age at which a heartbeat no longer counts."""
+    fixed_address: Address | None = None
+    """The address that is right whichever member leads, such as a VIP."""
+    heard_s: Mapping[Address, float] = field(default_factory=dict, compare=False)
+    """The age of each server's last heartbeat."""
+
+    @property
+    def running_agents(self) -> int:
+        return 1 + sum(self.sentinels.values())
+
+    @property
+    def majority(self) -> int:
+        return (len(self.sentinels) + 1) // 2 + 1
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether the other agents may know a primary that this one cannot confirm."""
+        return self.primary is None and self.running_agents < self.majority
 
 
 def topology_of(view: View, layout: Layout, now: Instant) -> Topology:
@@ -52,7 +73,19 @@ def topology_of(view: View, layout: Layout, now: Instant) -> Topology:
     is_confirmed = leader in layout.as_primary and _is_primary(view, leader, now)
     replicas = {address: _is_replica(view, name, leader, now) for name, address in layout.servers.items() if name != leader}
     sentinels = {address: is_fresh(view.members.get(name), view.group.renew_s, now) for name, address in layout.other_agents.items()}
-    return Topology(layout.as_primary[leader] if leader is not None and is_confirmed else None, epoch or 0, replicas, sentinels)
+    primary = layout.as_primary[leader] if leader is not None and is_confirmed else None
+    candidacies = view.group.members
+    candidates = frozenset(
+        address for name, address in layout.servers.items() if candidacies[name].priority > 0 and not candidacies[name].nofailover
+    )
+    heard_s = {
+        (layout.as_primary if name == leader else layout.servers)[name]: observer_elapsed_s(member.heartbeat_at, now)
+        for name, member in view.members.items()
+        if name in layout.servers
+    }
+    first_address, *other_addresses = set(layout.as_primary.values())
+    fixed_address = None if other_addresses else first_address
+    return Topology(primary, epoch or 0, replicas, sentinels, candidates, FRESH_PERIODS * view.group.renew_s, fixed_address, heard_s)
 
 
 def _is_primary(view: View, leader: str | None, now: Instant) -> bool:

@@ -49,5 +49,12 @@ public class App {
         connection.sadd("Jedis with Sentinel", "" + number);
       }
     });
+    var uri = "redis-sentinel://" + String.join(",", sentinels) + "?timeout=3s&sentinelMasterId=" + arguments[2];
+    var lettuce = io.lettuce.core.RedisClient.create(uri);
+    repeat("Lettuce with Sentinel", number -> {
+      try (var connection = lettuce.connect()) { // it asks the Sentinels each time, like an application that starts
+        connection.sync().sadd("Lettuce with Sentinel", "" + number);
+      }
+    });
   }
 }

@@ -6,7 +6,7 @@ import asyncio
 import socket
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
 import pytest
@@ -19,10 +19,14 @@ from agent.demo.throwaway_postgres import free_port
 from agent.engines.redis.discovery import server as server_module
 from agent.engines.redis.discovery.server import DiscoveryServer
 from agent.engines.redis.discovery.topology import Address, Topology
+from checks.base import Level, RunLog, Status
+from checks.sentinel.check import SentinelCheck, SentinelOptions
 from tests.polling import WAIT_LIMIT_S, eventually_async
 
 A, B, C = (Address(f"192.0.2.{number}", 6379) for number in (11, 12, 13))
-TOPOLOGY = Topology(A, 3, {B: True, C: False}, {Address("192.0.2.12", 26379): True})
+AGENT = Address("192.0.2.12", 26379)
+TOPOLOGY = Topology(A, 3, {B: True, C: False}, {AGENT: True, Address("192.0.2.13", 26379): False}, candidates=frozenset({B, C}))
+CUT_OFF = replace(TOPOLOGY, primary=None, sentinels=dict.fromkeys(TOPOLOGY.sentinels, False))
 
 
 def is_listening(port: int) -> bool:
@@ -76,6 +80,49 @@ async def test_no_primary_is_named_while_none_is_confirmed() -> None:
     async with running([replace(TOPOLOGY, primary=None)]) as port:
         request = b"SENTINEL get-master-addr-by-name cache\r\nSENTINEL masters\r\nSENTINEL get-master-addr-by-name other\r\nQUIT\r\n"
         assert await exchange(port, request) == b"*-1\r\n*0\r\n*-1\r\n+OK\r\n"
+
+
+async def test_vip_is_named_also_during_a_failover() -> None:
+    async with running([replace(TOPOLOGY, primary=None, fixed_address=A)]) as port:
+        request = b"SENTINEL get-master-addr-by-name cache\r\nSENTINEL masters\r\nQUIT\r\n"
+        assert await exchange(port, request) == b"*2\r\n$10\r\n192.0.2.11\r\n$4\r\n6379\r\n*0\r\n+OK\r\n"
+
+
+async def test_agent_that_is_cut_off_refuses_new_connections_and_keeps_the_others() -> None:
+    topologies = [TOPOLOGY]
+    async with running(topologies) as port:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+
+        async def accepts(*, expected: bool) -> bool:
+            with suppress(ConnectionResetError):
+                return await exchange(port, b"QUIT\r\n") == (b"+OK\r\n" if expected else b"")
+            return not expected
+
+        await eventually_async(lambda: accepts(expected=True))
+        topologies.append(CUT_OFF)
+        await eventually_async(lambda: accepts(expected=False))
+        writer.write(b"PING\r\nQUIT\r\n")
+        assert await reader.read() == b"+PONG\r\n+OK\r\n"
+        writer.close()
+        topologies.append(replace(CUT_OFF, primary=A))  # only the coordinator is down
+        await eventually_async(lambda: accepts(expected=True))
+
+
+@pytest.mark.parametrize(
+    ("topology", "readiness", "deep"),
+    [
+        (TOPOLOGY, Status.HEALTHY, Status.HEALTHY),
+        (replace(TOPOLOGY, candidates=frozenset({C})), Status.HEALTHY, Status.DEGRADED),
+        (replace(CUT_OFF, primary=A), Status.HEALTHY, Status.DEGRADED),
+        (replace(TOPOLOGY, primary=None), Status.UNHEALTHY, Status.UNHEALTHY),
+    ],
+    ids=["healthy", "no candidate", "no quorum", "no primary"],
+)
+async def test_sentinel_check_reports_the_state_of_the_group(topology: Topology, readiness: Status, deep: Status) -> None:
+    async with running([topology]) as port:
+        options = SentinelOptions(host="127.0.0.1", port=port, master="cache")
+        results = [await SentinelCheck(level, options).probe(WAIT_LIMIT_S, RunLog()) for level in (Level.READINESS, Level.DEEP)]
+    assert [result.status for result in results] == [readiness, deep], results
 
 
 @pytest.mark.parametrize("command", ["SENTINEL FAILOVER cache", "SENTINEL SET cache quorum 1", "PUBLISH +switch-master x", "SET a b"])

@@ -58,6 +58,12 @@ def test_other_node_names_only_a_primary_that_it_can_confirm(heartbeat_age_s, st
     assert topology_of(view, LAYOUT, NOW).primary == (SERVERS["pg1"] if is_named else None)
 
 
+def test_address_is_fixed_only_if_every_member_would_have_it() -> None:
+    vip = Address("192.0.2.100", 6379)
+    layouts = (replace(LAYOUT, as_primary=dict.fromkeys(SERVERS, vip)), LAYOUT)
+    assert [topology_of(leading_view(), layout, NOW).fixed_address for layout in layouts] == [vip, None]
+
+
 @pytest.mark.parametrize(("announce", "host"), [("vip", "192.0.2.100"), ("member", "192.0.2.12")])
 def test_witness_announces_the_vip_unless_the_member_is_asked_for(announce: str, host: str) -> None:
     configuration = parse(FILE.replace("master: one", f"master: one, announce: {announce}"), "f", {})

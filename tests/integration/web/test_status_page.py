@@ -13,13 +13,14 @@ from dataclasses import replace
 import pytest
 
 from agent.coordination.history import HistoryReason, HistoryStep
+from agent.decision.preconditions import PreconditionResult
 from agent.reporting.other_nodes import with_hosts
 from agent.reporting.status import GroupStatus, OtherNode, WritesStatus
 from agent.reporting.verdict import with_verdict
 from agent.web import live
 from tests.servers.browser import Browser, Page
 from tests.snapshots.outputs import document_of, in_two_sites, without_active_site
-from tests.unit.agent.reporting.samples import WALL_S, document
+from tests.unit.agent.reporting.samples import WALL_S, document, group_status
 from tests.unit.agent.web.fake_agent import AWAITING_APPROVAL, CRASHED, FakeAgent, serving
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -64,6 +65,16 @@ async def test_a_status_that_cannot_be_shown_is_reported_and_the_page_recovers(p
     fake_agent.document = replace(document(), groups=(group(writes=WRITE_OUTAGE),))
     await page.wait_for_text("h1", "WRITE OUTAGE")
     assert (await page.tab())[0] == "bad"
+
+
+async def test_each_failed_precondition_is_shown_with_its_remedy(page: Page, fake_agent: FakeAgent) -> None:
+    first = PreconditionResult("vip_link", "pg2", "failed", "critical", sentence="eth1 is down", remedy="Bring it up")
+    second = replace(first, name="os_user", sentence="<b>x</b> is missing", consequence="it would fail", remedy="Create it")
+    findings = (first, second, replace(first, state="accepted", sentence="it is accepted"))
+    fake_agent.document = replace(document(), groups=(with_verdict(replace(group_status(), findings=findings), "pg1"),))
+    await page.wait_for_text("h1", "DEGRADED")
+    await page.wait_for_texts("p.bad", ["<b>x</b> is missing, so it would fail. Create it."])
+    await page.wait_for_text("#advice", first.remedy)
 
 
 async def test_members_are_grouped_by_site_and_a_lost_site_shows_its_command(page: Page, fake_agent: FakeAgent) -> None:

@@ -17,6 +17,7 @@ from tests.polling import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 
 WEBHOOK = Path(__file__).with_name("containers") / "stack" / "webhook.py"
+HAS_NO_FINDINGS = "python3 -c 'import json, sys; sys.exit(json.load(sys.stdin)[\"findings\"] or None)'"
 
 
 def follow(hosts: DebianHosts, heading: str) -> None:
@@ -55,3 +56,16 @@ def test_a_monitored_host_becomes_a_group_that_keeps_its_rows_and_its_channel(pa
         eventually(lambda: ("leader.changed", "pg-main") in notified(), 120, "the failover is notified")
         assert [hosts.sql(name, "SELECT *, pg_is_in_recovery() FROM orders") for name in ("pg1", "pg2")] == ["42|f", "42|t"]
         assert "192.0.2.100" in hosts.run_on("pg1", "ip address")
+        for name in ("pg1", "pg2", "edge1"):
+            hosts.retry_on(name, f"quorate status pg-main --output json | {HAS_NO_FINDINGS}")
+            assert "precondition.changed" not in hosts.run_on(name, "journalctl -u quorate-agent -o cat")
+        assert_package_restarts_only_an_agent_that_would_start(hosts)
+
+
+def assert_package_restarts_only_an_agent_that_would_start(hosts: DebianHosts) -> None:
+    main_pid = "systemctl show --property=MainPID --value quorate-agent"
+    before = hosts.run_on("pg1", main_pid)
+    hosts.run_on("pg1", "echo 'misspelt: 1' >> /etc/quorate/quorate.yaml; dpkg-reconfigure quorate")
+    assert hosts.run_on("pg1", main_pid) == before
+    hosts.run_on("pg1", "sed -i /^misspelt:/d /etc/quorate/quorate.yaml; dpkg-reconfigure quorate")
+    assert hosts.run_on("pg1", main_pid) not in (before, "0")

@@ -5,6 +5,7 @@ import yaml
 
 from agent.configuration.effective import effective_configuration
 from agent.configuration.loader import load, parse
+from tests.unit.agent.preconditions.running import file_findings
 
 CONFIG = Path(__file__).parents[4] / "config"
 EXAMPLES = [CONFIG / "quorate.yaml", *sorted((CONFIG / "examples").glob("*/quorate.yaml"))]
@@ -15,6 +16,11 @@ BACKUPS = {"postgres": {"pgbackrest": {}}, "redis": {"restic": {"repositories": 
 def test_shown_configuration_parses_to_the_same_configuration(file: Path) -> None:
     tree = effective_configuration(load(file, {}))
     assert effective_configuration(parse(yaml.safe_dump(tree, sort_keys=False), "shown", {})) == tree
+
+
+@pytest.mark.parametrize("file", EXAMPLES, ids=str)
+def test_example_fails_no_precondition(file: Path) -> None:
+    assert file_findings(load(file, {})) == []
 
 
 def test_shown_configuration_has_defaults_filled_in_and_secrets_masked(base: str) -> None:

@@ -35,6 +35,7 @@ IN_MAKE_TEST_ALL = (
     *("point_in_time_restore", "standbys_stuck_after_power_cut", "singleton_recovered", "watchdog_killed", "remote_standby_is_rebuilt"),
     *("redis_consul_lost", "redis_primary_file_damaged", "listen_addresses_locks_out"),
     *("dns_name_was_a_cname", "vip_link_lost", "switchover_to_an_unfit_member"),
+    *("floating_ip", "floating_ip_api_down"),
     *("drills", "redis_drills", "traefik_drills", "sentinel_drill", "drill_guards", "drill_name_server_frozen", "drill_fixed_address"),
 )
 """Each covers something that no other test does. `make lab` runs all scenarios, and also checks their durations."""

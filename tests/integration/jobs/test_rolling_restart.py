@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 import signal
 import subprocess
@@ -19,7 +20,7 @@ import yaml
 from agent.demo.cluster import MEMBERS
 from tests.integration.failover.test_operator_commands import LONG_LEASE, quorate
 from tests.plugins.left_out import require_part
-from tests.polling import eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer
 from tests.servers.postgres import PASSWORDS, PostgresServer
@@ -226,13 +227,16 @@ async def test_redis_restart_stops_before_it_discards_users_or_settings(tmp_path
         async def values(setting: str) -> list[object]:
             return [await group.ask(name, "CONFIG", "GET", setting) for name in group.ports]
 
-        async def is_ready() -> bool:
-            command = ("restart", "cache", "--all", "--dry-run", "--config", str(group.folder / "quorate.yaml"))
-            return await (await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", *command)).wait() == 0
-
         async def restart(*options: str, code: int) -> str:
-            await eventually_async(is_ready, what="the plan is not refused")
-            return await redis_quorate(group, "restart", "cache", "--all", *options, code=code)
+            """Repeat the command while it is refused, as it is whenever a heartbeat is late."""
+
+            async def attempt() -> str:
+                output = await redis_quorate(group, "restart", "cache", "--all", *options, "--output", "json", code=None)
+                outcome = json.loads(output)["outcome"]
+                assert outcome in ("refused", "failed" if code else "succeeded"), output
+                return "" if outcome == "refused" else output
+
+            return await eventually_async(attempt, 4 * WAIT_LIMIT_S, "the restart is not refused")
 
         leader = await group.wait_healthy()
         for name in set(group.ports) - {leader}:  # a replica rewrites its file once, when it begins to follow

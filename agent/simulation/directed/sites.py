@@ -320,13 +320,14 @@ def move_to_other_site_and_back(scenario: Scenario) -> Script:
 def first_move_is_interrupted(scenario: Scenario) -> Script:
     """A move fails before the group was bootstrapped.
 
-    A move is ordered before the bootstrap. The named member changes to its own coordinator, and loses power before it has a lease.
+    A recovery in the other site is ordered before the bootstrap. The named member changes to its own coordinator, and loses power before
+    it has a lease.
     """
     world = scenario.world
     west_host = scenario.world.hosts["h4"]
     world.consuls[WEST].interceptors.append(lambda request: Interception(is_dropped=True) if writes_lease(request, west_host) else None)
     yield 2.0
-    world.operator.switch_site(west_host)
+    world.operator.run_order(west_host, OrderRequest(OrderKind.RECOVER, west_host.name))
     yield from scenario.wait_until(lambda: west_host.agent is not None and west_host.agent.runtime_state.group.active_site == WEST)
     west_host.power_off()
     yield 2.0

@@ -46,10 +46,13 @@ SELECT json_build_array(
 )::text
 """
 _PENDING = "SELECT coalesce(json_agg(name ORDER BY name), '[]')::text FROM pg_settings WHERE pending_restart AND name !~ '^recovery_target'"
-# Postgres keeps the flag of a setting that was added to the files and removed again, although a restart would not change it.
-_TAKEN_BACK = """
-SELECT coalesce(json_agg(name), '[]')::text FROM pg_settings
-WHERE pending_restart AND source <> 'configuration file' AND lower(name) NOT IN (SELECT lower(name) FROM pg_file_settings WHERE name <> '')
+# The flagged settings that a restart would not change: one that was added to the files and removed again, and a cluster_name that the
+# agent overrides, as it does unless `postgres.parameters` has one.
+_UNCHANGED_BY_A_RESTART = """
+SELECT coalesce(json_agg(name), '[]')::text FROM pg_settings AS own
+WHERE pending_restart AND source <> 'configuration file' AND NOT EXISTS (
+  SELECT FROM pg_file_settings AS file WHERE lower(file.name) = lower(own.name)
+    AND ((own.name, own.source) <> ('cluster_name', 'command line') OR file.sourcefile ~ '[.]quorate[.]conf$'))
 """
 # Each setting that is not at its default, and whether it is text. The agent's session and its start without the archive hide some of the
 # server's values, so those are taken from the files.
@@ -89,8 +92,8 @@ async def read_inventory(connection: Connection, timeout_s: float, read_minimums
         rules[MAX_RULES - 1 :] = [(rules[MAX_RULES - 1][0], "".join(text for _, text in rules[MAX_RULES - 1 :]))]
     pending = await query_json(connection, _PENDING, timeout_s, "Postgres", _NAMES)  # first: reading pg_file_settings sets the flag too
     if pending:
-        taken_back = await query_json(connection, _TAKEN_BACK, timeout_s, "Postgres", _NAMES)
-        pending = [name for name in pending if name not in taken_back]
+        unchanged = await query_json(connection, _UNCHANGED_BY_A_RESTART, timeout_s, "Postgres", _NAMES)
+        pending = [name for name in pending if name not in unchanged]
     values = await query_json(connection, _SETTINGS, timeout_s, "Postgres", _VALUES)
     lowered = []
     for name, running, is_raised, configured in await query_json(connection, _MINIMUM_SETTINGS, timeout_s, "Postgres", _MINIMUMS):

@@ -11,14 +11,20 @@ from pathlib import Path
 import pytest
 
 from actions.postgres.instance import slot_name
+from actions.postgres.managed_files import ParameterFiles
 from actions.redis import lifecycle as redis_lifecycle
 from agent.cli.config_commands import precondition_messages
 from agent.configuration.loader import parse
 from agent.decision.view import Inventory, ServiceState, ServiceView
 from agent.engines.contract import Service
 from agent.engines.postgres.adapter import PostgresAdapter
+from agent.engines.postgres.inventory import read_inventory
+from agent.engines.postgres.reader import target_of
 from agent.engines.redis.adapter import RedisAdapter
 from agent.reporting.inventories import differing_settings
+from checks.base import RunLog
+from checks.network import Progress
+from checks.postgres.client import connect
 from tests.lab.servers.consul.consul import Acl, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
@@ -204,6 +210,22 @@ async def inventories_of(**services: Service) -> dict[str, Inventory]:
         name: (await wait_for_view(service, lambda observation: observation.inventory)).inventory for name, service in services.items()
     }
     return {name: inventory for name, inventory in inventories.items() if inventory is not None}
+
+
+@pytest.mark.parametrize("pair", [{"cluster_name": "15/main"}], indirect=True)
+async def test_a_cluster_name_that_the_agent_overrides_needs_no_restart(pair: Pair) -> None:
+    """Debian sets it in postgresql.conf. After a reload, Postgres flags it although the command line takes precedence."""
+    server = pair.b.server
+    server.stop()
+    options = f"-c config_file={server.config_file} -c cluster_name=quorate/b"
+    server.run("pg_ctl", "start", "-w", "-D", str(server.data_dir), "-l", str(server.log_file), "-o", options)
+    parameters = ParameterFiles(pair.b.instance)
+    for text, expected in (("", ()), ("cluster_name = 'mine'\n", ("cluster_name",))):
+        parameters.write(text)
+        server.psql("SELECT pg_reload_conf()")
+        await eventually_async(lambda: server.psql("SELECT name FROM pg_settings WHERE pending_restart") == "cluster_name")
+        async with await connect(target_of(pair.b.instance), Progress(RunLog())) as connection:
+            assert (await read_inventory(connection, WAIT_LIMIT_S)).pending_restart == expected
 
 
 async def test_differing_or_pending_postgres_settings_are_reported_without_secrets(pair: Pair) -> None:

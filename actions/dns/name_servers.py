@@ -25,6 +25,10 @@ Reader = Callable[[tuple[str, int], str, tuple[RecordKey, ...]], Awaitable[Recor
 """Reads record sets from a host and port, in a zone."""
 
 
+class Delegated(ActionError):
+    """The name belongs to a delegated subdomain, so resolvers ignore its records in this zone."""
+
+
 class NameServer(NamedTuple):
     """A name server, with its name for messages."""
 
@@ -40,6 +44,7 @@ class Answer:
     server: str
     records: RecordSets = field(default_factory=dict)
     problem: str = ""
+    is_referral: bool = False
 
 
 def parse_name_servers(texts: Iterable[str], default_port: int = 53) -> tuple[NameServer, ...]:
@@ -78,12 +83,14 @@ class NameServers:
         except TimeoutError:
             return Answer(server.name, problem=f"{server.host} did not respond within {TIMEOUT_S:g} s")
         except ActionError as error:
-            return Answer(server.name, problem=str(error))
+            return Answer(server.name, problem=str(error), is_referral=isinstance(error, Delegated))
 
 
 def served_state(written: EndpointState, answers: tuple[Answer, ...], desired: DesiredSets) -> EndpointState:
     """Return the state of a name that the provider has stored correctly, given the answers of its name servers. TTLs are not compared."""
     for answer in answers:
+        if answer.is_referral:
+            return replace(written, problem=answer.problem)
         if not answer.problem and (difference := first_difference(_values(answer.records), _values(desired), answer.server)):
             return EndpointState(is_current=False, epoch=written.epoch, sentence=difference, is_pending=True)
     if not answers:

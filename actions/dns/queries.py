@@ -11,9 +11,11 @@ import dns.message
 import dns.name
 import dns.rcode
 import dns.rdataclass
+import dns.rdatatype
 import dns.tsig
 
 from actions.base import ActionError
+from actions.dns.name_servers import Delegated
 from actions.dns.records import RecordKey, Records, RecordSets, normalise_value
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.text import reason_of
@@ -56,12 +58,20 @@ async def _read_record_set(server: tuple[str, int], zone: str, record_key: Recor
     if key is not None and answer.rcode() in (dns.rcode.NOTAUTH, dns.rcode.FORMERR, dns.rcode.NOTIMP):
         raise KeyRejected
     if answer.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN) or not answer.flags & dns.flags.AA:
+        if subdomain := _delegated_subdomain(answer, zone):
+            raise Delegated(f"{record_key.name} is delegated to other name servers; update it there, with zone: {subdomain}")
         raise ActionError(f"{server[0]} gave no authoritative answer for {zone} ({dns.rcode.to_text(answer.rcode())})")
     (question,) = query.question
     records = answer.get_rrset(answer.answer, question.name, dns.rdataclass.IN, question.rdtype)
     if records is None:
         return None
     return Records(frozenset(normalise_value(record_key.type, record.to_text()) for record in records), records.ttl)
+
+
+def _delegated_subdomain(answer: dns.message.Message, zone: str) -> str:
+    """Return the subdomain of `zone` that the answer is a referral to, or an empty string."""
+    owners = (records.name.to_text(omit_final_dot=True).lower() for records in answer.authority if records.rdtype == dns.rdatatype.NS)
+    return next((owner for owner in owners if owner.endswith(f".{zone}")), "")
 
 
 async def exchange(server: tuple[str, int], message: dns.message.Message, timeout_s: float) -> dns.message.Message:

@@ -76,6 +76,23 @@ async def test_name_with_other_records_does_not_become_a_cname(server: PowerDnsS
     assert harness.resolve() == {"192.0.2.99"}
 
 
+async def test_name_in_a_delegated_subdomain_is_not_served() -> None:
+    with PowerDnsServer(require_part("PowerDNS"), records="prod IN NS ns.example.invalid.\n") as parent:
+        parent.start()
+        leader = Leader("pg-main", 7, "pg1", "192.0.2.11")
+        keys = {"name": "db.prod", "zone": ZONE}
+        address = f"127.0.0.1:{parent.port}"
+        endpoint = dns_powerdns.PowerDns(
+            PowerDnsOptions(provider="powerdns", url=parent.url, api_key_file=parent.key_file, name_servers=(address,), **keys)
+        )
+        await endpoint.update(leader, GUARD)
+        state = await endpoint.read_state(leader)
+        await endpoint.close()
+        assert (f"zone: prod.{ZONE}" in state.problem, state.warning) == (True, "")
+        with pytest.raises(ActionError, match=f"zone: prod.{ZONE}"):
+            await dns_rfc2136.Rfc2136(Rfc2136Options(provider="rfc2136", server=address, secondaries=(), **keys)).read_state(leader)
+
+
 async def test_unknown_zone_is_reported(server: PowerDnsServer) -> None:
     endpoint = dns_powerdns.PowerDns(options(server, "elsewhere.test"))
     with pytest.raises(ActionError, match=r"PowerDNS has no zone elsewhere\.test"):

@@ -21,6 +21,8 @@ from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 
+POLL_INTERVAL_S = 10.0
+
 
 @dataclass(frozen=True, slots=True)
 class Leader:
@@ -99,6 +101,8 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
     """A short description of what it updates, for the manual."""
     example: ClassVar[str] = ""
     """A YAML example of a `follows_leader` entry with a comment on every option. It is copied into config/quorate.yaml."""
+    poll_interval_s: ClassVar[float] = POLL_INTERVAL_S
+    """How often the leader reads a route that is right."""
     watches_for_late_updates: ClassVar[bool] = False
     """Whether to read the route every 2 s, not every 10 s, in the first minute of an epoch.
 

@@ -171,7 +171,7 @@ class MarkedFile:
     def _check_author(self, leader: Leader, content: str, mark: UpdateMark | None) -> None:
         check_epoch(leader, mark, str(self.path))
         if content.strip() and mark is None:
-            raise ActionError(f"{self.path} was not written by quorate. Configure a dedicated file, which does not have to exist yet")
+            raise ActionError(f"{self.path} was not written by quorate. Configure a dedicated file, which must be empty at first")
 
 
 async def resolve_host(host: str, timeout_s: float) -> frozenset[str]:

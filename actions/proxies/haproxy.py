@@ -86,6 +86,8 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
     kind: ClassVar[str] = "haproxy"
     options_model: ClassVar[type[BaseModel]] = HAProxyOptions
     description: ClassVar[str] = "an HAProxy backend, through the runtime socket"
+    poll_interval_s: ClassVar[float] = 1.0
+    """A reload disables every server again."""
     example: ClassVar[str] = """\
 - haproxy:                      # enables only the leader's server, through the runtime socket
     sockets: [/run/haproxy/admin.sock, "192.0.2.13:9999"]   # one for every HAProxy that clients use, with `level admin`

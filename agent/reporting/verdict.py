@@ -35,7 +35,7 @@ STEPS: Mapping[str, Step] = MappingProxyType(
 END_PAUSE = "Start the server manually or, if the maintenance is over, let quorate restart it or fail over"
 WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
 WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
-FIX_ROUTE = Step("Correct the cause, or point the DNS record or proxy to the leader manually. quorate keeps trying")
+FIX_ROUTE = Step("Correct the cause, or point the route to the leader manually. quorate keeps trying")
 REMEDIES: Mapping[str, str] = MappingProxyType(
     {
         RefusalCause.OUT_OF_MEMORY: "Raise maxmemory on every member, or delete keys",

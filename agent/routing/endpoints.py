@@ -16,7 +16,17 @@ from typing import Any
 import structlog
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointEventKind, EndpointState, Leader, PausableEndpoint, RateLimited, Superseded
+from actions.endpoint import (
+    POLL_INTERVAL_S,
+    AnyEndpoint,
+    EndpointEvent,
+    EndpointEventKind,
+    EndpointState,
+    Leader,
+    PausableEndpoint,
+    RateLimited,
+    Superseded,
+)
 from agent.decision.view import CircuitState, EndpointView
 from agent.routing.circuit_breaker import Circuit, backoff_s, with_jitter
 from agent.toolkit.clock import Clock
@@ -24,7 +34,6 @@ from agent.toolkit.instant import Instant, holder_elapsed_s
 
 log = structlog.get_logger()
 
-POLL_INTERVAL_S = 10.0
 FAST_POLL_INTERVAL_S = 2.0
 FAST_POLL_DURATION_S = 60.0
 """How long a route is read at the shorter interval, if it is pending or may receive a former leader's late update."""
@@ -219,7 +228,7 @@ class _Reconciler:
                 )
             if state is None or self._needs_update(state):
                 if state is not None:
-                    self._report_drift(state)
+                    self._report_other_target(state)
                 async with asyncio.timeout(max(UPDATE_TIMEOUT_S, self.endpoint.timeout_s)):
                     await self.endpoint.update(leader, guard)
                 self._updated_at = self._clock.now()
@@ -265,16 +274,18 @@ class _Reconciler:
         return self._next_read_s(state)
 
     def _next_read_s(self, state: EndpointState) -> float:
-        delay_s = backoff_s(self._unconfirmed_updates) if self._unconfirmed_updates else POLL_INTERVAL_S
+        delay_s = backoff_s(self._unconfirmed_updates) if self._unconfirmed_updates else self.endpoint.poll_interval_s
         is_awaited = (state.is_pending or bool(state.problem)) and self._elapsed_s(self._started_at) < FAST_POLL_DURATION_S
         is_watched = (
             state.is_current and self.endpoint.watches_for_late_updates and self._elapsed_s(self._epoch_began_at) < FAST_POLL_DURATION_S
         )
         return min(delay_s, FAST_POLL_INTERVAL_S) if is_awaited or is_watched else delay_s
 
-    def _report_drift(self, state: EndpointState) -> None:
+    def _report_other_target(self, state: EndpointState) -> None:
+        """Show the wrong target while it is updated, unless the last failure says more."""
         if self.view.here and not state.is_pending:
             self._emit(EndpointEventKind.DRIFTED, f"changed externally ({state.sentence}); restoring it")
+        if self.view.here or not self.view.sentence:
             self._update_view(here=False, sentence=state.sentence)
 
     def _record_refusal(self, error: Exception) -> float:

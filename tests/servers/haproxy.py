@@ -17,6 +17,7 @@ from tests.servers.one_process import OneProcess
 BACKEND = "app"
 CONFIG = """\
 global
+{extra}
   stats socket {folder}/admin.sock mode 600 level admin
   stats socket ipv4@127.0.0.1:{admin_port} level admin
   stats socket {folder}/reader.sock mode 600 level user
@@ -46,6 +47,7 @@ class HAProxyServer(OneProcess):
         self.admin_port = free_port()
         self.servers = servers
         self.mode = "tcp"
+        self.global_lines = ""
         self.backend = ""
         """Additional lines for the backend section."""
         self._binary = binary
@@ -65,10 +67,20 @@ class HAProxyServer(OneProcess):
         """Start HAProxy, and wait until its runtime API responds."""
         config = self.directory / "haproxy.cfg"
         lines = "".join(f"  server {name} 127.0.0.1:{port} {self._settings}\n" for name, port in self.servers.items())
-        head = CONFIG.format(folder=self.directory, admin_port=self.admin_port, port=self.port, mode=self.mode)
+        head = CONFIG.format(folder=self.directory, admin_port=self.admin_port, port=self.port, mode=self.mode, extra=self.global_lines)
         config.write_text(head + self.backend + lines, encoding="utf-8")
         self.run(self._binary, "-db", "-f", config)
         eventually(lambda: self.run_command("show version"), what=f"HAProxy answers; see {self.log_file}")
+
+    def reload(self) -> None:
+        """Start a new process, which asks the old one to finish its connections."""
+        old = self._process
+        assert old is not None
+        self.run(self._binary, "-db", "-f", self.directory / "haproxy.cfg", "-sf", str(old.pid))
+        try:
+            old.wait(WAIT_LIMIT_S)
+        finally:
+            old.kill()
 
     def run_command(self, command: str) -> str:
         """Send one command to the runtime API and return the reply, or an empty string if there is none."""

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import http.client
+import socket
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -13,6 +14,7 @@ from actions.base import ActionError
 from actions.endpoint import Leader
 from actions.proxies.haproxy import HAProxyEndpoint, HAProxyOptions
 from tests.guards import GUARD
+from tests.lab.installation.debian.manual import manual_script
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually
 from tests.servers.haproxy import BACKEND, HAProxyServer
@@ -131,6 +133,24 @@ async def test_first_read_after_an_update_reports_a_leader_that_haproxy_cannot_r
         await endpoint(haproxy).update(PG2, GUARD)
         state = await endpoint(haproxy).read_state(PG2)
         assert (state.is_current, state.problem) == (True, f"the health check of HAProxy at {haproxy.socket} reports pg2 as DOWN")
+
+
+@pytest.mark.extended
+async def test_reload_with_the_manuals_settings_keeps_the_leader_and_ends_old_connections(ports: Mapping[str, int]) -> None:
+    with HAProxyServer(require_part("HAProxy"), ports, "check inter 100ms disabled") as haproxy:
+        state_file = haproxy.directory / "state"
+        settings = manual_script("Reload HAProxy", "proxies.md", "text").replace("/var/lib/haproxy/state", str(state_file))
+        haproxy.global_lines, haproxy.backend = settings.replace("30s", "1s").removeprefix("global\n").split("backend pg-main\n")
+        haproxy.start()
+        await endpoint(haproxy).update(PG2, GUARD)
+        with socket.create_connection(("127.0.0.1", haproxy.port), WAIT_LIMIT_S) as idle_client:
+            assert name_behind("127.0.0.1", haproxy.port) == "pg2"
+            state_file.write_text(haproxy.run_command("show servers state"))
+            haproxy.reload()
+            with suppress(ConnectionResetError):
+                assert idle_client.recv(1) == b""
+        assert name_behind("127.0.0.1", haproxy.port) == "pg2"
+        assert (await endpoint(haproxy).read_state(PG2)).is_current
 
 
 async def test_leader_in_its_slow_start_is_no_problem(ports: Mapping[str, int]) -> None:

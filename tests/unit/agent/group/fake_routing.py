@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass, field
 
 from actions.base import ActionError, Guard, Lifetime
-from actions.endpoint import EndpointState, Leader
+from actions.endpoint import POLL_INTERVAL_S, EndpointState, Leader
 
 
 @dataclass
@@ -80,6 +80,7 @@ class FakeEndpoint:
     update_count: int = 0
     closed: bool = False
     watches_for_late_updates = False
+    poll_interval_s = POLL_INTERVAL_S
     timeout_s = 0.0
 
     async def _record_call(self, call: str) -> None:

@@ -9,14 +9,13 @@ from collections.abc import Callable
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import EndpointEvent, EndpointEventKind, EndpointState, PausableEndpoint, RateLimited, Superseded
+from actions.endpoint import POLL_INTERVAL_S, EndpointEvent, EndpointEventKind, EndpointState, PausableEndpoint, RateLimited, Superseded
 from agent.decision.view import CircuitState, EndpointView
 from agent.routing.endpoints import (
     BOOTSTRAP_HINT,
     CLOSE_TIMEOUT_S,
     MAX_PAUSE_S,
     MAX_RETRY_AFTER_S,
-    POLL_INTERVAL_S,
     READ_TIMEOUT_S,
     UPDATE_TIMEOUT_S,
     LeaderEndpoints,
@@ -108,6 +107,28 @@ def test_update_that_becomes_visible_late_is_awaited() -> None:
     harness.advance(1.0)
     assert harness.views[0] == EndpointView("dns db", epoch=7, here=True)
     assert harness.drain_event_kinds() == [EndpointEventKind.UPDATED]
+
+
+def test_wrong_target_is_shown_while_the_first_update_runs() -> None:
+    class SlowEndpoint(FakeDnsEndpoint):
+        async def update(self, *_: object) -> None:
+            await asyncio.Event().wait()
+
+    harness = Harness(SlowEndpoint())
+    harness.point_here()
+    assert (harness.views, harness.events) == ((EndpointView("dns db", epoch=7, here=False, sentence="it points to pg9"),), [])
+
+
+def test_endpoint_may_ask_for_a_shorter_interval() -> None:
+    class OftenRead(FakeDnsEndpoint):
+        poll_interval_s = 1.0
+
+    endpoint = OftenRead()
+    harness = Harness(endpoint)
+    harness.point_here()
+    endpoint.updated_epoch = None
+    harness.advance(1.0)
+    assert endpoint.updated_epoch == 7
 
 
 def test_hanging_endpoint_does_not_delay_the_others() -> None:

@@ -190,6 +190,8 @@ def leader_dies_after_reacquiring_lease(scenario: Scenario) -> Script:
     yield from scenario.wait_until_stable()
     holder, candidate, third = scenario.hosts_by_role()
     scenario.at_step("PromoteService", "place_history", lambda host: host.power_off() if host is holder else None)
+    yield from scenario.wait_until(lambda: candidate.database.lsn == holder.database.lsn)
+    holder.database.is_frozen = True  # a commit that waited would become visible in the restart, and the standby would lack it
     for host in (holder, candidate, third):
         scenario.isolate(host)
     yield from scenario.wait_until(lambda: not holder.database.is_running)

@@ -417,7 +417,7 @@ tests:
       - {series: 'quorate_preconditions{instance="pg1", group="main", precondition="settings", severity="warning", state="failed"}', values: "1x20"}
     alert_rule_test:
       - {alertname: QuoratePreconditionFailed, eval_time: 45s, exp_alerts: []}
-      - alertname: QuoratePreconditionFailed
+      - alertname: "QuoratePreconditionFailed"
         eval_time: 2m
         exp_alerts:
           - exp_labels: {severity: warning, instance: pg2, group: main, precondition: vip_link}

@@ -117,6 +117,12 @@ class TestGroup:
         document = await client.fetch_status(self.cluster.api[name])
         return document.groups[0] if document is not None and document.groups else None
 
+    async def wait_for_status(self, name: str) -> GroupStatus:
+        """Repeat the request until it is answered. On a busy machine, one may time out."""
+        status = await eventually_async(lambda: self.status(name), what=f"{name} returns its status")
+        assert status is not None
+        return status
+
     async def current_leader(self, *, other_than: str) -> str | None:
         """Return the leader if its server is the primary and it is not `other_than`, or else None."""
         for name in MEMBERS:

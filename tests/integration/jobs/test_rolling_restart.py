@@ -56,7 +56,7 @@ class Operator:
         return {node: (server.data_dir / "postmaster.pid").read_text().split()[0] for node, server in self.group.cluster.servers.items()}
 
     async def warnings(self) -> list[str]:
-        return list((await self.group.status(MEMBERS[0])).warnings)
+        return list((await self.group.wait_for_status(MEMBERS[0])).warnings)
 
 
 @pytest.fixture
@@ -129,20 +129,20 @@ async def test_settings_and_binary_change_under_load_without_a_failed_transactio
                 assert code == 0, output
                 assert operator.values("SELECT current_setting('shared_buffers') || current_setting('max_connections')") == ["24MB120"] * 3
                 leader = await group.wait_healthy()
-                assert (leader != group.leader, (await group.status(leader)).epoch) == (True, 2)
+                assert (leader != group.leader, (await group.wait_for_status(leader)).epoch) == (True, 2)
 
                 operator.edit(parameters={"shared_buffers": "24MB", "max_connections": 60})
                 await operator.reload_all()
                 code, output = await operator.restart("--pending")
                 assert code == 0, output
                 assert operator.values("SHOW max_connections") == ["60"] * 3
-                status = await group.status(leader)
+                status = await group.wait_for_status(leader)
                 assert (status.leader, status.paused) == (leader, False)
 
                 install(postgres_bin, bouncer.directory / "postgres")
 
                 async def has_old_binaries() -> bool:
-                    return all(member.has_old_binary for member in (await group.status(leader)).members)
+                    return all(member.has_old_binary for member in (await group.wait_for_status(leader)).members)
 
                 await eventually_async(has_old_binaries, 60, "the status shows the upgrade")
                 before = operator.pids()

@@ -35,6 +35,21 @@ def build(program: str, log: LogFunction, version_variable: str | None = None) -
         put_into_cache(directory / program)
 
 
+def build_tools(name: str, target: Path, log: LogFunction, renamed: Mapping[str, str]) -> None:
+    """Build all tools of the module in tests/lab/servers/`name` into the directory `target`.
+
+    Go names a program after its package. `renamed` maps such names to the usual ones.
+    """
+    with scratch_directory() as directory:
+        programs = directory / name
+        programs.mkdir()
+        build_module(SERVERS / name, programs, log, "tool")
+        for package, program in renamed.items():
+            (programs / package).rename(programs / program)
+        shutil.rmtree(target, ignore_errors=True)
+        programs.rename(target)
+
+
 def build_module(module: Path, output: Path, log: LogFunction, package: str = ".", linker_flags: str = "-s -w") -> None:
     """Build a package of a module, which has no subdirectories of its own."""
     with scratch_directory() as directory, _go_toolchain(_required_go_version(module), _go_environment(directory), log) as go:

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from tests.install import client_libraries, debian, environment, system
 from tests.install.conda import install_program
-from tests.install.golang import build
+from tests.install.golang import build, build_tools
 from tests.install.parts import SBIN, CannotObtain, LogFunction, Missing, Part, cache_bin, find_program, run
 
 CONSUL_VERSION = "1.19.2"
@@ -29,6 +29,7 @@ FAKETIME = "libfaketime"
 DEFAULT_PARTS = (
     "Postgres 15",
     "Redis",
+    "etcd",
     "nftables",
     "iproute2",
     "promtool",
@@ -251,6 +252,20 @@ def _debian_host(version: int, release: str) -> Part:
     )
 
 
+def _newer_etcd(version: str) -> Part:
+    """Define a release of etcd that is not on PATH. Its location is the server, and `etcdutl` is in the same directory."""
+    name = f"etcd-{version}"
+    program = cache_bin().parent / name / "etcd"
+    return Part(
+        name=f"etcd {version}",
+        purpose="test the etcd coordinator with that release",
+        hint=f"let make test-all build it (Go), or python -m tests.install.needs 'etcd {version}'",
+        find=lambda: program if program.exists() else None,
+        obtain=lambda log: build_tools(name, program.parent, log, renamed={"server": "etcd"}),
+        cost="building it from its Go module (about three minutes on two cores; into the cache, once)",
+    )
+
+
 def _obtain_traefik(log: LogFunction) -> None:
     """Install Traefik from conda-forge, which takes seconds. If that fails, build it from source."""
     try:
@@ -304,6 +319,9 @@ PARTS: Mapping[str, Part] = {
             obtain=lambda log: build("consul", log),
             cost=f"building {CONSUL_VERSION} from its Go module (up to 25 minutes on two cores; into the cache, once)",
         ),
+        _unpacked_part("etcd", "test the etcd coordinator and run the lab", "etcd-server etcd-client", "usr/bin/etcd usr/bin/etcdctl"),
+        _newer_etcd("3.5"),
+        _newer_etcd("3.6"),
         Part(
             name="Traefik",
             purpose="check a real Traefik",

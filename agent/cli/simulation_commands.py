@@ -29,6 +29,16 @@ class Engine(StrEnum):
     SERVICE = "service"
 
 
+class Coordinator(StrEnum):
+    """A copy of the simulator's `CoordinatorName`, for the same reason."""
+
+    CONSUL = "consul"
+    ETCD = "etcd"
+
+
+CoordinatorOption = Annotated[
+    Coordinator | None, typer.Option("--coordinator", help="Coordinator to simulate (default: depends on the seed).", show_default=False)
+]
 EngineOption = Annotated[Engine | None, typer.Option("--engine", "-e", help="Service to simulate (default: postgres).", show_default=False)]
 
 
@@ -57,6 +67,7 @@ def simulate(
     ] = None,
     save: Annotated[Path | None, typer.Option("--save", metavar="FILE", help="Save the plan of a failing run.", show_default=False)] = None,
     engine: EngineOption = None,
+    coordinator: CoordinatorOption = None,
     interleavings: Annotated[
         int | None,
         typer.Option(
@@ -75,27 +86,40 @@ def simulate(
 ) -> None:
     """Test for split brain in a fault simulator.
 
-    Each seed is one run: three hosts and Consul suffer a minute of faults, which are then repaired. The safety invariants are checked after
-    every event.
+    Each seed is one run: three hosts and a coordinator suffer a minute of faults, which are then repaired. The safety invariants are
+    checked after every event.
 
     Example: quorate simulate --runs 1000 --seed 1 --engine redis
     """
     from agent.cli import simulation_view as view  # noqa: PLC0415 - the simulator imports the whole agent
     from agent.decision.lease import RATE_ERROR  # noqa: PLC0415 - not needed for --help
     from agent.simulation.engines import EngineName  # noqa: PLC0415 - not needed for --help
+    from agent.simulation.plan import CoordinatorName  # noqa: PLC0415 - not needed for --help
     from agent.simulation.pool import cpu_count  # noqa: PLC0415 - not needed for --help
 
     if interleavings is not None:
         raise typer.Exit(view.explore_all(interleavings, output))
     is_single_run = trace or plan is not None
     _reject_conflicting_options(runs, is_single_run=is_single_run, mutants=mutants, with_plan=plan is not None, with_seed=seed != 0)
-    if engine is not None and (plan is not None or mutants):
-        raise UsageError("--engine cannot be combined with --plan or --mutants, which define their own engine")
+    for option, value in (("engine", engine), ("coordinator", coordinator)):
+        if value is not None and (plan is not None or mutants):
+            raise UsageError(f"--{option} cannot be combined with --plan or --mutants, which define their own {option}")
     rate_error = RATE_ERROR if drift is None else drift / 100
     shrinks = not no_shrink and plan is None
     name = EngineName(engine or Engine.POSTGRES)
     options = view.SimulateOptions(
-        runs or DEFAULT_RUNS, seed, jobs or cpu_count(), rate_error, name, plan, save, output, trace=trace, mutants=mutants, shrinks=shrinks
+        runs or DEFAULT_RUNS,
+        seed,
+        jobs or cpu_count(),
+        rate_error,
+        name,
+        CoordinatorName(coordinator) if coordinator else None,
+        plan,
+        save,
+        output,
+        trace=trace,
+        mutants=mutants,
+        shrinks=shrinks,
     )
     raise typer.Exit(view.simulate(options))
 

@@ -16,10 +16,10 @@ from agent.simulation import run, trace
 from agent.simulation.engines import EngineName
 from agent.simulation.mutants import runner
 from agent.simulation.phases import RunResult
-from agent.simulation.plan import Plan
+from agent.simulation.plan import CoordinatorName, Plan
 from agent.simulation.report import Bucket, FailedRun, MutantResult, RecoveryTimes, RunTotals
 from agent.simulation.scheduler import TraceLine
-from agent.simulation.search import SearchResult, search, shrink_plan, shrink_seed
+from agent.simulation.search import SearchResult, search, shrink_plan
 from agent.simulation.shrink import ShrinkResult
 from agent.simulation.stepped import interleavings
 from agent.simulation.stepped.interleavings import ExplorationResult
@@ -177,12 +177,16 @@ class SimulateOptions:
     jobs: int
     drift: float
     engine: EngineName
+    coordinator: CoordinatorName | None
     plan: Path | None
     save: Path | None
     output: Output
     trace: bool
     mutants: bool
     shrinks: bool
+
+    def draw(self, seed: int) -> Plan:
+        return run.draw(seed, self.drift, self.engine, self.coordinator)
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,7 +235,7 @@ def simulate(options: SimulateOptions) -> int:
 
 def _run_many(options: SimulateOptions) -> int:
     progress = Progress(options.runs)
-    result = search(range(options.seed, options.seed + options.runs), options.jobs, progress.update, options.drift, options.engine)
+    result = search(range(options.seed, options.seed + options.runs), options.jobs, progress.update, options.draw)
     progress.clear()
     summary = _build_report(options, result)
     if options.output is Output.TABLE:
@@ -239,7 +243,7 @@ def _run_many(options: SimulateOptions) -> int:
     if result.totals.failed and result.is_complete:
         seed = result.totals.failed[0].seed
         progress.show(f"minimising seed {seed}")
-        shrunk = shrink_seed(seed, options.drift, options.engine)
+        shrunk = shrink_plan(options.draw(seed))
         progress.clear()
         _show_failure(options, summary, shrunk, seed)
     is_complete = result.is_complete and (not options.mutants or _test_mutants(options, summary, progress))
@@ -291,7 +295,7 @@ def _test_mutants(options: SimulateOptions, summary: SimulationReport, progress:
 
 
 def _run_one(options: SimulateOptions) -> int:
-    plan = run.draw(options.seed, options.drift, options.engine) if options.plan is None else _load(options.plan)
+    plan = options.draw(options.seed) if options.plan is None else _load(options.plan)
     world, ending = run.run_traced(plan)
     summary = SimulationReport(1, int(ending.violation is not None), plan.seed, drift_percent=round(options.drift * 100, 6))
     if ending.violation is not None and options.shrinks:

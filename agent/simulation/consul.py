@@ -5,13 +5,15 @@ It reproduces the behaviour of the real Consul that can endanger a lease:
 - A write that was not yet replicated when the leader lost its majority is either lost or committed by the next leader, without a response.
 - A session lasts between one and two ttls, and its timer restarts after an election.
 - While the stale-read fault is active, a read may return an earlier state.
+
+For etcd, a plan changes two things: sessions never expire, and a restore may raise the index instead of taking it back.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import cast
 
@@ -20,6 +22,7 @@ from agent.decision.transaction import Transaction
 from agent.simulation.agent_process import AgentProcess
 from agent.simulation.machine import Machine
 from agent.simulation.network import Network
+from agent.simulation.plan import SessionEnd
 from agent.simulation.store import Store, StoreBackup
 from agent.toolkit.errors import CoordinationError
 
@@ -30,6 +33,8 @@ MAX_QUEUED_S = 7.0
 COMMIT_S = (0.001, 0.008)
 ELECTION_S = (0.7, 3.5)
 MAX_STALENESS_S = 3.0
+REVISION_BUMP = 1_000_000
+"""More than any run writes."""
 
 
 @dataclass(slots=True)
@@ -161,8 +166,7 @@ class Consul:
         self.leader = self._scheduler.rng.choice(eligible)
         self._scheduler.log_event(self.leader, "consul.leader", "leads Consul")
         for session in list(self._sessions):
-            self._sessions[session] = self._draw_session_expiry()
-            self._schedule_expiry(session)
+            self._start_session_timer(session)
         unreplicated = self._unreplicated
         self._unreplicated = []
         for request in unreplicated:
@@ -322,12 +326,23 @@ class Consul:
         return self._scheduler.now_s + SESSION_TTL_S * self._scheduler.rng.uniform(1.0, 2.0)
 
     def open_session(self, name: str) -> str:
+        if self._scheduler.plan.session_end is SessionEnd.SUCCESSOR:
+            for earlier in sorted(session for session in self.store.sessions if session.startswith(f"{name}#")):
+                self.close_session(earlier)
         self.store.index += 1
         session = f"{name}#{self.store.index}"
         self.store.sessions.add(session)
-        self._sessions[session] = self._draw_session_expiry()
-        self._schedule_expiry(session)
+        self._start_session_timer(session)
         return session
+
+    @property
+    def sessions_expire(self) -> bool:
+        return self._scheduler.plan.session_end is SessionEnd.EXPIRY
+
+    def _start_session_timer(self, session: str) -> None:
+        if self.sessions_expire:
+            self._sessions[session] = self._draw_session_expiry()
+            self._schedule_expiry(session)
 
     def renew_session(self, session: str) -> bool:
         if session not in self.store.sessions:
@@ -368,10 +383,9 @@ class Consul:
             return False
         backup = self._scheduler.rng.choice(self._backups)
         before = self.store.snapshot()
-        self.store.restore(backup)
+        self.store.restore(replace(backup, index=before.index + REVISION_BUMP) if self._scheduler.plan.bumps_revision else backup)
         for session in sorted(backup.sessions):
-            self._sessions[session] = self._draw_session_expiry()
-            self._schedule_expiry(session)
+            self._start_session_timer(session)
         self._notify_commit(Commit(before, self.store.snapshot(), self._scheduler.now_s, "restore"))
         return True
 
@@ -399,7 +413,7 @@ class SimulatedCoordinator:
     async def open_session(self, name: str) -> str:
         session = cast("str", await self._request(lambda: self._consul.open_session(name), 2.0, is_write=True))
         self._sessions.add(session)
-        if not self._is_renewing:
+        if self._consul.sessions_expire and not self._is_renewing:
             self._is_renewing = True
             self._agent.after(SESSION_RENEW_S, self._renew)
         return session

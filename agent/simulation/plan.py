@@ -7,6 +7,7 @@ faults are listed before the run starts, so that the list can be shrunk after a 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 from random import Random
 
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
@@ -20,6 +21,22 @@ WARM_UP_S = 4.0
 FAULT_PHASE_S = 60.0
 HOST_NAMES = ("h1", "h2", "h3")
 CONSUL_NAMES = ("c1", "c2", "c3")
+
+
+class CoordinatorName(StrEnum):
+    """The coordinators whose sessions and restores can be simulated."""
+
+    CONSUL = "consul"
+    ETCD = "etcd"
+
+
+class SessionEnd(StrEnum):
+    """What ends a session that its owner has not closed."""
+
+    EXPIRY = "expiry"
+    SUCCESSOR = "successor"
+    """The next session of the same node."""
+    NOTHING = "nothing"
 
 
 @dataclass(slots=True)
@@ -77,6 +94,9 @@ class Plan:
     """The site of each host, if there are sites."""
     clusters: tuple[tuple[str, ...], ...] = ()
     """With sites, the servers of each Consul cluster. The first one has the lease at the start."""
+    session_end: SessionEnd = SessionEnd.EXPIRY
+    bumps_revision: bool = False
+    """Whether the coordinator's index continues above all earlier ones after a restore, instead of going back."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -91,6 +111,7 @@ RARE_KINDS = ("restore_snapshot", "delete_key")
 RARE_SHARE = 0.15
 """Faults that often need an operator are drawn in few runs, so that most runs have to heal by themselves."""
 STRICT_SHARE = 0.3
+ETCD_SHARE = 0.3
 MAX_LAG_CHOICES = (10, 10, 40, 10**9)
 """In writes. Ten are written each second."""
 TIMEOUT_CHOICES = (
@@ -147,6 +168,15 @@ def _with_loss_limits(spec: GroupSpec, seed: int) -> GroupSpec:
     rng = Random(f"limits {seed}")  # noqa: S311 - a simulation is seeded, not secret
     is_strict = rng.random() < STRICT_SHARE and spec.durability is Durability.SYNC
     return replace(spec, is_strict=is_strict, max_lag_bytes=rng.choice(MAX_LAG_CHOICES))
+
+
+def with_coordinator(plan: Plan, coordinator: CoordinatorName | None) -> Plan:
+    """Return the plan with the sessions and restores of this coordinator. With None, the seed chooses one."""
+    rng = Random(f"coordinator {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
+    drawn = CoordinatorName.ETCD if rng.random() < ETCD_SHARE else CoordinatorName.CONSUL
+    if (coordinator or drawn) is CoordinatorName.CONSUL:
+        return plan
+    return replace(plan, session_end=rng.choice((SessionEnd.SUCCESSOR, SessionEnd.NOTHING)), bumps_revision=rng.random() < 0.5)
 
 
 def draw_network_conditions(rng: Random) -> NetworkConditions:

@@ -11,7 +11,7 @@ import logging
 import sys
 import time
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 import structlog
@@ -22,7 +22,7 @@ from agent.simulation import plan as plans
 from agent.simulation.disasters import with_disaster
 from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.phases import RunResult
-from agent.simulation.plan import Plan
+from agent.simulation.plan import CoordinatorName, Plan, with_coordinator
 from agent.simulation.preconditions import with_failed_preconditions
 from agent.simulation.site_faults import with_sites
 from agent.simulation.world import World
@@ -67,12 +67,15 @@ def _ignore_unraisable(_: object) -> None:
     """Ignore the errors from a killed agent's coroutines, which never finish."""
 
 
-def draw(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Plan:
+def draw(
+    seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES, coordinator: CoordinatorName | None = None
+) -> Plan:
     """Generate the random simulation plan for a seed, choosing from all kinds of fault.
 
-    `drift` is the largest error of a clock's rate, as a fraction.
+    `drift` is the largest error of a clock's rate, as a fraction. Without `coordinator`, the seed chooses one.
     """
-    return with_engine(with_failed_preconditions(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift)))), engine)
+    plan = with_failed_preconditions(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift))))
+    return with_coordinator(with_engine(plan, engine), coordinator)
 
 
 def run_world(world: World, *, heals: bool = True) -> RunResult:
@@ -94,10 +97,10 @@ def run(plan: Plan, *, heals: bool = True) -> RunResult:
     return result
 
 
-def run_seed(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> TimedResult:
+def run_seed(seed: int, draw_plan: Callable[[int], Plan] = draw) -> TimedResult:
     """Run one seed, and measure its CPU time. Call it inside `quiet`."""
     started_s = time.process_time()
-    result = run(draw(seed, drift, engine))
+    result = run(draw_plan(seed))
     return TimedResult(result, time.process_time() - started_s)
 
 

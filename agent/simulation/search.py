@@ -11,9 +11,7 @@ from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
 
-from agent.decision.lease import RATE_ERROR
 from agent.simulation import run
-from agent.simulation.engines import EngineName
 from agent.simulation.plan import Plan
 from agent.simulation.pool import parallel_map
 from agent.simulation.report import RunTotals
@@ -32,29 +30,19 @@ class SearchResult:
     is_complete: bool
 
 
-def search(
-    seeds: range, jobs: int, on_progress: ProgressCallback, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES
-) -> SearchResult:
+def search(seeds: range, jobs: int, on_progress: ProgressCallback, draw_plan: Callable[[int], Plan]) -> SearchResult:
     """Run all seeds. After Ctrl-C, return the results so far. Call it inside `quiet`."""
     totals = RunTotals()
     started_s = time.monotonic()
     is_complete = True
     try:
-        with closing(parallel_map(functools.partial(run.run_seed, drift=drift, engine=engine), seeds, jobs)) as results:
+        with closing(parallel_map(functools.partial(run.run_seed, draw_plan=draw_plan), seeds, jobs)) as results:
             for timed in results:
                 totals.add(timed)
                 on_progress(totals, time.monotonic() - started_s)
     except KeyboardInterrupt:
         is_complete = False
     return SearchResult(totals, time.monotonic() - started_s, is_complete)
-
-
-def shrink_seed(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> ShrinkResult | None:
-    """Shrink the plan of a failed seed. Call it inside `quiet`.
-
-    Return None if it does not fail again, which means that the run was not deterministic.
-    """
-    return shrink_plan(run.draw(seed, drift, engine))
 
 
 def shrink_plan(plan: Plan) -> ShrinkResult | None:

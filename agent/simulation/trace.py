@@ -13,7 +13,7 @@ from agent.coordination.values import VoteValue, decode
 from agent.decision.lease import LeaseRecord, lease_key
 from agent.simulation.host import Host
 from agent.simulation.invariants import DESCRIPTIONS
-from agent.simulation.plan import GROUP, Plan
+from agent.simulation.plan import GROUP, Plan, SessionEnd
 from agent.simulation.scheduler import TraceLine
 from agent.simulation.world import World
 from agent.toolkit.instant import Instant, has_passed, remaining_s
@@ -97,6 +97,10 @@ def describe(plan: Plan) -> Iterator[str]:
 
 def _describe_world(plan: Plan) -> Iterator[str]:
     yield "Consul on separate hosts" if plan.consul_apart else "Consul on the same hosts"
+    if plan.session_end is not SessionEnd.EXPIRY:
+        yield "sessions never expire" if plan.session_end is SessionEnd.NOTHING else "a session ends when its node opens another"
+    if plan.bumps_revision:
+        yield "a restore bumps the revision"
     if plan.spec.sites is not None:
         yield "sites " + " and ".join(
             f"{site} ({' '.join(plan.spec.sites.nodes_in(site))})" for site in sorted({*plan.spec.sites.of.values()})

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from contextlib import nullcontext
+from dataclasses import replace
 
 import pytest
 
@@ -17,6 +18,7 @@ from agent.simulation.directed.schedule import DirectedSchedule
 from agent.simulation.mutants import catalogue as mutants
 from agent.simulation.mutants import runner
 from agent.simulation.mutants.mutant import Mutant
+from agent.simulation.plan import SessionEnd
 from tests.simulation.caught import CAUGHT_SEEDS_FILE
 from tests.simulation.failure_report import format_world
 
@@ -62,11 +64,24 @@ def test_every_mutant_is_caught(mutant: Mutant) -> None:
 )
 def test_unmodified_agent_passes_each_directed_schedule(schedule: DirectedSchedule, votes_early: bool) -> None:
     with run.quiet(), mutants.EARLY_VOTES.apply() if votes_early and schedule.name != mutants.EARLY_VOTES.schedule else nullcontext():
-        world = directed.build_world(schedule, 0, keeps_trace=True)
-        result = run.run_world(world)
-        if result.violation is not None:
-            summary = f"{schedule.name} ({schedule.sentence}): {result.violation}: {result.sentence}"
-            pytest.fail(f"{summary}\n\n{format_world(world)}", pytrace=False)
+        assert_passes(schedule)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("schedule", directed.SCHEDULES, ids=lambda schedule: schedule.name)
+def test_each_directed_schedule_passes_with_permanent_sessions_and_a_bumped_revision(schedule: DirectedSchedule) -> None:
+    with run.quiet():
+        assert_passes(
+            replace(schedule, plan=lambda seed: replace(schedule.plan(seed), session_end=SessionEnd.NOTHING, bumps_revision=True))
+        )
+
+
+def assert_passes(schedule: DirectedSchedule) -> None:
+    world = directed.build_world(schedule, 0, keeps_trace=True)
+    result = run.run_world(world)
+    if result.violation is not None:
+        summary = f"{schedule.name} ({schedule.sentence}): {result.violation}: {result.sentence}"
+        pytest.fail(f"{summary}\n\n{format_world(world)}", pytrace=False)
 
 
 def test_there_are_at_least_thirty_distinct_mutants() -> None:

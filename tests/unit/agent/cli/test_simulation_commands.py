@@ -30,8 +30,7 @@ def short_runs(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Make every run short and free of faults, and return the list of clock drifts that were requested."""
     drifts: list[float] = []
 
-    def draw(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Plan:
-        del engine
+    def draw(seed: int, drift: float, *_: object) -> Plan:
         drifts.append(drift)
         return plan_of(seed=seed, faults_s=1.0)
 
@@ -45,6 +44,24 @@ def broken_watchdog(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(HostWatchdog, "enforce", lambda _: None)
     monkeypatch.setattr(run, "draw", lambda seed, *_: watchdog_only_plan(seed))
     monkeypatch.setattr(search, "shrink", functools.partial(shrink, tries=6))
+
+
+def test_coordinator_option_overrides_the_choice_of_the_seed(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    plans: list[Plan] = []
+    with run.quiet():
+        result = run.run(plan_of(faults_s=1.0))
+    monkeypatch.setattr(run, "run", lambda plan: plans.append(plan) or result)
+
+    def drawn(*options: str) -> set[tuple[str, bool]]:
+        plans.clear()
+        assert quorate("simulate", "--runs", "60", "--jobs", "1", *options).code == 0
+        return {(plan.session_end.value, plan.bumps_revision) for plan in plans}
+
+    etcd = {("successor", False), ("successor", True), ("nothing", False), ("nothing", True)}
+    assert drawn("--coordinator", "etcd") == etcd
+    assert drawn("--coordinator", "consul") == {("expiry", False)}
+    assert drawn() == {("expiry", False), *etcd}
+    assert quorate("simulate", "--coordinator", "etcd", "--mutants").code == 64
 
 
 @pytest.mark.usefixtures("short_runs")

@@ -5,6 +5,7 @@ import pytest
 from agent.coordination.coordinator import Committed
 from agent.decision.transaction import Operation, Verb
 from agent.simulation.consul import SESSION_TTL_S, ErrorResponse
+from agent.simulation.plan import SessionEnd
 from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import healthy_world, world_of
 
@@ -72,6 +73,14 @@ def test_session_expires_between_one_and_two_ttls() -> None:
     assert not world.consul.store.sessions
 
 
+@pytest.mark.parametrize("session_end", [SessionEnd.SUCCESSOR, SessionEnd.NOTHING])
+def test_etcd_session_never_expires(session_end: SessionEnd) -> None:
+    world = world_of(session_end=session_end)
+    first, other, second = (world.consul.open_session(name) for name in ("h1", "h10", "h1"))
+    world.run_until(SESSION_TTL_S * 3)
+    assert world.consul.store.sessions == ({first, other, second} if session_end is SessionEnd.NOTHING else {other, second})
+
+
 @pytest.mark.extended
 def test_renewed_session_does_not_expire() -> None:
     world = healthy_world()
@@ -92,11 +101,14 @@ def test_blocking_read_returns_on_the_next_change() -> None:
     assert responses
 
 
-def test_restoring_a_backup_reverts_later_writes() -> None:
-    world = world_of()
+@pytest.mark.parametrize("bumps_revision", [False, True])
+def test_restoring_a_backup_reverts_later_writes(bumps_revision: bool) -> None:
+    world = world_of(bumps_revision=bumps_revision)
     assert not world.consul.restore(), "there is no backup yet"
     world.consul_backups.append(world.consul.store.take_backup())
     send_write(world)
     world.run_until(1.0)
+    index = world.consul.store.index
     assert world.consul.restore()
+    assert world.consul.store.index > index if bumps_revision else world.consul.store.index < index
     assert "a" not in world.consul.store.entries

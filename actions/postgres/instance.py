@@ -27,8 +27,8 @@ REWIND_FUNCTIONS = (
 SLOT_PREFIX = "quorate_"
 STREAM_PREFIX = "quorate/"
 """The prefix of the application_name with which a member streams from its upstream, and which commits wait for."""
-STARTED_AS = "QUORATE_STREAM"
-"""An environment variable with the stream's name, which marks a server as started by the agent."""
+STARTED_AS = "PG_QUORATE_STREAM"
+"""A variable with the stream's name, which marks a server as started by the agent. A database container passes on only PG variables."""
 MAX_NAME_BYTES = 63
 ADMIN = Login("postgres")
 REPLICATOR = Login("replicator")

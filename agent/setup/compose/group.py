@@ -224,6 +224,7 @@ def haproxy_configuration(adoption: Adoption) -> str:
 {MARKER}. HAProxy sends each client to the member whose agent reports that it is the primary.
 global
     maxconn 4000
+    set-var proc.started date()
 
 defaults
     mode tcp
@@ -236,11 +237,14 @@ defaults
 
 listen primary
     bind :{adoption.port}
+    # A server counts as up until its first check, so the first clients of a new process wait for that.
+    tcp-request inspect-delay 3s
+    tcp-request content accept if {{ date(-3),sub(proc.started) gt 0 }} || WAIT_END
     option httpchk HEAD /groups/{adoption.group}/leader
 {servers}
 frontend health
     mode http
     bind 127.0.0.1:{PROXY_HEALTH_PORT}
     monitor-uri /
-    monitor fail if {{ nbsrv(primary) eq 0 }}
+    monitor fail if {{ nbsrv(primary) eq 0 }} || {{ date(-3),sub(proc.started) le 0 }}
 """

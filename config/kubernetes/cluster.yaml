@@ -27,7 +27,8 @@ spec:
           image: quorate:local
           env: [{name: QUORATE_NODE, value: cluster}]
           ports: [{name: quorate, containerPort: 8480}]
-          livenessProbe: {httpGet: {path: /livez, port: 8480}, initialDelaySeconds: 30, timeoutSeconds: 5}
+          startupProbe: {httpGet: {path: /livez, port: 8480}, periodSeconds: 5, failureThreshold: 60, timeoutSeconds: 5}
+          livenessProbe: {httpGet: {path: /livez, port: 8480}, timeoutSeconds: 5}
           resources: {requests: {cpu: 20m, memory: 96Mi}, limits: {memory: 256Mi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:

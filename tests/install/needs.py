@@ -48,9 +48,12 @@ ROOT = Path(__file__).resolve().parents[2]
 NEWEST_PYTHON = "3.14"
 NEWEST_VENV = environment.VENV / f"python{NEWEST_PYTHON}"
 LOCK = ROOT / "requirements.lock"
-WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr(DEBIAN_PYTHONS).encode()).hexdigest()[:12]}"
+OTHER_WHEELS = ("pip", "setuptools", "async-timeout")
+"""redis needs async-timeout on Debian 12's Python 3.11.2, but pip evaluates that condition for the Python that downloads."""
+WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr((DEBIAN_PYTHONS, OTHER_WHEELS)).encode()).hexdigest()[:12]}"
 PATRONI = "patroni[consul,psycopg3]>=4.1,<4.2"
 PATRONI_VENV = cache_bin().parent / "patroni-4.1"
+KUBELET_PACKAGES = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns cni-plugins"
 SQLITE_SCHEMA = "usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql"
 SQLITE_BACKEND = "usr/lib/*/pdns/libgsqlite3backend.so"
 POSTGRES_BIN = "usr/lib/postgresql/15/bin"
@@ -184,7 +187,7 @@ def _obtain_wheels(_: LogFunction) -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     extras = [entry for name, extra in project["optional-dependencies"].items() if name != "test" for entry in extra]
     partial = WHEELS.with_name(f".{WHEELS.name}")
-    requirements = ("--only-binary=:all:", f"--constraint={LOCK}", "pip", "setuptools", *project["dependencies"], *extras)
+    requirements = ("--only-binary=:all:", f"--constraint={LOCK}", *OTHER_WHEELS, *project["dependencies"], *extras)
     for python in DEBIAN_PYTHONS:
         run(
             sys.executable,
@@ -404,6 +407,20 @@ PARTS: Mapping[str, Part] = {
             find=_find_kubernetes,
             obtain=lambda _: install_program("kube-apiserver", "kubernetes-server=1.34", "etcd"),
             cost="micromamba create kubernetes-server etcd (600 MB into the cache, about half a minute)",
+        ),
+        Part(
+            name="kubelet",
+            purpose="run the manifests on real Kubernetes nodes",
+            hint="put micromamba on PATH, which gets Kubernetes, etcd, CoreDNS and the CNI plugins from conda-forge",
+            find=lambda: cache_bin() / "kubelet" if (cache_bin() / "kubelet").exists() else None,
+            obtain=lambda _: install_program("kubelet", *KUBELET_PACKAGES.split()),
+            cost=f"micromamba create {KUBELET_PACKAGES} (1 GB into the cache, about a minute)",
+        ),
+        _unpacked_part(
+            "containerd",
+            "run the pods of those nodes",
+            "containerd runc",
+            "usr/bin/containerd usr/bin/containerd-shim-runc-v2 usr/bin/ctr usr/sbin/runc",
         ),
         Part(
             name=f"Python {NEWEST_PYTHON}",

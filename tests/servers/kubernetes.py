@@ -55,30 +55,35 @@ def manifests(*files: str) -> list[dict[str, Any]]:
 class KubernetesServer:
     """A cluster in its own directory. The CA `authority` signs the server's certificate and is trusted for client certificates."""
 
-    def __init__(self, binary: Path) -> None:
-        self.directory = Path(tempfile.mkdtemp(prefix="q-kubernetes-"))
+    address = "127.0.0.1"
+    other_names: tuple[str, ...] = ("cluster.example.test",)
+    api_options: tuple[str, ...] = ("--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",)
+    """No controller creates accounts or removes taints."""
+
+    def __init__(self, binary: Path, directory: Path | None = None) -> None:
+        self.directory = directory or Path(tempfile.mkdtemp(prefix="q-kubernetes-"))
+        self.directory.mkdir(exist_ok=True)
+        self._processes = ExitStack()
+        self._processes.callback(shutil.rmtree, self.directory, ignore_errors=True)
         self.authority = trustme.CA()
         self.ca_file = self.directory / "ca.pem"
         self.authority.cert_pem.write_to_path(self.ca_file)
         self.port = free_port()
-        self.url = f"https://127.0.0.1:{self.port}"
-        self._programs = binary.resolve().parent
+        self.url = f"https://{self.address}:{self.port}"
+        self.programs = binary.resolve().parent
         self._etcd, self.api, self.scheduler = (self._process(name) for name in ("etcd", "api", "scheduler"))
         self._context = ssl.create_default_context(cafile=self.ca_file)
 
     def _process(self, name: str) -> OneProcess:
         directory = self.directory / name
         directory.mkdir()
-        return OneProcess(name, directory)
+        return self._processes.enter_context(OneProcess(name, directory))
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        with ExitStack() as stack:
-            stack.callback(shutil.rmtree, self.directory, ignore_errors=True)
-            for process in (self._etcd, self.api, self.scheduler):
-                stack.push(process)
+        self._processes.close()
 
     def start(self) -> None:
         """Start the API server, wait until it accepts objects, and start the scheduler."""
@@ -86,12 +91,12 @@ class KubernetesServer:
         etcd = f"http://127.0.0.1:{etcd_port}"
         client = ("--listen-client-urls", etcd, "--advertise-client-urls", etcd)
         peer = ("--listen-peer-urls", "http://127.0.0.1:0", "--unsafe-no-fsync")
-        self._etcd.run(self._programs / "etcd", "--data-dir", self.directory / "etcd" / "data", *client, *peer)
+        self._etcd.run(self.programs / "etcd", "--data-dir", self.directory / "etcd" / "data", *client, *peer)
         self._start_api(etcd)
         eventually(self._is_ready, 60, f"the API server is ready; see {self.api.log_file}")
         self._install_account()
         config = self.kubeconfig("scheduler.yaml", {"token": ADMIN})
-        self.scheduler.run(self._programs / "kube-scheduler", "--kubeconfig", config, "--leader-elect=false", "--secure-port=0")
+        self.scheduler.run(self.programs / "kube-scheduler", "--kubeconfig", config, "--leader-elect=false", "--secure-port=0")
 
     def _start_api(self, etcd: str) -> None:
         key = self.directory / "accounts.key"
@@ -101,12 +106,12 @@ class KubernetesServer:
         no_encryption = serialization.NoEncryption()
         key.write_bytes(private_key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, no_encryption))
         tokens.write_text(f'{ADMIN},admin,1,"system:masters"\n{READER},reader,2\n{UNPRIVILEGED},stranger,3\n', encoding="utf-8")
-        self.authority.issue_cert("127.0.0.1", "cluster.example.test").private_key_and_cert_chain_pem.write_to_path(certificate)
+        self.authority.issue_cert(self.address, *self.other_names).private_key_and_cert_chain_pem.write_to_path(certificate)
         self.api.run(
-            self._programs / "kube-apiserver",
+            self.programs / "kube-apiserver",
             f"--etcd-servers={etcd}",
             f"--secure-port={self.port}",
-            "--bind-address=127.0.0.1",
+            f"--bind-address={self.address}",
             f"--cert-dir={self.directory / 'certificates'}",
             f"--tls-cert-file={certificate}",
             f"--tls-private-key-file={certificate}",
@@ -116,7 +121,7 @@ class KubernetesServer:
             "--service-account-issuer=https://accounts.example.test",
             f"--token-auth-file={tokens}",
             "--authorization-mode=RBAC",
-            "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",  # no controller creates accounts or removes taints
+            *self.api_options,
         )
 
     def _is_ready(self) -> bool:

@@ -139,6 +139,12 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
         """
         raise AccessUnknown("its type has no test")
 
+    async def withdraw(self, former: Leader) -> None:
+        """Make the route point to no node if it points to `former`, which is this node, because its service is starting as a standby.
+
+        It is for a route with compare-and-set that does not close its connections when it moves. No lease is held. Raises ActionError.
+        """
+
     async def close(self) -> None:
         """Close the connections that are kept between polls."""
 

@@ -540,6 +540,14 @@ groups:                                # failover groups, each with one lease an
           #close_sessions: true        # disconnect the clients of the other servers, so that they reconnect to the leader
           #timeout: 2s
           #site: dfw                   # only a leader in this site updates it; default: every leader
+      #- kubernetes_service:           # a Service that selects the leader's pod; the members are named after the pods of a StatefulSet
+          #name: pg-main               # create it without a selector; the agents need `get` and `patch` on it
+          #namespace: shop             # default: that of the agent's pod
+          #url: https://192.0.2.50:6443   # default, also for the next two keys: the pod's API server and service account
+          #token_file: /etc/quorate/kubernetes.token
+          #ca: /etc/quorate/kubernetes-ca.pem   # and the other TLS keys, as for the http check
+          #timeout: 2s                 # a server that does not respond in time is retried at the next poll
+          #site: dfw                   # only a leader in this site updates it; default: every leader
       #- nginx:                        # an upstream of this host's nginx whose only server is the leader
           #upstream: pg-main           # the name used in `proxy_pass`
           #path: /etc/nginx/quorate/pg-main.conf   # nginx includes it and may not start without it, so create it with these lines:

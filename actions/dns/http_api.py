@@ -67,9 +67,8 @@ class HttpApi:
             )
         )
         status = response.status
-        retry_after = response.headers.get("Retry-After", "")
         if status == TOO_MANY_REQUESTS:
-            wait_s = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else DEFAULT_RETRY_AFTER_S
+            wait_s = response.retry_after_s(DEFAULT_RETRY_AFTER_S)
             raise RateLimited(f"{self.name} is rate limiting requests and asks for a delay of {wait_s:g} s", wait_s)
         if status in DENIED_STATUSES:
             raise ActionError(f"{self.name} denied access (HTTP {status}): the key is invalid or lacks the permission")

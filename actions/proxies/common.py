@@ -25,6 +25,9 @@ from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import shielded
 
+CAS_ATTEMPTS = 3
+"""How many times a write is tried if its compare-and-set fails."""
+
 T = TypeVar("T")
 
 
@@ -91,6 +94,18 @@ def check_epoch(leader: Leader, mark: UpdateMark | None, label: str) -> None:
         )
     if mark.epoch > leader.epoch:
         raise Superseded(f"{label} was updated to {mark.node} in epoch {mark.epoch}, which is newer than epoch {leader.epoch}")
+
+
+class CasConflict(Exception):
+    """A write was rejected because a value changed after it was read."""
+
+
+async def retry_cas(attempt: Callable[[], Awaitable[T]], label: str) -> T:
+    """Run `attempt`, and retry it if its compare-and-set fails. Raises ActionError if every attempt fails that way."""
+    for _ in range(CAS_ATTEMPTS):
+        with suppress(CasConflict):
+            return await attempt()
+    raise ActionError(f"cannot update {label}: another client changed it during each of {CAS_ATTEMPTS} attempts")
 
 
 # ------------------------------------------------------------------ files that another program reads

@@ -9,12 +9,13 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from actions.base import ActionError
+from actions.proxies.common import CasConflict
 from actions.proxies.options import ConsulAccess, ConsulConfig
 from actions.secret_file import read_credential
 from actions.url_rotation import UrlRotation
@@ -25,12 +26,9 @@ from agent.toolkit.threads import in_thread
 
 CONFLICT = 409
 FORBIDDEN = 403
-ATTEMPTS = 3
-"""How many times a write is tried if its compare-and-set fails."""
 UNUSED_INDEX = 1 << 52
 """An index that Consul never reaches, so that a compare-and-set with it fails."""
 
-T = TypeVar("T")
 Operation = dict[str, dict[str, Any]]
 """One operation of /v1/txn."""
 
@@ -47,10 +45,6 @@ class Entry:
     def from_json(cls, raw: dict[str, Any]) -> Entry:
         """Build an entry from Consul's JSON."""
         return cls(str(raw["Key"]), int(raw["ModifyIndex"]), base64.b64decode(raw["Value"] or "").decode("utf-8", "replace"))
-
-
-class CasConflict(Exception):
-    """A transaction was rejected because a value changed after it was read."""
 
 
 class ConsulRoutingClient:
@@ -122,14 +116,6 @@ def current_token_header(options: ConsulAccess, variable: str = "") -> dict[str,
     """Return the header with the current token, from the options or else from the environment variable. Raises ActionError."""
     token = read_credential("token_file", options.token_file, variable) if options.token is None else options.token.get_secret_value()
     return token_header(token)
-
-
-async def retry_cas(attempt: Callable[[], Awaitable[T]], label: str) -> T:
-    """Run `attempt`, and retry it if its compare-and-set fails. Raises ActionError if every attempt fails that way."""
-    for _ in range(ATTEMPTS):
-        with contextlib.suppress(CasConflict):
-            return await attempt()
-    raise ActionError(f"cannot update {label}: another client changed it during each of {ATTEMPTS} attempts")
 
 
 def kv_operation(verb: str, name: str, value: str | None = None, index: int | None = None) -> Operation:

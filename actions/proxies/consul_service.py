@@ -14,8 +14,8 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.common import UpdateMark, check_epoch, port_of
-from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation, retry_cas
+from actions.proxies.common import UpdateMark, check_epoch, port_of, retry_cas
+from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation
 from actions.proxies.options import ConsulConfig, Port
 from agent.toolkit.hosts import with_port
 

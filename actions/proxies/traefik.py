@@ -23,8 +23,8 @@ from pydantic import AfterValidator, AliasChoices, AliasPath, BaseModel, Field, 
 
 from actions.base import Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, port_of, read_all
-from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation, kv_operation, retry_cas
+from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, port_of, read_all, retry_cas
+from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation, kv_operation
 from actions.proxies.options import BaseUrl, ConsulConfig, EndpointOptions, KeyPrefix, Port
 from actions.proxies.traefik_api import Service, TraefikApi
 from agent.toolkit.hosts import with_port

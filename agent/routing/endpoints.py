@@ -159,6 +159,20 @@ class LeaderEndpoints:
                 return
             await asyncio.sleep(POLL_INTERVAL_S)
 
+    def withdraw(self) -> None:
+        """Start taking this node out of the routes that still point to it, so that no writer reaches its standby. Returns immediately."""
+        if self._target is None:
+            self._cancel_reconcilers()
+            self._tasks = [asyncio.create_task(self._withdraw(item.endpoint), name=f"leave {item.view.name}") for item in self._reconcilers]
+
+    async def _withdraw(self, endpoint: AnyEndpoint) -> None:
+        try:
+            async with asyncio.timeout(UPDATE_TIMEOUT_S):
+                await endpoint.withdraw(self._leader)
+        except (ActionError, TimeoutError) as error:
+            sentence = f"{endpoint.name} may point to this standby until the next leader updates it: {str(error) or 'timed out'}"
+            self._on_event(EndpointEvent(EndpointEventKind.FAILED, endpoint.name, 0, sentence))
+
     def release(self) -> None:
         """Stop managing the endpoints, and leave them as they are."""
         self._target = None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -26,6 +27,11 @@ class HttpResponse:
     def text(self) -> str:
         """The body as text, with invalid UTF-8 replaced."""
         return self.body.decode("utf-8", "replace")
+
+    def retry_after_s(self, default_s: float) -> float:
+        """Return the delay that the Retry-After header asks for, or `default_s` if it has no number of seconds."""
+        value = next((value for name, value in self.headers.items() if name.lower() == "retry-after"), "")
+        return float(value) if re.fullmatch(r"[0-9]{1,9}", value) else default_s
 
     def is_one_of(self, expected: tuple[str, ...]) -> bool:
         """Return whether the status matches one of the expected codes or classes, such as 200 or 2xx."""

@@ -7,7 +7,6 @@ client 37 MB and 1.5 s of start-up time.
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import AsyncGenerator, Mapping
 from dataclasses import dataclass
 from typing import TypeVar
@@ -55,7 +54,7 @@ class ApiSession:
             if response.status != 429:
                 break
             self.was_throttled = True
-            delay_s = _retry_after_s(response)
+            delay_s = response.retry_after_s(1)
             if progress.elapsed_s + delay_s >= progress.timeout_s:
                 break
             await asyncio.sleep(delay_s)
@@ -116,8 +115,3 @@ class ApiSession:
         else:
             return ProbeFailed(Reason.FAILED, f"{target} returned HTTP {code}")
         return ProbeFailed(Reason.LOCAL, message)
-
-
-def _retry_after_s(response: HttpResponse) -> int:
-    value = next((value for name, value in response.headers.items() if name.lower() == "retry-after"), "")
-    return int(value) if re.fullmatch(r"[0-9]{1,9}", value) else 1

@@ -15,11 +15,11 @@ from typing import Annotated, ClassVar, Self
 
 from pydantic import Field, SecretStr, model_validator
 
+from agent.toolkit.kubernetes import Access, in_cluster
 from agent.toolkit.option_types import Duration
 from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.tls import Tls
 from checks.base import Check, CheckOptions, Level, Measurement, Result, RunLog, Unit
-from checks.cloudspace.access import Access, in_cluster
 from checks.cloudspace.cluster import ClusterClient, PollSettings, Snapshot
 from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.evaluation import Reading, evaluate
@@ -246,4 +246,11 @@ def _access_loader(options: CloudspaceOptions) -> Callable[[], Access]:
             source = f"the certificate in {options.cert}"
         access = Access(options.url, options.client_tls, token=options.token, token_file=options.token_file, source=source)
         return lambda: access
-    return ReloadingFile((), in_cluster).get
+    return ReloadingFile((), _own_pod).get
+
+
+def _own_pod() -> Access:
+    access = in_cluster()
+    if access is None:
+        raise ProbeFailed(Reason.LOCAL, "the agent is not running in a pod with a service account; set `kubeconfig` or `url`")
+    return access

@@ -8,7 +8,6 @@ an error.
 from __future__ import annotations
 
 import asyncio
-import base64
 import json
 import math
 from collections.abc import AsyncIterator, Callable
@@ -22,9 +21,9 @@ from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.certificates import certificates_in
 from agent.toolkit.files import open_regular
+from agent.toolkit.kubernetes import Access, CredentialCommand, claim_of
 from agent.toolkit.masking import remember
 from agent.toolkit.tls import Pem
-from checks.cloudspace.access import Access, CredentialCommand
 from checks.command import output_of
 from checks.http_client import HttpClient, HttpSession
 from checks.network import ProbeFailed, Progress, Reason
@@ -155,9 +154,6 @@ async def _run_plugin(target: str, access: Access, command: CredentialCommand, p
     )
 
 
-"""The serial number, the signature algorithm and the issuer."""
-
-
 NEAR_EXPIRY_SHARE = 0.1
 
 
@@ -174,14 +170,7 @@ def is_near_expiry(token: str, now_wall_s: float) -> bool:
 
 
 def _time_claim(token: str, claim: str) -> float | None:
-    parts = token.split(".")
-    if len(parts) != 3:
-        return None
-    try:
-        claims = json.loads(base64.urlsafe_b64decode(parts[1] + "=" * (-len(parts[1]) % 4)))
-    except (ValueError, RecursionError):
-        return None
-    value = claims.get(claim) if isinstance(claims, dict) else None
+    value = claim_of(token, claim)
     return float(value) if isinstance(value, int | float) and not isinstance(value, bool) and _is_timestamp(value) else None
 
 

@@ -19,9 +19,9 @@ from yarl import URL
 
 from agent.toolkit.files import open_regular
 from agent.toolkit.hosts import is_host
+from agent.toolkit.kubernetes import Access, CredentialCommand
 from agent.toolkit.text import clean
 from agent.toolkit.tls import Pem, Tls
-from checks.cloudspace.access import Access, CredentialCommand
 from checks.cloudspace.kubeconfig_yaml import InvalidKubeconfigError, load_document
 from checks.network import ProbeFailed, Reason, join_some
 

@@ -61,7 +61,7 @@ class LimitedPermits:
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param(kind, marks=pytest.mark.extended if kind.__name__.startswith(("Nginx", "PgBouncer", "Traefik")) else ())
+        pytest.param(kind, marks=pytest.mark.extended if kind.__name__.startswith(("Kubernetes", "Nginx", "PgBouncer", "Traefik")) else ())
         for kind in HARNESSES
     ],
     ids=lambda kind: kind.__name__.removesuffix("Harness"),

@@ -122,6 +122,8 @@ async def _note_joined(context: ExecutorContext, epoch: int) -> None:
 
 
 async def start(context: ExecutorContext, command: StartService) -> str:
+    if context.endpoints is not None:
+        context.endpoints.withdraw()
     async with _journaled(context, command) as entry_id:
         service = context.require_service()
         guard = context.unrestricted_guard(command, entry_id)

@@ -9,7 +9,8 @@ import pytest
 from aiohttp import web
 
 from actions.base import ActionError, ActionTimeout
-from actions.proxies.consul_client import CasConflict, ConsulRoutingClient, Entry, kv_operation
+from actions.proxies.common import CasConflict
+from actions.proxies.consul_client import ConsulRoutingClient, Entry, kv_operation
 from actions.proxies.options import ConsulConfig
 from tests.servers.misbehaving import answering, hung, refused
 

@@ -105,6 +105,10 @@ class FakeEndpoint:
         guard.permit()
         self.updated_epoch = leader.epoch
 
+    async def withdraw(self, _: Leader) -> None:
+        await self._record_call("withdraw")
+        self.updated_epoch = None
+
     async def close(self) -> None:
         await self._record_call("close")
         self.closed = True

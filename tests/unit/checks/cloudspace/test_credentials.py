@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.toolkit.kubernetes import Access, CredentialCommand
 from checks.base import RunLog
-from checks.cloudspace.access import Access, CredentialCommand
 from checks.cloudspace.cluster import ClusterClient, PollSettings
 from checks.cloudspace.credentials import ClusterAuth
 from checks.network import Failure, ProbeFailed, Progress, Reason

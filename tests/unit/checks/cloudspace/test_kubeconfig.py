@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 from pydantic import SecretStr
 from yarl import URL
 
+from agent.toolkit.kubernetes import Access, CredentialCommand, in_cluster
 from agent.toolkit.tls import Tls
 from checks.base import Level, RunLog, Status
-from checks.cloudspace.access import Access, CredentialCommand, in_cluster
 from checks.cloudspace.check import CloudspaceCheck, CloudspaceOptions
 from checks.cloudspace.kubeconfig import SIZE_LIMIT_BYTES, parse_kubeconfig, read_kubeconfig
 from checks.cloudspace.provider_spot import read_notices
@@ -238,10 +238,9 @@ def test_any_value_of_a_known_key_is_either_parsed_or_rejected_with_a_message(va
     assert_usable_or_explained(yaml.safe_dump(document).encode())
 
 
-def test_in_cluster_access_fails_outside_a_pod(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_there_is_no_in_cluster_access_outside_a_pod(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    with pytest.raises(ProbeFailed, match="set `kubeconfig`"):
-        in_cluster()
+    assert in_cluster() is None
 
 
 @pytest.mark.parametrize(

@@ -8,12 +8,13 @@ import pytest
 
 from actions.base import ActionError, ActionTooLate
 from actions.endpoint import EndpointEventKind
-from agent.decision.command import AssignVips, CommandResult, HookRole, PointEndpoints, ProbeVips, RemoveVips, RunHooks
+from agent.decision.command import AssignVips, CommandResult, HookRole, PointEndpoints, ProbeVips, RemoveVips, RunHooks, StartService
 from agent.decision.group import Candidacy, Durability
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import Attempt, HeldLease
 from agent.decision.view import EndpointView, LastHookRun, ServiceState, VipState
 from agent.group.commands import routing as route_runner
+from agent.group.commands import service as service_runner
 from agent.group.commands.executor import Executor
 from agent.group.commands.lease import arm_fences
 from agent.routing.endpoints import LeaderEndpoints
@@ -169,6 +170,19 @@ async def test_loop_points_and_publishes_the_endpoints_and_releases_them_after_a
         assert runtime_state.endpoints == (EndpointView("dns db"),)
         assert [event.kind for event in events] == [EndpointEventKind.UPDATED]
         await group.node.context.endpoints.close()
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+async def test_start_of_a_standby_withdraws_the_endpoints_without_waiting_for_them(harness: NodeHarness, hangs: bool) -> None:
+    other = FakeEndpoint("other", updated_epoch=1, hangs=hangs, errors={"withdraw": ActionError("unreachable")})
+    record = FakeEndpoint(updated_epoch=1)
+    events = []
+    harness.context.endpoints = LeaderEndpoints((other, record), LEADER, harness.clock, harness.runtime_state.set_endpoints, events.append)
+    await service_runner.start(harness.context, StartService(0))
+    await eventually_async(lambda: record.updated_epoch is None)
+    assert [(event.kind, event.name) for event in events] == ([] if hangs else [(EndpointEventKind.FAILED, "other")])
+    other.hangs = False
+    await harness.context.endpoints.close()
 
 
 async def test_endpoint_is_not_updated_without_the_lease(harness: NodeHarness) -> None:

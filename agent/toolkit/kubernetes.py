@@ -1,7 +1,9 @@
-"""The address of a cluster and the source of its credentials, whether they come from a kubeconfig, the options or the agent's pod."""
+"""The address of a Kubernetes cluster and the source of its credentials: a kubeconfig, the options or the agent's pod."""
 
 from __future__ import annotations
 
+import base64
+import json
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,7 +13,6 @@ from pydantic import SecretStr
 
 from agent.toolkit.hosts import with_port
 from agent.toolkit.tls import Tls
-from checks.network import ProbeFailed, Reason
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
@@ -46,12 +47,24 @@ class Access:
         return self.token is None and self.token_file is None and self.command is None and self.tls.cert is None
 
 
-def in_cluster() -> Access:
-    """Return the API server's address and the credentials of the pod's service account. Raises ProbeFailed(LOCAL) outside a pod."""
+def in_cluster() -> Access | None:
+    """Return the API server's address and the credentials of the pod's service account, or None outside a pod that has one."""
     token_file = SERVICE_ACCOUNT / "token"
     host = os.environ.get("KUBERNETES_SERVICE_HOST")
     port = os.environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host or not token_file.exists():
-        raise ProbeFailed(Reason.LOCAL, "the agent is not running in a pod with a service account; set `kubeconfig` or `url`")
+        return None
     url = f"https://{with_port(host, port)}"
     return Access(url, Tls(ca=SERVICE_ACCOUNT / "ca.crt"), token_file=token_file, source="the pod's service account token")
+
+
+def claim_of(token: str, *path: str) -> object:
+    """Return a claim of a JSON Web Token, without verification, or None if it has none. `path` leads through nested objects."""
+    try:
+        _, payload, _ = token.split(".")
+        value = json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)))
+    except (ValueError, RecursionError):
+        return None
+    for key in path:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value

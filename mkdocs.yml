@@ -34,6 +34,7 @@ nav:
   - Installation:
       - docs/requirements.md
       - docs/install.md
+      - docs/etcd.md
       - docs/compose.md
       - docs/containers.md
       - docs/migration.md

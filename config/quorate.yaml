@@ -8,7 +8,7 @@
 
 state_dir: /var/lib/quorate            # persistent state; each node uses a subdirectory with its own name
 
-coordination:                          # stores the leases and the shared state; set exactly one of local and consul
+coordination:                          # stores the leases and the shared state; set exactly one of local, consul and etcd
   local:                               # a local file, for demos, tests or several instances on one host
     path: /var/lib/quorate/_coordination/coordination.sqlite   # must not be on a network file system
   #consul:                             # for several hosts; run a Consul agent on each, and preferably a server on three
@@ -25,6 +25,16 @@ coordination:                          # stores the leases and the shared state;
     #sites:                            # two sites, each with its own Consul cluster. Each takes the keys above, which are its defaults
       #dfw: {url: "http://192.0.2.11:8500"}
       #iad: {url: "http://198.51.100.11:8500"}
+  #etcd:                               # instead of Consul; see docs/etcd.md
+    #url: [http://192.0.2.11:2379, http://192.0.2.12:2379, http://192.0.2.13:2379]   # the client URL of each server
+    #user: quorate                     # if etcd's authentication is enabled
+    #password: secret                  # prefer password_file
+    #password_file: /etc/quorate/etcd.password   # reloaded when it changes
+    #prefix: quorate                   # prefix of all keys
+    #ca: /etc/quorate/tls/etcd-ca.pem  # https: and the other TLS keys, as for consul
+    #sites:                            # two sites, each with its own etcd cluster, as for consul
+      #dfw: {url: "http://192.0.2.11:2379"}
+      #iad: {url: "http://198.51.100.11:2379"}
 
 api:                                   # the agents' HTTP API; its addresses are set under nodes
   private: false                       # true: also require a token for /livez, /readyz, /groups and /metrics
@@ -142,6 +152,13 @@ checks:                                # health checks by name; each has a type,
     host: unix:///var/run/docker.sock  # or tcp://HOST:PORT, context://NAME, or env (DOCKER_HOST or the current context)
     #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
     #image: shop:2                     # deep: the expected image, as `docker ps` shows it
+  etcd:
+    type: etcd
+    level: deep
+    url: http://127.0.0.1:2379         # one check for each server detects a partitioned one; default: as in coordination.etcd
+    #peers: 3                          # deep: the expected number of servers
+    slow_after: 500ms                  # deep: degraded if a request through the quorum takes longer
+    #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http
   disk:
     type: exec                         # a custom command, such as a Nagios plugin: exit code 0 healthy, 1 degraded, 2 unhealthy, 3 unknown
     command: [/usr/lib/nagios/plugins/check_disk, -w, 15%, -c, 5%, -p, /var/lib/postgresql]

@@ -21,7 +21,7 @@ from agent.cli.errors import NoAgentReachable
 from agent.cli.options import ConfigOption, NodeOption, echo, echo_json, echo_stderr, local_node
 from agent.configuration.effective import effective_configuration
 from agent.configuration.engine_section import seen_from
-from agent.configuration.group_spec import consul_sites, has_sites
+from agent.configuration.group_spec import coordinator_sites, has_sites
 from agent.configuration.loader import load, load_with_document
 from agent.configuration.model import Configuration
 from agent.configuration.notification_files import missing_apprise_errors
@@ -68,7 +68,7 @@ def check(
 
     With --node, run it as root or as the agent's user. It then also tests the preconditions that need no agent, and warns about obstacles
     to the first start, such as a port in use or a missing program. It logs in with each role to each member's running database (a
-    failure on another member is a warning), and verifies that Consul accepts the node's token.
+    failure on another member is a warning), and verifies that the coordinator accepts the node's credentials.
 
     Example: quorate config check --node pg1 /etc/quorate/quorate.yaml
     """
@@ -79,33 +79,34 @@ def check(
     for warning in (*value_warnings(document), *missing_apprise_errors(configuration), *warnings):
         echo_stderr(f"{file}: warning: {warning}")
     if has_sites(configuration):
-        _report_sites(file, configuration, queries_consul=node_name is not None)
+        _report_sites(file, configuration, queries_servers=node_name is not None)
     if errors:
         raise ConfigurationError(errors)
     echo(f"{file} is valid ({_summary(configuration)})")
 
 
-def _report_sites(file: Path, configuration: Configuration, *, queries_consul: bool) -> None:
+def _report_sites(file: Path, configuration: Configuration, *, queries_servers: bool) -> None:
     from agent.configuration import site_loss  # noqa: PLC0415 - only for a file that has sites
 
-    servers = asyncio.run(_consul_servers(configuration)) if queries_consul and not consul_sites(configuration) else ()
+    servers = asyncio.run(_coordinator_servers(configuration)) if queries_servers and not coordinator_sites(configuration) else ()
     hosts = servers or site_loss.configured_servers(configuration)
-    hosts_label = "Consul servers" if servers else "URLs of Consul"
-    for warning in (*site_loss.site_warnings(configuration), *site_loss.consul_server_warnings(configuration, hosts, hosts_label)):
+    title = configuration.coordination.title
+    hosts_label = f"{title} servers" if servers else f"URLs of {title}"
+    for warning in (*site_loss.site_warnings(configuration), *site_loss.server_warnings(configuration, hosts, hosts_label)):
         echo_stderr(f"{file}: warning: {warning}")
     for line in site_loss.site_losses(configuration, hosts):
         echo(line)
 
 
-async def _consul_servers(configuration: Configuration) -> tuple[str, ...]:
-    """Return the Consul servers, or an empty tuple if Consul is unreachable, which `consul_permissions` reports."""
-    from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - only where Consul is configured
+async def _coordinator_servers(configuration: Configuration) -> tuple[str, ...]:
+    """Return the coordinator's servers, or an empty tuple if it is unreachable, which a precondition reports."""
+    from agent.coordination.cluster.coordinator import ClusterCoordinator  # noqa: PLC0415
     from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     with contextlib.suppress(CoordinationError, ConfigurationError):
         coordinator = await open_coordinator(configuration, SystemClock())
         try:
-            return await coordinator.servers() if isinstance(coordinator, ConsulCoordinator) else ()
+            return await coordinator.servers() if isinstance(coordinator, ClusterCoordinator) else ()
         finally:
             await coordinator.close()
     return ()

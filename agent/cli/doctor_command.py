@@ -48,13 +48,13 @@ def doctor(
     ignore: Annotated[
         list[str] | None, typer.Option("--ignore", metavar="TOPIC", help="Accept this topic or precondition. Repeatable.")
     ] = None,
-    offline: Annotated[bool, typer.Option("--offline", help="Examine only the file, without contacting the agents or Consul.")] = False,
+    offline: Annotated[bool, typer.Option("--offline", help="Examine only the file, without contacting any server.")] = False,
 ) -> None:
     """Show whether the setup is ready for production.
 
-    Examines the configuration, every agent and Consul, and changes nothing. Each finding has its consequence and its remedy. The exit code
-    is 0 without findings, 1 with warnings, and 2 if a finding is critical. What is accepted or could not be tested is listed, but does
-    not count.
+    Examines the configuration, every agent and the coordinator, and changes nothing. Each finding has its consequence and its remedy. The
+    exit code is 0 without findings, 1 with warnings, and 2 if a finding is critical. What is accepted or could not be tested is listed, but
+    does not count.
 
     Example: quorate doctor --ignore async_durability
     """
@@ -86,7 +86,7 @@ def _lines(findings: list[Finding], notes: list[Finding], *, offline: bool) -> I
     if findings:
         yield f"{pluralise(len(findings), 'finding')}. To accept a risk, add --ignore TOPIC"
     else:
-        yield "no findings in the file; the agents and Consul were not examined" if offline else "no findings"
+        yield "no findings in the file; the agents and the coordinator were not examined" if offline else "no findings"
 
 
 def _statuses(configuration: Configuration, client: ApiClient) -> dict[str, StatusDocument | str]:

@@ -80,8 +80,8 @@ def recover(
 ) -> None:
     """Recover a group, with the named member as leader.
 
-    Use it after a lost quorum, a lost or restored Consul, the loss of a paused leader, or a point-in-time restore. Every node must take
-    part or be named in --assume-down. If a node that is assumed down still runs a primary, there will be two primaries.
+    Use it after a lost quorum, a lost or restored coordinator, the loss of a paused leader, or a point-in-time restore. Every node must
+    take part or be named in --assume-down. If a node that is assumed down still runs a primary, there will be two primaries.
 
     After the loss of a site, --site with --assume-down recovers all groups that have `sites` in another one.
 

@@ -1,7 +1,7 @@
 """`--site` of `quorate switchover`, `failover` and `recover`: promotes the best member of a site in each group, all at the same time.
 
 Nothing is submitted unless the plans of all groups are acceptable. A group that is already in the site is skipped, so the command can be
-repeated after a partial failure. If each site has its own Consul, a switchover is a recovery order that may lose nothing.
+repeated after a partial failure. If each site has its own coordinator, a switchover is a recovery order that may lose nothing.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from agent.cli.operator_requests import follow_intent, submit_intent
 from agent.cli.options import ClientOptions, Output, echo, echo_json
 from agent.cli.orders import Arguments, Confirmation, confirm_plan, plan_order, print_plan, submit_order
 from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts, verify_result
-from agent.configuration.group_spec import consul_sites
+from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import Configuration
 from agent.configuration.site_choice import groups_for_site, nodes_named
 from agent.decision.command import IntentOutcome
@@ -123,14 +123,14 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
     status = client.read(GroupStatus, f"/api/v1/groups/{group}")
     move = Move(group, client, planner, replace(arguments, node=plan.node))
     primary = running_primary(status)
-    has_one_consul = not consul_sites(configuration)
+    has_one_coordinator = not coordinator_sites(configuration)
     if primary in site_nodes and (plan.refusal or request.kind == SWITCHOVER):
         return replace(move, result=Result("skipped", f"{primary} in site {request.site} is already the leader", EXIT_OK))
-    if primary is not None and primary not in down and request.assume_down and has_one_consul:
+    if primary is not None and primary not in down and request.assume_down and has_one_coordinator:
         return replace(move, result=Result("skipped", f"{primary} is the leader, and the group needs no recovery", EXIT_OK))
     if request.kind == SWITCHOVER:
-        plan = switchover_plan(status, plan, site_nodes, is_order=not has_one_consul)
-        move = replace(move, arguments=None, before=status) if has_one_consul else move
+        plan = switchover_plan(status, plan, site_nodes, is_order=not has_one_coordinator)
+        move = replace(move, arguments=None, before=status) if has_one_coordinator else move
     plan = replace(plan, command=request.command_line(group), refusal=_in_terms_of_sites(plan, status, request))
     return replace(move, plan=plan, result=Result("refused", plan.refusal) if plan.refusal else None)
 

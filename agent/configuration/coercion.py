@@ -52,7 +52,7 @@ def coerce(error: ErrorDetails, value: Tree) -> Coerced:
         return _BOOLEANS.get(value.lower())
     if kind in ("literal_error", "enum"):
         return _coerce_choice(value, context.get("expected"))
-    return (_coerce_quantity(value) or _coerce_consul_url(value)) if kind == "value_error" else None
+    return (_coerce_quantity(value) or _coerce_server_url(value)) if kind == "value_error" else None
 
 
 def coerce_discriminator(error: ErrorDetails, section: Mapping[str, Tree]) -> tuple[str, str] | None:
@@ -99,9 +99,9 @@ def _coerce_choice(text: str, expected: object) -> str | None:
     return matches[0] if len(matches) == 1 and matches[0] != text else None
 
 
-def _coerce_consul_url(text: str) -> str | None:
-    """Add `http://` to an address such as `127.0.0.1:8500`, the form that Consul's own tools use. That port serves plain HTTP."""
-    return f"http://{text}" if re.fullmatch(r"[^\s/@]+:8500", text) else None
+def _coerce_server_url(text: str) -> str | None:
+    """Add `http://` to an address such as `127.0.0.1:8500`, the form that Consul's and etcd's own tools use."""
+    return f"http://{text}" if re.fullmatch(r"[^\s/@]+:(8500|2379)", text) else None
 
 
 def _coerce_quantity(text: str) -> str | None:

@@ -41,7 +41,7 @@ def validate_drills(configuration: Configuration, document: Document) -> Iterato
         yield from _failover_drill_problems(base, drills, group)
         hosts = {node.address for node_name, node in configuration.nodes.items() if node_name in group.members}
         if drills.switchover.schedule and group.has_external_failover and configuration.coordination.local and len(hosts) > 1:
-            sentence = "with a local coordinator, every host would run this drill by itself; use Consul, or run the drill by command"
+            sentence = "with a local coordinator, every host would run this drill by itself; use Consul or etcd, or run it by command"
             yield Problem((*base, "switchover", "schedule"), sentence)
 
 

@@ -9,7 +9,7 @@ from pydantic import BaseModel
 from agent.configuration.backup_references import POSTGRES_KEYS
 from agent.configuration.document import Tree
 from agent.configuration.engine_section import instance_of
-from agent.configuration.group_spec import consul_sites
+from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import CheckEntry, Configuration, Defaults, Group, Member
 from agent.configuration.references import FAILOVER_KEYS, PREFERENCE_KEYS, STANDBY_KEYS
 from agent.configuration.secrets import masked
@@ -24,11 +24,11 @@ def effective_configuration(configuration: Configuration) -> ConfigTree:
     """
     tree = _dump(configuration)
     tree["checks"] = {name: _check_tree(entry, configuration.defaults) for name, entry in configuration.checks.items()}
-    consul = configuration.coordination.consul
-    has_two_consuls = bool(consul_sites(configuration))
-    tree["groups"] = {name: _group_tree(group, has_two_consuls=has_two_consuls) for name, group in configuration.groups.items()}
-    if consul is not None and consul.sites:
-        tree["coordination"] = {"consul": {"sites": {site: _dump(consul.in_site(site)) for site in consul.sites}}}
+    cluster = configuration.coordination.cluster
+    has_two_clusters = bool(coordinator_sites(configuration))
+    tree["groups"] = {name: _group_tree(group, has_two_clusters=has_two_clusters) for name, group in configuration.groups.items()}
+    if cluster is not None and cluster.sites:
+        tree["coordination"] = {cluster.kind: {"sites": {site: _dump(cluster.in_site(site)) for site in cluster.sites}}}
     return cast("ConfigTree", masked(tree))
 
 
@@ -38,13 +38,13 @@ def _check_tree(entry: CheckEntry, defaults: Defaults) -> ConfigTree:
     return {"type": entry.type, "level": entry.level.value, **_dump(defaults), **common, **options}
 
 
-def _group_tree(group: Group, *, has_two_consuls: bool) -> ConfigTree:
+def _group_tree(group: Group, *, has_two_clusters: bool) -> ConfigTree:
     inapplicable_keys = {*FAILOVER_KEYS, *PREFERENCE_KEYS, *STANDBY_KEYS} if group.has_external_failover else set()
     members: ConfigTree = {
         name: {**_without(inapplicable_keys, {key: getattr(member, key) for key in Member.model_fields}), **_dump(instance_of(group, name))}
         for name, member in group.members.items()
     }
-    sites: ConfigTree = {"sites": {"first": group.sites.first}} if group.sites is not None and has_two_consuls else {}
+    sites: ConfigTree = {"sites": {"first": group.sites.first}} if group.sites is not None and has_two_clusters else {}
     postgres_only_keys = set() if group.engine == "postgres" else {*POSTGRES_KEYS}
     backups: ConfigTree = {} if group.backups is None else {"backups": _without(postgres_only_keys, _dump(group.backups))}
     return {**_without({group.engine, *inapplicable_keys}, _dump(group)), "members": members, **sites, **backups, **_drills_tree(group)}

@@ -52,27 +52,27 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         failsafe_absence=off_reason,
         sites=_sites_of(configuration, group),
     )
-    return spec.with_active_site(group.sites.first if group.sites is not None and consul_sites(configuration) else None)
+    return spec.with_active_site(group.sites.first if group.sites is not None and coordinator_sites(configuration) else None)
 
 
-def consul_sites(configuration: Configuration) -> tuple[str, ...]:
-    """Return the two sites if each has its own Consul cluster, or else an empty tuple."""
-    consul = configuration.coordination.consul
-    return () if consul is None else tuple(sorted(consul.sites or ()))
+def coordinator_sites(configuration: Configuration) -> tuple[str, ...]:
+    """Return the two sites if each has its own coordinator, or else an empty tuple."""
+    cluster = configuration.coordination.cluster
+    return () if cluster is None else tuple(sorted(cluster.sites or ()))
 
 
 def has_sites(configuration: Configuration) -> bool:
     """Return whether the nodes' sites affect behaviour, instead of being only labels."""
-    return bool(consul_sites(configuration)) or any(group.sites is not None for group in configuration.groups.values())
+    return bool(coordinator_sites(configuration)) or any(group.sites is not None for group in configuration.groups.values())
 
 
 def nodes_sharing_coordinator(configuration: Configuration, node: str) -> tuple[str, ...]:
     """Return the nodes that use the same coordinator as `node`, including `node` itself.
 
-    If each site has its own Consul cluster, these are the nodes of the same site. Otherwise they are all nodes. Only their check results
+    If each site has its own coordinator, these are the nodes of the same site. Otherwise they are all nodes. Only their check results
     reach `node`.
     """
-    if not consul_sites(configuration):
+    if not coordinator_sites(configuration):
         return tuple(configuration.nodes)
     return tuple(name for name, other in configuration.nodes.items() if other.site == configuration.nodes[node].site)
 
@@ -104,7 +104,7 @@ def required_fences_of(group: Group) -> frozenset[FenceLayer]:
 
 
 def nodes_by_coordinator(configuration: Configuration) -> list[tuple[str, ...]]:
-    """Group the nodes by the coordinator they use. A local coordinator is a file on each host, and a site may have its own Consul."""
+    """Group the nodes by the coordinator they use. A local coordinator is a file on each host, and a site may have its own cluster."""
     if configuration.coordination.local is None:
         return sorted({nodes_sharing_coordinator(configuration, name) for name in configuration.nodes})
     hosts = {name: node.api.rpartition(":")[0] for name, node in configuration.nodes.items()}

@@ -14,10 +14,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from agent.configuration.check_kinds import with_default_levels
-from agent.configuration.consul_defaults import with_consul_defaults
+from agent.configuration.coordinator_defaults import with_coordinator_defaults
 from agent.configuration.document import Document, Problem, Tree, UnreadableDocument, dotted_path, read_document
 from agent.configuration.document import Path as Place
-from agent.configuration.group_spec import consul_sites
+from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import Configuration
 from agent.configuration.references import cross_validate
 from agent.configuration.secrets import remember_secrets
@@ -60,12 +60,12 @@ def _parse_and_validate(
     except UnreadableDocument as error:
         raise ConfigurationError((f"{name}:{error.line}: {error.sentence}",)) from None
     written = with_single_node_defaults(document.values)
-    values = with_consul_defaults(written, environment)
+    values = with_coordinator_defaults(written, environment)
     configuration = _validate_values(values, name, document, skip_plugins=skip_plugins)
     remember_secrets(name, configuration)
     remember((name, "environment"), secrets_in_variables(environment))
-    for site in consul_sites(configuration):
-        site_values = with_consul_defaults(written, environment, site)
+    for site in coordinator_sites(configuration):
+        site_values = with_coordinator_defaults(written, environment, site)
         if site_values != values:
             configuration.set_site_variant(site, _validate_values(site_values, name, document, skip_plugins=skip_plugins))
     return configuration, document

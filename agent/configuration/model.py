@@ -7,9 +7,7 @@ model's keys show only their names, so no secret appears in a repr, a log or `co
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -26,6 +24,7 @@ from actions.loading import Package
 from actions.vip.options import Vip
 from agent.configuration.address import host_and_port
 from agent.configuration.backups import Backups
+from agent.configuration.coordination import Coordination
 from agent.configuration.document import Tree
 from agent.configuration.drills import Drills, Objectives
 from agent.configuration.gates import Gate, Ha
@@ -34,32 +33,15 @@ from agent.configuration.notifications import Channel
 from agent.configuration.preconditions import Preconditions
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.routing_kinds import Dns, with_kinds
-from agent.configuration.section import Name, Secret, Section
+from agent.configuration.section import Name, Section
 from agent.configuration.traffic import Split
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby
 from agent.decision.severity import Severity
-from agent.toolkit.hosts import is_host
 from agent.toolkit.masking import MASK
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrNever, Size
-from agent.toolkit.tls import Tls
 from agent.toolkit.tls_options import TlsOptions
 from checks.base import CheckOptions, Level
 from checks.network import parse_host, validated_by
-
-
-def consul_url(url: str) -> str:
-    """Return the URL without a trailing slash. Raises ValueError if it is not the base URL of a server."""
-    matched = re.fullmatch(r"(https?)://(\[[0-9A-Fa-f:.]+\]|[^\s:\[\]/@?#]+)(?::([0-9]{1,5}))?/?", url, re.ASCII)
-    if matched is None or not is_host(matched[2].strip("[]")) or not 1 <= int(matched[3] or 80) <= 65535:
-        raise ValueError("expected http:// or https://, a host and a port, and nothing else")
-    return url.removesuffix("/")
-
-
-def key_prefix(prefix: str) -> str:
-    """Return `prefix` if it is a valid key prefix for Consul's KV store. Raises ValueError otherwise."""
-    if re.fullmatch(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*", prefix, re.ASCII) is None:
-        raise ValueError("expected letters, digits, dots, - and _, with single slashes between them only")
-    return prefix
 
 
 def _lower(value: object) -> object:
@@ -73,7 +55,6 @@ EXTERNAL_FAILOVER_ENGINES: frozenset[EngineName] = frozenset({"sentinel"})
 Host = Annotated[str, AfterValidator(parse_host), Field(max_length=253)]
 """A host name or IP address, without a port."""
 HostPort = Annotated[str, validated_by(host_and_port)]
-ConsulUrl = Annotated[str, AfterValidator(consul_url), Field(max_length=300)]
 Text = Annotated[str, Field(min_length=1, max_length=4096)]
 
 
@@ -90,62 +71,6 @@ class OpenSection(Section):
     def __repr_args__(self) -> Iterator[tuple[str | None, Any]]:
         yield from ((name, getattr(self, name)) for name in type(self).model_fields)
         yield from ((name, MASK) for name in self.extra_values)
-
-
-class ConsulConnection(TlsOptions):
-    """Connection to one Consul cluster."""
-
-    url: ConsulUrl | tuple[ConsulUrl, ...] = "http://127.0.0.1:8500"
-    """URL of a Consul agent or server. With a list, the next URL is tried when one does not respond."""
-    token: Secret | None = None
-    """ACL token. Prefer token_file."""
-    token_file: AbsolutePath | None = None
-    """File that contains the ACL token. Reloaded when it changes."""
-    prefix: Annotated[str, AfterValidator(key_prefix), Field(max_length=200)] = "quorate"
-    """Prefix of all keys in the KV store, without a trailing slash."""
-    ca_file: AbsolutePath | None = None
-    """An earlier name of `ca`."""
-
-    @property
-    def client_tls(self) -> Tls:
-        return replace(super().client_tls, ca=self.ca or self.ca_file)
-
-    @property
-    def urls(self) -> tuple[str, ...]:
-        return (self.url,) if isinstance(self.url, str) else self.url
-
-
-class Consul(ConsulConnection):
-    """Connection to Consul, which stores the leases and the shared state."""
-
-    sites: Annotated[dict[Text, ConsulConnection], Field(min_length=2, max_length=2)] | None = None
-    """For two sites that each have their own Consul cluster: the connection to each, by site. Missing keys are taken from this section."""
-
-    def in_site(self, site: str | None) -> ConsulConnection:
-        """Return the connection that the nodes of this site use."""
-        if self.sites is None or site not in self.sites:
-            return self
-        site_connection = self.sites[site]
-        overrides = {key: getattr(site_connection, key) for key in site_connection.model_fields_set}
-        alternatives = (("token", "token_file"), ("ca", "ca_file"))  # a site that sets one key of a pair inherits neither
-        cleared = {key: None for keys in alternatives if overrides.keys() & keys for key in keys}
-        return self.model_copy(update={**cleared, **overrides, "sites": None})
-
-
-class Local(Section):
-    """A local file as the coordinator, for demos, tests or several instances on one host. Does not protect against host failure."""
-
-    path: AbsolutePath
-    """SQLite file shared by all agents on this host. Must not be on a network file system."""
-
-
-class Coordination(Section):
-    """The coordinator, which stores the leases and the shared state. Set exactly one of `consul` and `local`."""
-
-    consul: Consul | None = None
-    """Use Consul. Required for more than one host."""
-    local: Local | None = None
-    """Use a local file. For a single host only."""
 
 
 class ApiTls(Section):
@@ -355,11 +280,11 @@ class GroupSites(Section):
     """Makes a group aware of the `site` of its nodes. An empty section selects the defaults."""
 
     first: Text | None = None
-    """With `coordination.consul.sites`: the site in which the group is bootstrapped. It has no effect after the group has moved."""
+    """If each site has its own coordinator: the site in which the group is bootstrapped. It has no effect after the group has moved."""
     sync_standby: SyncStandby = SyncStandby.SAME_SITE
-    """With one Consul cluster: the preferred site of the synchronous standby. other_site loses no write with a site, but slows commits."""
+    """With one coordinator: the preferred site of the synchronous standby. other_site loses no write with a site, but slows commits."""
     failover_delay: Duration = 60.0
-    """With one Consul cluster: how long the members of other sites wait before they take an expired lease."""
+    """With one coordinator: how long the members of other sites wait before they take an expired lease."""
 
 
 def _or_defaults(sites: GroupSites | None) -> GroupSites:
@@ -487,7 +412,7 @@ class Configuration(Section):
         return {name: group for name, group in self.groups.items() if not group.has_external_failover}
 
     def in_site(self, site: str | None) -> Configuration:
-        """Return the variant of the configuration in which checks and client routing inherit the Consul connection of this site."""
+        """Return the variant of the configuration in which checks and client routing inherit the connection to this site's coordinator."""
         return self._by_site.get(site or "", self)
 
     def set_site_variant(self, site: str, configuration: Configuration) -> None:

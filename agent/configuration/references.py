@@ -13,6 +13,7 @@ from fnmatch import fnmatchcase
 from agent.configuration.address import is_ip_address
 from agent.configuration.backup_references import backup_problems
 from agent.configuration.check_kinds import validate_options
+from agent.configuration.coordination_references import coordination_problems
 from agent.configuration.discovery import discovery_problems
 from agent.configuration.document import Document, Path, Problem
 from agent.configuration.drill_references import validate_drills
@@ -21,7 +22,7 @@ from agent.configuration.error_messages import did_you_mean, planned_value_messa
 from agent.configuration.gate_references import validate_gates
 from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason, has_sites
 from agent.configuration.instances import INSTANCES, Instance, Postgres
-from agent.configuration.model import Configuration, ConsulConnection, Group, Node
+from agent.configuration.model import Configuration, Group, Node
 from agent.configuration.notification_references import validate_notifications
 from agent.configuration.postgres_settings import settings_problems
 from agent.configuration.remediation_references import validate_remediations
@@ -43,7 +44,7 @@ def cross_validate(configuration: Configuration, document: Document, *, skip_plu
     """Return all inconsistencies between parts of the file. `document` provides the names and values as they were written."""
     nodes = document.names("nodes")
     return [
-        *_coordination_problems(configuration),
+        *coordination_problems(configuration.coordination),
         *_api_address_problems(configuration),
         *_check_problems(configuration, document, skip_plugins=skip_plugins),
         *_dependency_problems(configuration, document.names("checks")),
@@ -73,44 +74,7 @@ def _site_problems(configuration: Configuration, document: Document) -> Iterator
         yield from site_problems(configuration, document)
 
 
-# ------------------------------------------------------------------ coordination and nodes
-
-
-def _coordination_problems(configuration: Configuration) -> Iterator[Problem]:
-    coordination = configuration.coordination
-    if coordination.consul is not None and coordination.local is not None:
-        yield Problem(("coordination",), "consul and local are mutually exclusive; set exactly one of them")
-    elif coordination.consul is not None and coordination.consul.sites:
-        for site, site_connection in coordination.consul.sites.items():
-            for problem in _consul_problems((), coordination.consul.in_site(site)):
-                base = ("coordination", "consul", *(("sites", site) if problem.path[0] in site_connection.model_fields_set else ()))
-                yield Problem((*base, *problem.path), problem.sentence, (("coordination",),))
-    elif coordination.consul is not None:
-        yield from _consul_problems(("coordination", "consul"), coordination.consul)
-    elif coordination.local is None:
-        sentence = "no coordinator is configured; set consul.url or, for a single host, local.path"
-        yield Problem(("coordination",), sentence)
-
-
-def _consul_problems(base: Path, consul: ConsulConnection) -> Iterator[Problem]:
-    if not consul.urls:
-        yield Problem((*base, "url"), "the list is empty; remove the key to use http://127.0.0.1:8500")
-        return
-    for index, url in enumerate(consul.urls):
-        if url in consul.urls[:index]:
-            yield Problem((*base, "url", index), "duplicate URL")
-        elif url.split(":")[0] != consul.urls[0].split(":")[0]:
-            yield Problem(
-                (*base, "url", index), "all URLs must use the same scheme (http or https), because the token is sent to each of them"
-            )
-    if consul.token is not None and consul.token_file is not None:
-        yield Problem((*base, "token"), "token and token_file are mutually exclusive")
-    if consul.ca is not None and consul.ca_file is not None:
-        yield Problem((*base, "ca_file"), "ca_file is an earlier name of ca; set only one of them")
-    if all(url.startswith("http:") for url in consul.urls):
-        for name in ("ca", "ca_file", "cert", "key"):
-            if getattr(consul, name) is not None:
-                yield Problem((*base, name), "this key requires an https URL", ((*base, "url"), (*base, "sites")))
+# ------------------------------------------------------------------ nodes
 
 
 def _api_address_problems(configuration: Configuration) -> Iterator[Problem]:
@@ -381,7 +345,7 @@ def validate_failsafe(configuration: Configuration) -> Iterator[Problem]:
     A group that relies on the default gets only a warning, because a default must not make a file invalid. The local coordinator is exempt,
     since it cannot become unreachable.
     """
-    if configuration.coordination.consul is None:
+    if configuration.coordination.cluster is None:
         return
     for name, group in configuration.groups.items():
         if "failsafe" in group.lease.model_fields_set and failsafe_off_reason(configuration, name) == NO_PEER_KEY:

@@ -1,4 +1,4 @@
-"""What the loss of each site would mean, and warnings about the placement of nodes and Consul servers, for `config check`. Pure."""
+"""What the loss of each site would mean, and warnings about the placement of nodes and coordinator servers, for `config check`. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.engine_section import instance_of
-from agent.configuration.group_spec import consul_sites, group_spec_of
+from agent.configuration.group_spec import coordinator_sites, group_spec_of
 from agent.configuration.model import Configuration
 from agent.decision.election.quorum import votes_needed
 from agent.decision.group import Durability, GroupSpec, SyncStandby
@@ -34,9 +34,9 @@ def _keeps_quorum(group: GroupSpec, lost_site: str) -> bool:
 
 
 def configured_servers(configuration: Configuration) -> tuple[str, ...]:
-    """Return the hosts in the URLs of the Consul cluster that all sites share."""
-    consul = configuration.coordination.consul
-    return () if consul is None or consul.sites else tuple(urlsplit(url).hostname or "" for url in consul.urls)
+    """Return the hosts in the URLs of the coordinator that all sites share."""
+    cluster = configuration.coordination.cluster
+    return () if cluster is None or cluster.sites else tuple(urlsplit(url).hostname or "" for url in cluster.urls)
 
 
 def _servers_by_site(configuration: Configuration, hosts: Sequence[str]) -> Counter[str]:
@@ -49,11 +49,8 @@ def _servers_by_site(configuration: Configuration, hosts: Sequence[str]) -> Coun
     return Counter(site for host in hosts if (site := site_by_host.get(host.lower())) is not None)
 
 
-def _sites_needed_for_consul_quorum(configuration: Configuration, hosts: Sequence[str]) -> dict[str, int]:
-    """Return the sites whose loss would cost Consul its quorum, each with its number of Consul servers.
-
-    `hosts` are the hosts of all Consul servers.
-    """
+def _sites_needed_for_quorum(configuration: Configuration, hosts: Sequence[str]) -> dict[str, int]:
+    """Return the sites whose loss would cost the coordinator its quorum, each with its number of servers. `hosts` are all servers."""
     return {site: count for site, count in sorted(_servers_by_site(configuration, hosts).items()) if count * 2 >= len(hosts)}
 
 
@@ -61,39 +58,42 @@ def _sites_needed_for_consul_quorum(configuration: Configuration, hosts: Sequenc
 
 
 def site_losses(configuration: Configuration, servers: Sequence[str]) -> Iterator[str]:
-    """Yield a heading for each site, followed by the effect of its loss on each group. `servers` are the Consul servers' hosts."""
+    """Yield a heading for each site, followed by the effect of its loss on each group. `servers` are the coordinator's hosts."""
     groups = _groups_with_sites(configuration)
-    essential_sites = _sites_needed_for_consul_quorum(configuration, servers)
+    essential_sites = _sites_needed_for_quorum(configuration, servers)
     for site in sorted({site for group in groups for site in _sites(group)}):
         yield f"If site {site} is lost:"
         for group in groups:
             has_data = instance_of(configuration.groups[group.name], min(group.members)).has_data
             if group.active_site is not None:
-                yield f"  {group.name}: {_loss_with_two_consuls(group, site, has_data=has_data)}"
+                yield f"  {group.name}: {_loss_with_two_clusters(group, site, has_data=has_data)}"
             elif site in _sites(group):
-                yield f"  {group.name}: {_loss_with_one_consul(group, site, has_data=has_data, keeps_consul=site not in essential_sites)}"
+                lost_coordinator = configuration.coordination.title if site in essential_sites else ""
+                yield f"  {group.name}: {_loss_with_one_cluster(group, site, lost_coordinator, has_data=has_data)}"
         for name, section in configuration.groups.items():
             if section.sites is None and {configuration.nodes[node].site for node in section.members} == {site}:
                 yield f"  {name}: down until the site returns, because all of its members are there"
 
 
-def _loss_with_two_consuls(group: GroupSpec, site: str, *, has_data: bool) -> str:
+def _loss_with_two_clusters(group: GroupSpec, site: str, *, has_data: bool) -> str:
     (other,) = (name for name in _sites(group) if name != site)
     loss = f", which loses the writes that have not reached {other}" * has_data
     return f"if it is the active site, down until you run `quorate recover --site {other} --assume-down {site}`{loss}"
 
 
-def _loss_with_one_consul(group: GroupSpec, site: str, *, has_data: bool, keeps_consul: bool) -> str:
+def _loss_with_one_cluster(group: GroupSpec, site: str, lost_coordinator: str, *, has_data: bool) -> str:
+    """`lost_coordinator` is the coordinator's name if it loses its quorum with the site, and otherwise empty."""
     assert group.sites is not None
     candidates = [node for node, candidacy in sorted(group.members.items()) if candidacy.may_lead and group.site_of(node) != site]
     unreplicated = ", which loses the writes that have not been replicated" * has_data
     if not candidates:
         return "down until the site returns, because no member of another site may lead"
-    if not keeps_consul or not _keeps_quorum(group, site):
+    if lost_coordinator or not _keeps_quorum(group, site):
         command = f"`quorate recover {group.name} --site {group.site_of(candidates[0])} --assume-down {site}`"
-        if keeps_consul:
+        if not lost_coordinator:
             return f"too few voters are left, so there is no failover until you run {command}{unreplicated}"
-        return f"Consul loses its quorum, so there is no failover until you set up a new Consul and run {command}{unreplicated}"
+        remedy = f"set up a new {lost_coordinator} and run {command}"
+        return f"{lost_coordinator} loses its quorum, so there is no failover until you {remedy}{unreplicated}"
     site_members = [group.members[node] for node in _members_in(group, site)]
     if not any(candidacy.may_lead for candidacy in site_members):
         return "the primary continues, and failover stays automatic"
@@ -115,30 +115,32 @@ def _loss_with_one_consul(group: GroupSpec, site: str, *, has_data: bool, keeps_
 
 
 def site_warnings(configuration: Configuration) -> Iterator[str]:
+    title = configuration.coordination.title
     for group in _groups_with_sites(configuration):
-        warnings = _warnings_with_one_consul(group) if group.active_site is None else _warnings_with_two_consuls(group)
+        warnings = _warnings_with_one_cluster(group, title) if group.active_site is None else _warnings_with_two_clusters(group)
         yield from (f"group {group.name}: {warning}" for warning in warnings)
-    consul = configuration.coordination.consul
-    if consul is not None and not all(is_local_only(node.address) for node in configuration.nodes.values()):
-        for site in consul_sites(configuration):
-            if any(is_local_only(urlsplit(url).hostname or "") for url in consul.in_site(site).urls):
-                yield f"coordination.consul.sites.{site}: the nodes of the other site cannot reach a loopback URL. List Consul's servers"
+    cluster = configuration.coordination.cluster
+    if cluster is not None and not all(is_local_only(node.address) for node in configuration.nodes.values()):
+        for site in coordinator_sites(configuration):
+            if any(is_local_only(urlsplit(url).hostname or "") for url in cluster.in_site(site).urls):
+                key = f"coordination.{cluster.kind}.sites.{site}"
+                yield f"{key}: the nodes of the other site cannot reach a loopback URL. List {title}'s servers"
 
 
-def consul_server_warnings(configuration: Configuration, hosts: Sequence[str], description: str) -> Iterator[str]:
-    """Yield a warning for each site whose loss would stop the shared Consul cluster.
+def server_warnings(configuration: Configuration, hosts: Sequence[str], description: str) -> Iterator[str]:
+    """Yield a warning for each site whose loss would stop the shared coordinator.
 
-    `hosts` are the hosts of the Consul servers. `description` is the phrase for them in the warning, and says where the list came from.
+    `hosts` are the hosts of its servers. `description` is the phrase for them in the warning, and says where the list came from.
     """
-    for site, count in _sites_needed_for_consul_quorum(configuration, hosts).items():
+    title = configuration.coordination.title
+    for site, count in _sites_needed_for_quorum(configuration, hosts).items():
         yield (
-            f"site {site} has {count} of the {len(hosts)} {description}, so its loss stops Consul and all failover. "
-            "Spread the servers over "
-            f"three sites, or give each of two sites its own Consul. {SEE_DOCS}"
+            f"site {site} has {count} of the {len(hosts)} {description}, so its loss stops {title} and all failover. "
+            f"Spread the servers over three sites, or give each of two sites its own {title}. {SEE_DOCS}"
         )
 
 
-def _warnings_with_one_consul(group: GroupSpec) -> Iterator[str]:
+def _warnings_with_one_cluster(group: GroupSpec, title: str) -> Iterator[str]:
     sites = _sites(group)
     sites_without_members = [site for site in sites if not _members_in(group, site)]
     similar_pairs = [
@@ -153,8 +155,8 @@ def _warnings_with_one_consul(group: GroupSpec) -> Iterator[str]:
         yield f"sites {', '.join(sites_without_members)} have no member. One such site is enough for a witness; check the names"
     if len(sites) == 2:
         yield (
-            "its nodes are in only two sites, so the loss of one of them may leave no quorum of voters or of Consul. Add a witness in a "
-            f"third site, or give each site its own Consul. {SEE_DOCS}"
+            f"its nodes are in only two sites, so the loss of one of them may leave no quorum of voters or of {title}. Add a witness in a "
+            f"third site, or give each site its own {title}. {SEE_DOCS}"
         )
         return
     for site in sites:
@@ -163,7 +165,7 @@ def _warnings_with_one_consul(group: GroupSpec) -> Iterator[str]:
             yield f"site {site} has {count} of the {len(group.nodes)} voters, so its loss leaves no quorum. Add a witness in another site"
 
 
-def _warnings_with_two_consuls(group: GroupSpec) -> Iterator[str]:
+def _warnings_with_two_clusters(group: GroupSpec) -> Iterator[str]:
     for site in _sites(group) if group.durability is Durability.SYNC else ():
         if sum(candidacy.may_be_synchronous for candidacy in group.with_active_site(site).members.values()) < 2:
             effect = "all commits wait for ever" if group.is_strict else "commits wait for no standby"

@@ -1,15 +1,16 @@
-"""Validation of `groups.*.sites` and `coordination.consul.sites`. Pure. It is imported only for a file that has one of them."""
+"""Validation of `groups.*.sites` and the `sites` of the coordinator. Pure. It is imported only for a file that has one of them."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
 
-from agent.configuration.document import Document, Path, Problem
+from agent.configuration.coordination import Cluster, Consul
+from agent.configuration.document import Document, Path, Problem, dotted_path
 from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gate_references import check_of, needs_in
-from agent.configuration.group_spec import consul_sites
-from agent.configuration.model import Configuration, Consul, Group
+from agent.configuration.group_spec import coordinator_sites
+from agent.configuration.model import Configuration, Group
 from agent.decision.lease import Terms
 from agent.toolkit.units import format_duration
 
@@ -17,20 +18,24 @@ SITE_PATTERN = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
 """Restrictive, because operators type the name and `--assume-down` separates names with commas."""
 MAX_TAKEOVER_WAIT_S = 20.0
 """A site that cannot reach the other one stops promoting after about 50 s without a primary. A failover must finish well before that."""
-CONSUL_SITES: Path = ("coordination", "consul", "sites")
+
+
+def _sites_path(configuration: Configuration) -> Path:
+    cluster = configuration.coordination.cluster
+    return ("coordination", (cluster or Consul).kind, "sites")
 
 
 def site_problems(configuration: Configuration, document: Document) -> Iterator[Problem]:
-    sites = consul_sites(configuration)
+    sites = coordinator_sites(configuration)
     yield from _site_name_problems(configuration, document.names("nodes"))
-    consul = configuration.coordination.consul
-    if consul is not None and sites:
-        yield from _two_consul_problems(consul)
+    cluster = configuration.coordination.cluster
+    if cluster is not None and sites:
+        yield from _two_cluster_problems(cluster)
         yield from _node_site_problems(configuration, sites)
         yield from _gate_problems(configuration, sites)
         if configuration.api.peer_key_file is None and any(group.sites is not None for group in configuration.groups.values()):
             sentence = "two sites need api.peer_key_file, because the new primary tells the old site directly that the group has moved"
-            yield Problem(CONSUL_SITES, sentence, (("api",),))
+            yield Problem(_sites_path(configuration), sentence, (("api",),))
     for name, group in configuration.groups.items():
         base: Path = ("groups", name)
         if group.sites is None:
@@ -38,11 +43,11 @@ def site_problems(configuration: Configuration, document: Document) -> Iterator[
         elif group.has_external_failover:
             yield Problem((*base, "sites"), f"{group.engine} manages failover for this group and knows no sites; remove this key")
         elif configuration.coordination.local is not None:
-            yield Problem((*base, "sites"), "the local coordinator serves a single host; use coordination.consul, or remove this key")
+            yield Problem((*base, "sites"), "the local coordinator serves a single host; use Consul or etcd, or remove this key")
         elif sites:
-            yield from _group_problems_with_two_consuls(base, group, configuration, sites)
+            yield from _group_problems_with_two_clusters(base, group, configuration, sites)
         else:
-            yield from _group_problems_with_one_consul(base, group, configuration)
+            yield from _group_problems_with_one_cluster(base, group, configuration)
 
 
 def _site_of_nodes(group: Group, configuration: Configuration) -> dict[str, str | None]:
@@ -52,9 +57,10 @@ def _site_of_nodes(group: Group, configuration: Configuration) -> dict[str, str 
 def _site_name_problems(configuration: Configuration, nodes: tuple[str, ...]) -> Iterator[Problem]:
     """Yield an error for each invalid site name, once per name.
 
-    A site name is validated only if the site has its own Consul or is used by a group with a `sites` section. Otherwise it is only a label.
+    A site name is validated only if the site has its own coordinator or is used by a group with a `sites` section. Otherwise it is only a
+    label.
     """
-    paths: dict[str, Path] = {site: (*CONSUL_SITES, site) for site in consul_sites(configuration)}
+    paths: dict[str, Path] = {site: (*_sites_path(configuration), site) for site in coordinator_sites(configuration)}
     if not paths:
         for group in configuration.groups.values():
             if group.sites is None:
@@ -69,38 +75,41 @@ def _site_name_problems(configuration: Configuration, nodes: tuple[str, ...]) ->
             yield Problem(path, f"{site} is also the name of a node, and `--assume-down` takes both; rename the site")
 
 
-def _unknown_site_message(site: str, sites: tuple[str, ...]) -> str:
+def _unknown_site_message(site: str, configuration: Configuration) -> str:
+    sites = coordinator_sites(configuration)
     label = f" {site}" if re.fullmatch(SITE_PATTERN, site) else ""
-    return f"unknown site{label}{did_you_mean(site, sites)}; coordination.consul.sites has {' and '.join(sites)}"
+    return f"unknown site{label}{did_you_mean(site, sites)}; {dotted_path(_sites_path(configuration))} has {' and '.join(sites)}"
 
 
-# ------------------------------------------------------------------ one Consul cluster
+# ------------------------------------------------------------------ one coordinator
 
 
-def _group_problems_with_one_consul(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
+def _group_problems_with_one_cluster(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
     assert group.sites is not None
     for node, site in _site_of_nodes(group, configuration).items():
         if site is None:
             sentence = f"the node has no site, but group {base[1]} has `sites`; add the key site"
             yield Problem(("nodes", node), sentence, (("nodes", node, "site"),))
     if group.sites.first is not None:
-        sentence = "this key applies only if each site has its own Consul; remove it, or set coordination.consul.sites"
+        key = dotted_path(_sites_path(configuration))
+        sentence = f"this key applies only if each site has its own {configuration.coordination.title}; remove it, or set {key}"
         yield Problem((*base, "sites", "first"), sentence, (("coordination",),))
 
 
-# ------------------------------------------------------------------ a Consul cluster in each of two sites
+# ------------------------------------------------------------------ a coordinator in each of two sites
 
 
-def _two_consul_problems(consul: Consul) -> Iterator[Problem]:
-    assert consul.sites is not None
-    first_site, second_site = consul.sites
-    for url in sorted({*consul.in_site(first_site).urls} & {*consul.in_site(second_site).urls}):
+def _two_cluster_problems(cluster: Cluster) -> Iterator[Problem]:
+    assert cluster.sites is not None
+    first_site, second_site = cluster.sites
+    for url in sorted({*cluster.in_site(first_site).urls} & {*cluster.in_site(second_site).urls}):
         sentence = (
-            f"{url} is also the Consul of {first_site}; each site needs its own cluster, at a URL that the nodes of both sites can reach"
+            f"{url} is also the {cluster.title} of {first_site}; each site needs its own cluster, "
+            "at a URL that the nodes of both sites can reach"
         )
-        yield Problem((*CONSUL_SITES, second_site, "url"), sentence, (("coordination",),))
-    if "url" in consul.model_fields_set and all("url" in connection.model_fields_set for connection in consul.sites.values()):
-        yield Problem(("coordination", "consul", "url"), "this key has no effect, because each site has its own url; remove it")
+        yield Problem(("coordination", cluster.kind, "sites", second_site, "url"), sentence, (("coordination",),))
+    if "url" in cluster.model_fields_set and all("url" in connection.model_fields_set for connection in cluster.sites.values()):
+        yield Problem(("coordination", cluster.kind, "url"), "this key has no effect, because each site has its own url; remove it")
 
 
 def _node_site_problems(configuration: Configuration, sites: tuple[str, ...]) -> Iterator[Problem]:
@@ -115,13 +124,13 @@ def _node_site_problems(configuration: Configuration, sites: tuple[str, ...]) ->
     is_misspelt = len(unused) == len(unknown) == 1 and sum(node.site in unknown for node in configuration.nodes.values()) > 1
     for site in unused if is_misspelt or not unknown else ():
         hint = did_you_mean(site, unknown) or "; set the key site of its nodes"
-        yield Problem((*CONSUL_SITES, site), f"no node is in this site{hint}", (("nodes",),))
+        yield Problem((*_sites_path(configuration), site), f"no node is in this site{hint}", (("nodes",),))
     for name, node in configuration.nodes.items():
         if node.site is None:
-            sentence = f"the node has no site, so it has no Consul; add the key site, with {' or '.join(sites)}"
+            sentence = f"the node has no site, so it has no {configuration.coordination.title}; add the key site, with {' or '.join(sites)}"
             yield Problem(("nodes", name), sentence, (("nodes", name, "site"),))
         elif node.site not in sites and not is_misspelt:
-            yield Problem(("nodes", name, "site"), _unknown_site_message(node.site, sites))
+            yield Problem(("nodes", name, "site"), _unknown_site_message(node.site, configuration))
 
 
 def _are_sites_known(configuration: Configuration, sites: tuple[str, ...]) -> bool:
@@ -129,25 +138,25 @@ def _are_sites_known(configuration: Configuration, sites: tuple[str, ...]) -> bo
 
 
 def _missing_sites_problems(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
-    sites = consul_sites(configuration)
+    sites = coordinator_sites(configuration)
     if not group.has_external_failover and set(sites) <= {*_site_of_nodes(group, configuration).values()}:
         sentence = f"the group has nodes in both sites, which would each elect a leader; add `sites: {{first: {sites[0]}}}`"
         yield Problem(base, sentence, ((*base, "sites"),))
 
 
-def _group_problems_with_two_consuls(base: Path, group: Group, configuration: Configuration, sites: tuple[str, ...]) -> Iterator[Problem]:
+def _group_problems_with_two_clusters(base: Path, group: Group, configuration: Configuration, sites: tuple[str, ...]) -> Iterator[Problem]:
     assert group.sites is not None
     sites_path = (*base, "sites")
     first = group.sites.first
     if first is None:
         yield Problem(sites_path, f"the key first is required; set it to the site that has the primary now, {' or '.join(sites)}")
     elif first not in sites and not any(node.site == first for node in configuration.nodes.values()):
-        yield Problem((*sites_path, "first"), _unknown_site_message(first, sites))
+        yield Problem((*sites_path, "first"), _unknown_site_message(first, configuration))
     for key in ("sync_standby", "failover_delay"):
         if key in group.sites.model_fields_set:
-            yield Problem(
-                (*sites_path, key), "this key applies only if all sites share one Consul; with two, only an operator moves the group"
-            )
+            title = configuration.coordination.title
+            sentence = f"this key applies only if all sites share one {title}; with two, only an operator moves the group"
+            yield Problem((*sites_path, key), sentence)
     wait_s = Terms(group.lease.ttl, group.lease.fence_budget).takeover_wait_s
     if wait_s > MAX_TAKEOVER_WAIT_S:
         sentence = (
@@ -170,7 +179,7 @@ def _group_problems_with_two_consuls(base: Path, group: Group, configuration: Co
 
 
 def _gate_problems(configuration: Configuration, sites: tuple[str, ...]) -> Iterator[Problem]:
-    """Check that each check of a gate runs in both sites, because results are shared only through the site's own Consul."""
+    """Check that each check of a gate runs in both sites, because results are shared only through the site's own coordinator."""
     if not _are_sites_known(configuration, sites):
         return
     for name, gate in configuration.gates.items():

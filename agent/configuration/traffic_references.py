@@ -9,7 +9,7 @@ from actions.loading import Package, known_kinds
 from agent.configuration.document import Document, Path, Problem
 from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gate_references import check_of, condition_problems, needs_in
-from agent.configuration.group_spec import consul_sites
+from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import Configuration
 from agent.configuration.traffic import Split
 from agent.toolkit.units import format_duration
@@ -58,11 +58,14 @@ def _node_problems(base: Path, split: Split, configuration: Configuration, nodes
     for index, node in enumerate(split.on or ()):
         if node not in nodes:
             yield Problem((*base, "on", index), f"unknown node {node}{did_you_mean(node, nodes)}")
-    if not consul_sites(configuration):
+    if not coordinator_sites(configuration):
         return
     sites = {node.site for name, node in configuration.nodes.items() if split.on is None or name in split.on}
     if len(sites) > 1:
-        yield Problem((*base, "on"), "each site has its own Consul, so list the nodes of one site; configure one split for each site")
+        sentence = (
+            f"each site has its own {configuration.coordination.title}, so list the nodes of one site; configure one split for each site"
+        )
+        yield Problem((*base, "on"), sentence)
     for check in sorted({check_of(need) for side in split.sides.values() for need in needs_in(side)} & configuration.checks.keys()):
         check_sites = {node.site for name, node in configuration.nodes.items() if name in (configuration.checks[check].on or (name,))}
         if len(sites) == 1 and not sites & check_sites:

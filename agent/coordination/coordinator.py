@@ -1,9 +1,9 @@
-"""The coordinator contract, which Consul, the local file and the simulator all implement.
+"""The coordinator contract, which Consul, etcd, the local file and the simulator all implement.
 
 A coordinator is a key-value store for small values. Each value has an index that increases with every write to any key. A transaction
 applies all of its operations or none. A session represents one running agent, and can lock keys. When it ends, its locks are released and
-the keys remain, with a new index. Keys, values and transactions are built elsewhere (`lease.py`). tests/contract/test_coordinator.py runs
-the same tests against every implementation.
+the keys remain, with a new index. A session may outlive its agent for any time. Keys, values and transactions are built elsewhere
+(`lease.py`). tests/contract/test_coordinator.py runs the same tests against every implementation.
 
 A transaction has three outcomes: Committed, Refused, and `CoordinationError`, which means unknown and requires a read.
 """

@@ -13,6 +13,7 @@ MAX_OPERATIONS = 64
 MAX_VALUES_BYTES = 256 * 1024
 """The limit on the total size of the values in one transaction."""
 MAX_KEY_LENGTH = 512
+MAX_SESSION_NAME_LENGTH = 200
 
 _REQUIRED_FIELDS = {
     Verb.CHECK_INDEX: ("index",),
@@ -45,6 +46,11 @@ def validate_transaction(transaction: Transaction) -> None:
     size = sum(len(operation.value or b"") for operation in transaction)
     if size > MAX_VALUES_BYTES:
         raise CoordinationRefused(f"the transaction's values are larger than {size_text(MAX_VALUES_BYTES)}")
+
+
+def validate_session_name(name: str) -> None:
+    if not 0 < len(name) <= MAX_SESSION_NAME_LENGTH:
+        raise CoordinationRefused(f"a session name must have 1 to {MAX_SESSION_NAME_LENGTH} characters")
 
 
 def _is_locked_again(key: str, later: Transaction) -> bool:

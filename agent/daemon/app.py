@@ -27,7 +27,7 @@ import structlog
 import agent
 from agent.configuration.address import host_and_port
 from agent.configuration.engine_section import seen_from
-from agent.configuration.group_spec import consul_sites, group_spec_of, is_in_a_group, local_node_name
+from agent.configuration.group_spec import coordinator_sites, group_spec_of, is_in_a_group, local_node_name
 from agent.configuration.host_needs import require_os_users
 from agent.configuration.loader import digest_of, parse, read_text
 from agent.configuration.model import Configuration
@@ -226,7 +226,7 @@ class App:
         async def connect(site: str | None) -> Coordinator:
             return MeasuredCoordinator(await open_coordinator(configuration, clock, site), clock, metrics.coordination_request_ended)
 
-        coordinators = {site: await connect(site) for site in consul_sites(configuration)}
+        coordinators = {site: await connect(site) for site in coordinator_sites(configuration)}
         coordinator = coordinators.get(configuration.nodes[node].site or "") or await connect(None)
         parts = Parts(
             configuration=configuration,

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from agent.configuration.engine_section import instance_of
-from agent.configuration.group_spec import consul_sites
+from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.instances import Postgres, Redis
 from agent.configuration.model import Configuration, Group
 from agent.coordination.peers.keys import load_peer_keys
@@ -49,7 +49,7 @@ class StartFile:
 
 def start_files(configuration: Configuration, node: str) -> tuple[StartFile, ...]:
     """Return the files of `node`. One that several keys name is returned once, with the first key."""
-    files = [*_api_files(configuration), *_consul_files(configuration)]
+    files = [*_api_files(configuration), *_coordinator_files(configuration)]
     for name, group in configuration.groups.items():
         if node in group.members or node in group.witnesses:
             files += _group_files(f"groups.{name}.{group.engine}", group, node)
@@ -75,16 +75,17 @@ def _api_files(configuration: Configuration) -> Iterator[StartFile]:
         yield StartFile("api.peer_key_file", (api.peer_key_file,), partial(load_peer_keys, api.peer_key_file), Need.PEERS)
 
 
-def _consul_files(configuration: Configuration) -> Iterator[StartFile]:
-    if configuration.coordination.consul is None:
+def _coordinator_files(configuration: Configuration) -> Iterator[StartFile]:
+    if (cluster := configuration.coordination.cluster) is None:
         return
-    for site in consul_sites(configuration) or (None,):
-        consul = configuration.coordination.consul.in_site(site)
-        key = "coordination.consul" if site is None else f"coordination.consul.sites.{site}"
-        if consul.token_file is not None:
-            yield StartFile(f"{key}.token_file", (consul.token_file,), partial(read_secret, consul.token_file, trim=True))
-        if any(url.startswith("https:") for url in consul.urls):
-            yield from _tls_files(key, consul.client_tls)
+    for site in coordinator_sites(configuration) or (None,):
+        connection = cluster.in_site(site)
+        key = f"coordination.{cluster.kind}" if site is None else f"coordination.{cluster.kind}.sites.{site}"
+        _, file_key = cluster.secret_keys
+        if (file := getattr(connection, file_key)) is not None:
+            yield StartFile(f"{key}.{file_key}", (file,), partial(read_secret, file, trim=True))
+        if any(url.startswith("https:") for url in connection.urls):
+            yield from _tls_files(key, connection.client_tls)
 
 
 def _group_files(section: str, group: Group, node: str) -> Iterator[StartFile]:

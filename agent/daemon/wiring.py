@@ -48,12 +48,19 @@ def hooks_of(group: Group) -> tuple[HookSpec, ...]:
 
 
 async def open_coordinator(configuration: Configuration, clock: Clock, site: str | None = None) -> Coordinator:
-    """Return the configured coordinator, for this site if each has its own. Consul is not contacted, so an agent can start without it."""
+    """Return the configured coordinator, for this site if each has its own. No server is contacted, so an agent starts without one."""
     settings = configuration.coordination
     if settings.local is not None:
         from agent.coordination.local.coordinator import LocalCoordinator  # noqa: PLC0415 - imports SQLite only when it is used
 
         return await LocalCoordinator.open(settings.local.path, clock)
+    if settings.etcd is not None:
+        from agent.coordination.etcd.client import EtcdConfig  # noqa: PLC0415
+        from agent.coordination.etcd.coordinator import EtcdCoordinator  # noqa: PLC0415 - imports its client library only when it is used
+
+        etcd = settings.etcd.in_site(site)
+        password = None if etcd.password is None else etcd.password.get_secret_value()
+        return EtcdCoordinator(EtcdConfig(etcd.urls, etcd.prefix, etcd.user, password, etcd.password_file, etcd.client_tls), clock)
     assert settings.consul is not None
     from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - imports its client library only when it is used

@@ -21,7 +21,7 @@ CANDIDATE_WAIT_S = 10.0
 SYNC_SET_WAIT_S = 2.0
 """How long a synchronous standby keeps running while it waits to be removed from the sync set."""
 SUCCESSOR_WAIT_S = 10.0
-"""How long the agent stays for an election. Its host may run a Consul server, whose loss would delay the promotion."""
+"""How long the agent stays for an election. Its host may run a coordinator server, whose loss would delay the promotion."""
 MAX_FAILED_STOPS = 3
 
 

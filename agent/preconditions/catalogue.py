@@ -1,6 +1,7 @@
 """Finds the preconditions in definitions/, and selects those that apply to a node.
 
-A module whose name begins with an engine, `consul` or `vip` is imported only if the node has such a thing. It may import a client library.
+A module whose name begins with an engine, a coordinator or `vip` is imported only if the node has such a thing. It may import a client
+library.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from agent.preconditions.definition import Context, Precondition, RunningAgent, 
 from agent.reporting.status import StatusDocument
 from agent.toolkit.clock import Clock
 
-OPTIONAL_SUBJECTS = frozenset({"postgres", "redis", "service", "sentinel", "consul", "vip"})
+OPTIONAL_SUBJECTS = frozenset({"postgres", "redis", "service", "sentinel", "consul", "etcd", "vip"})
 
 
 def all_preconditions(subjects: Collection[str] = OPTIONAL_SUBJECTS) -> tuple[Precondition, ...]:
@@ -52,7 +53,8 @@ def applicable(
         for name, group in configuration.groups.items()
         if node in group.members or node in group.witnesses
     }
-    shared = {"", *(["consul"] if configuration.coordination.consul is not None else [])}
+    cluster = configuration.coordination.cluster
+    shared = {"", "" if cluster is None else cluster.kind}
     selected = []
     for subject, module in _modules():
         groups = [name for name in subjects if subject in subjects[name] | shared]

@@ -43,7 +43,7 @@ class Scope(StrEnum):
     COMPARISON = "comparison"
     """For each group, when its status is built. It compares what the nodes have reported, and does no I/O."""
     DOCTOR = "doctor"
-    """Only in `quorate doctor`, on any host. It examines the agents' status, or Consul."""
+    """Only in `quorate doctor`, on any host. It examines the agents' status, or the coordinator."""
 
     @property
     def is_published(self) -> bool:

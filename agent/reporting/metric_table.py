@@ -381,7 +381,7 @@ TABLE: tuple[StatusGauge | RecordedMetric, ...] = (
     _group_item_gauge(
         "site",
         "quorate_site_active",
-        "1 for the site that has the group's leader or, if each site has its own Consul, its lease; 0 for the others.",
+        "1 for the site that has the group's leader or, if each site has its own coordinator, its lease; 0 for the others.",
         lambda g: ((site.name, site.is_active) for site in g.sites),
     ),
     _group_item_gauge(
@@ -393,7 +393,7 @@ TABLE: tuple[StatusGauge | RecordedMetric, ...] = (
     _group_item_gauge(
         "site",
         "quorate_site_coordination_up",
-        "1 if this node reaches the site's own Consul. Only if each site has one.",
+        "1 if this node reaches the site's own coordinator. Only if each site has one.",
         lambda g: ((site.name, site.coordinator_up) for site in g.sites),
     ),
     _group_item_gauge(

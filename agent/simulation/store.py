@@ -1,8 +1,6 @@
 """The simulated coordinator's state machine: keys, sessions and an index, changed by serial transactions. It has no notion of time.
 
-The semantics are Consul's, which tests/contract/test_coordinator.py checks for all coordinators. A transaction is atomic, and every write
-gets the next index. `cas` keeps the lock, while `lock` and `unlock` change it. When a session ends, its keys are unlocked and their index
-advances.
+When a session ends, its keys are unlocked and their index advances.
 """
 
 from __future__ import annotations
@@ -10,7 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
-from agent.decision.transaction import Entry, Operation, Transaction, Verb
+from agent.coordination.transaction_effect import apply_transaction
+from agent.decision.transaction import Entry, Transaction
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,57 +32,12 @@ class Store:
 
     def run(self, transaction: Transaction) -> Committed | Refused:
         """Apply the transaction atomically."""
-        entries = dict(self.entries)
-        index = self.index + 1
-        for number, operation in enumerate(transaction):
-            refusal = self._apply(entries, operation, index)
-            if refusal:
-                return Refused(number, f"{operation.verb} {operation.key}: {refusal}")
-        self.entries = entries
-        self.index = index
-        return Committed(index)
-
-    def _apply(self, entries: dict[str, Entry], op: Operation, index: int) -> str:
-        """Apply one operation to `entries`. Return why it was refused, or an empty string if it succeeded."""
-        entry = entries.get(op.key)
-        refusal = self._check_operation(entry, op)
-        if refusal:
-            return refusal
-        if op.verb in (Verb.CHECK_INDEX, Verb.CHECK_NOT_EXISTS, Verb.CHECK_SESSION):
-            return ""
-        if op.verb is Verb.DELETE_CAS:
-            entries.pop(op.key, None)
-            return ""
-        if op.verb is Verb.LOCK:
-            session = op.session
-        elif op.verb is Verb.UNLOCK or entry is None:
-            session = None
-        else:
-            session = entry.session
-        entries[op.key] = Entry(b"" if op.value is None else op.value, index, session)
-        return ""
-
-    def _check_operation(self, entry: Entry | None, op: Operation) -> str:
-        index = 0 if entry is None else entry.index
-        holder = None if entry is None else entry.session
-        match op.verb:
-            case Verb.CHECK_INDEX if entry is None or index != op.index:
-                return "the index does not match"
-            case Verb.DELETE_CAS if entry is not None and index != op.index:
-                return "the index does not match"
-            case Verb.CHECK_NOT_EXISTS if entry is not None:
-                return "it exists"
-            case Verb.CHECK_SESSION if entry is None or holder != op.session:
-                return "it is not locked by this session"
-            case Verb.CAS if index != op.index:
-                return "the index does not match"
-            case Verb.LOCK if op.session not in self.sessions:
-                return "the session is dead"
-            case Verb.LOCK if holder not in (None, op.session):
-                return "another session holds it"
-            case Verb.UNLOCK if entry is None or holder != op.session:
-                return "it is not locked by this session"
-        return ""
+        outcome = apply_transaction(transaction, self.entries, self.sessions, self.index + 1)
+        if isinstance(outcome, Refused):
+            return outcome
+        self.entries = outcome
+        self.index += 1
+        return Committed(self.index)
 
     def snapshot(self) -> Snapshot:
         cached = self._snapshot

@@ -21,10 +21,15 @@ GROUP = "pg"
 
 
 async def connect(address: str) -> Coordinator:
-    """Return a coordinator client for `address`, which is `local:PATH` or `consul:` followed by a JSON configuration."""
+    """Return a coordinator client for `address`, which is `local:PATH` or `consul:` or `etcd:` followed by a JSON configuration."""
     kind, _, location = address.partition(":")
     if kind == "local":
         return await LocalCoordinator.open(Path(location), SystemClock())
+    if kind == "etcd":
+        from agent.coordination.etcd.client import EtcdConfig  # noqa: PLC0415
+        from agent.coordination.etcd.coordinator import EtcdCoordinator  # noqa: PLC0415
+
+        return EtcdCoordinator(EtcdConfig(**json.loads(location)), SystemClock())
     assert kind == "consul", f"no coordinator of kind {kind}"
     from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
 

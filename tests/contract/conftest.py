@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import secrets
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -17,6 +18,7 @@ from agent.coordination.coordinator import Coordinator
 from tests.contract.client import connect
 from tests.lab.servers.consul.consul import Acl, ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
+from tests.servers.etcd import etcd_cluster
 
 ROOT = Path(__file__).parents[2]
 
@@ -25,7 +27,7 @@ ROOT = Path(__file__).parents[2]
 class CoordinatorFactory:
     """An empty store.
 
-    `kill_session` is true if the session of a killed process ends within a second, and false if it lasts until its TTL expires. `rounds` is
+    `kill_session` is true if the session of a killed process ends within a second, and false if it lasts longer. `rounds` is
     the number of repetitions in the long tests; it is lower for three real servers than for a local file.
     """
 
@@ -40,6 +42,8 @@ FACTORIES = (
     "local",
     pytest.param("consul", marks=pytest.mark.slow),
     pytest.param("consul-with-acl", marks=[pytest.mark.slow, pytest.mark.extended]),
+    pytest.param("etcd", marks=pytest.mark.slow),
+    *(pytest.param(f"etcd{version}-with-user", marks=[pytest.mark.slow, pytest.mark.extended]) for version in ("", "-3.5", "-3.6")),
 )
 RAFT_MULTIPLIER = 3
 """These tests are not about Consul's elections, so a machine that is busy with other tests must not cause one."""
@@ -50,7 +54,7 @@ POLICY = ROOT / "config" / "consul" / "policy.hcl"
 def coordinator_factory(request: pytest.FixtureRequest, tmp_path: Path) -> CoordinatorFactory:
     if request.param == "local":
         return CoordinatorFactory(f"local:{tmp_path / 'store.db'}", kill_session=True, rounds=10)
-    make: Callable[[], CoordinatorFactory] = request.getfixturevalue(request.param.replace("-", "_"))
+    make: Callable[[], CoordinatorFactory] = request.getfixturevalue(re.sub(r"[-.]", "_", request.param))
     return make()
 
 
@@ -78,6 +82,43 @@ def consul_with_acl() -> Iterator[Callable[[], CoordinatorFactory]]:
             )
 
         yield make
+
+
+def _etcd(part: str, *, has_users: bool) -> Iterator[Callable[[], CoordinatorFactory]]:
+    """Three etcd servers for the tests of a module. Each test gets its own key prefix, and with `has_users` a user for only that."""
+    with etcd_cluster(part, flags=("--election-timeout=3000",)) as cluster:
+        if has_users:
+            cluster.enable_authentication()
+
+        def make() -> CoordinatorFactory:
+            name = f"test-{secrets.token_hex(6)}"
+            config = {"urls": cluster.urls, "prefix": name}
+            if has_users:
+                cluster.add_user(name, "secret", name)
+                config |= {"user": name, "password": "secret"}
+            return CoordinatorFactory(f"etcd:{json.dumps(config)}", kill_session=False, rounds=5)
+
+        yield make
+
+
+@pytest.fixture(scope="module")
+def etcd() -> Iterator[Callable[[], CoordinatorFactory]]:
+    yield from _etcd("etcd", has_users=False)
+
+
+@pytest.fixture(scope="module")
+def etcd_with_user() -> Iterator[Callable[[], CoordinatorFactory]]:
+    yield from _etcd("etcd", has_users=True)
+
+
+@pytest.fixture(scope="module")
+def etcd_3_5_with_user() -> Iterator[Callable[[], CoordinatorFactory]]:
+    yield from _etcd("etcd 3.5", has_users=True)
+
+
+@pytest.fixture(scope="module")
+def etcd_3_6_with_user() -> Iterator[Callable[[], CoordinatorFactory]]:
+    yield from _etcd("etcd 3.6", has_users=True)
 
 
 @pytest.fixture

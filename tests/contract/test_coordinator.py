@@ -293,7 +293,7 @@ async def test_a_killed_process_loses_its_session_and_its_locks(
     coordinator: Coordinator, coordinator_factory: CoordinatorFactory, start_client: StartClient
 ) -> None:
     if not coordinator_factory.kill_session:
-        does_not_apply("with this coordinator a session outlives its process until its TTL expires")
+        does_not_apply("with this coordinator a session outlives its process")
     child = await start_client("hold", KEY)
     session = await read_line(child)
     held = await read_entry(coordinator, KEY)
@@ -319,7 +319,7 @@ async def test_lock_detects_that_the_holder_has_died(
     coordinator: Coordinator, coordinator_factory: CoordinatorFactory, start_client: StartClient
 ) -> None:
     if not coordinator_factory.kill_session:
-        does_not_apply("with this coordinator a session outlives its process until its TTL expires")
+        does_not_apply("with this coordinator a session outlives its process")
     child = await start_client("hold", KEY)
     await read_line(child)
     mine = await coordinator.open_session("mine")

@@ -1,46 +1,17 @@
-"""HTTP client for Consul, with timeouts, failover between addresses and readable errors. No other module sends HTTP to the coordinator.
-
-A request is retried within its timeout only when that is harmless: at another address if nothing was sent or Consul reports that it did
-nothing, and after any failure if the request is idempotent. A transaction with an unknown outcome is never sent twice. The HTTP library
-would repeat a PUT whose connection drops, so its second connection is refused.
-
-An address that fails moves to the end of the list, so a hanging one costs a single timeout. An unresponsive address is skipped while others
-respond, even if they only report that Consul has no leader, so a dead host does not hide the new Consul leader.
-
-The client never uses a proxy from the environment, follows a redirect or puts the token in a message.
-"""
+"""The HTTP client for Consul: its token, its blocking queries and the meaning of its errors."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-from functools import partial
-from types import SimpleNamespace
 from typing import TypeVar
 
-import aiohttp
-from yarl import URL
-
+from agent.coordination.cluster.client import MAX_ERROR_LENGTH, AccessDenied, ClusterClient, NotExecuted, OutcomeUnknown
+from agent.coordination.cluster.request import Request, Response
 from agent.coordination.consul.access import Access
-from agent.coordination.consul.requests import PARSE_ERRORS, ConsulResponse, Request, RetryPolicy, current_leader
+from agent.coordination.consul.requests import current_leader
 from agent.toolkit.clock import Clock
 from agent.toolkit.consul_api import is_filtered_by_acls, token_header
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.http_session import fetch, open_session
-from agent.toolkit.instant import Instant, remaining_s
-from agent.toolkit.resolver import FallbackResolver
-from agent.toolkit.text import size_text
-from agent.toolkit.waiting import cancel_and_wait
 
-MAX_RESPONSE_BYTES = 64 << 20
-MIN_ATTEMPT_TIMEOUT_S = 0.5
-"""The minimum timeout of a read at one address, if that much time is left. With many addresses, a slow Consul would always time out."""
-DNS_TIMEOUT_S = 0.3
-"""The timeout for resolving a name whose last address is cached. The lookup counts against the request's own timeout."""
-MAX_ERROR_LENGTH = 200
-PROBE_INTERVAL_S = 0.5
-"""The timeout of a probe of an unresponsive address, and the interval between probes."""
-_TRANSPORT_ERRORS = (aiohttp.ClientError, OSError, TimeoutError, ValueError)
 _NOT_EXECUTED_MESSAGES = (
     "No cluster leader",
     "Raft leader not found in server lookup mapping",
@@ -55,228 +26,46 @@ _PARSED_ERROR_STATUSES = frozenset({404, 409})
 T = TypeVar("T")
 
 
-class _NotExecuted(CoordinationError):
-    """The request was not sent or not executed, so it can always be retried at another address."""
+class ConsulClient(ClusterClient):
+    """Connections to the servers of one Consul cluster."""
 
-
-class _AccessDenied(CoordinationRefused):
-    """This address denies the request for this token. Another may allow it, because a session belongs to the Consul node that is used."""
-
-
-class _OutcomeUnknown(CoordinationError):
-    """The request was sent, but no response shows whether it was executed."""
-
-
-class _Attempt:
-    """One attempt to send a request to one address. Nothing has been sent until it is connected."""
-
-    def __init__(self, repeat: RetryPolicy, limit: asyncio.Timeout, extension_s: float) -> None:
-        self.connected = False
-        self._repeat = repeat
-        self._limit = limit
-        self._extension_s = extension_s
-
-    def prevent_resend(self) -> None:
-        """Raise ConnectionResetError if the HTTP library opens a second connection for a request that must not be repeated."""
-        if self.connected and self._repeat is RetryPolicy.NEVER:
-            raise ConnectionResetError("the connection was closed before a response arrived")
-
-    def on_connected(self) -> None:
-        """Mark the attempt as connected. A request that cannot be retried elsewhere now gets all of the remaining time."""
-        deadline = self._limit.when()
-        if not self.connected and deadline is not None and not self._limit.expired():
-            self._limit.reschedule(deadline + self._extension_s)
-        self.connected = True
-
-
-class Addresses:
-    """The order in which addresses are tried: a working one stays first, then those that failed, then the unresponsive ones."""
-
-    def __init__(self, urls: tuple[str, ...]) -> None:
-        self._urls = list(urls)
-        self.unresponsive: set[str] = set()
-        """The addresses that gave no response at all to their last request."""
-
-    @property
-    def in_order(self) -> tuple[str, ...]:
-        return tuple(sorted(self._urls, key=self.unresponsive.__contains__))
-
-    def move_to_end(self, url: str) -> None:
-        """Move the address to the end of the list. The next address is then tried first until it also fails."""
-        self._urls.remove(url)
-        self._urls.append(url)
-
-    def next_after(self, tried: list[str], *, was_denied: bool = False) -> str | None:
-        """Return the address to try after those in `tried` have failed, or None if no other is worth trying.
-
-        An address that is marked as unresponsive is returned only if all addresses in `tried` are also marked so, or if the last address
-        denied access (`was_denied`).
-        """
-        untried = next((url for url in self.in_order if url not in tried), None)
-        should_skip = untried in self.unresponsive and not was_denied and not self.unresponsive.issuperset(tried)
-        return None if should_skip else untried
-
-
-class ConsulClient:
-    """Connections to the servers of one Consul cluster. Create it in the event loop that uses it. Calls raise `CoordinationError`."""
+    title = "Consul"
+    probe = current_leader()
+    server_name_hint = " (Consul's own certificates use server.DATACENTER.consul)"
 
     def __init__(self, urls: tuple[str, ...], access: Access, clock: Clock) -> None:
-        self.addresses = Addresses(urls)
+        super().__init__(urls, access.tls, clock)
         self._access = access
-        self._clock = clock
-        resolver = FallbackResolver(DNS_TIMEOUT_S)  # so that a DNS outage does not end a lease
-        connect = partial(open_session, access.tls, resolve=resolver.resolve, cache_names=True, trace=_trace_config())
-        self._reads = connect()
-        self._writes = connect()
-        self._waits = connect(max_connections=0)
-        self._probes: dict[str, asyncio.Task[None]] = {}
-
-    async def send(self, request: Request[T], timeout_s: float) -> T:
-        """Send the request, and return the parsed response of the first address that answers within `timeout_s`."""
-        session = self._reads if request.method == "GET" else self._writes
-        return await self._send(session, request, timeout_s)
+        self._waits = self._connect(max_connections=0)
 
     async def send_blocking(self, request: Request[T], timeout_s: float) -> T:
         """Send a blocking query, which Consul answers when something changes. It uses separate connections and only the first address."""
         return await self._send(self._waits, request, timeout_s, max_addresses=1)
 
     async def close(self) -> None:
-        """Close all connections."""
-        await cancel_and_wait(*self._probes.values())
-        for session in (self._reads, self._writes, self._waits):
-            await session.close()
+        await super().close()
+        await self._waits.close()
 
-    async def _send(self, session: aiohttp.ClientSession, request: Request[T], timeout_s: float, max_addresses: int | None = None) -> T:
-        deadline = self._clock.now().after(timeout_s)
-        max_attempts = max_addresses or len(self.addresses.in_order)
-        tried = list[str]()
-        url = self.addresses.next_after(tried)
-        while url is not None:
-            tried.append(url)
-            try:
-                return await self._send_to(session, url, request, deadline, 1 + max_attempts - len(tried))
-            except (_NotExecuted, _AccessDenied, _OutcomeUnknown) as error:
-                self.addresses.move_to_end(url)
-                can_retry = not isinstance(error, _OutcomeUnknown) or request.repeat is RetryPolicy.SAFE
-                was_denied = isinstance(error, _AccessDenied)
-                url = self.addresses.next_after(tried, was_denied=was_denied) if can_retry and len(tried) < max_attempts else None
-                if url is None or remaining_s(deadline, self._clock.now()) <= 0:
-                    raise (CoordinationRefused if was_denied else CoordinationError)(str(error)) from error
-        raise CoordinationError("no Consul address is configured")
-
-    async def _send_to(self, session: aiohttp.ClientSession, url: str, request: Request[T], deadline: Instant, attempts_left: int) -> T:
-        """Send the request to one address, with its share of the remaining time as the timeout.
-
-        A request that must not be repeated gets all of the remaining time once it is connected.
-        """
-        left_s = remaining_s(deadline, self._clock.now())
-        attempt_timeout_s = (
-            left_s / attempts_left
-            if request.repeat is RetryPolicy.NEVER
-            else max(left_s / attempts_left, min(left_s, MIN_ATTEMPT_TIMEOUT_S))
-        )
-        attempt: _Attempt | None = None
-        try:
-            async with asyncio.timeout(attempt_timeout_s) as limit:
-                attempt = _Attempt(request.repeat, limit, 0.0 if request.repeat is RetryPolicy.SAFE else left_s - attempt_timeout_s)
-                response = await self._exchange(session, url, request, attempt)
-        except _TRANSPORT_ERRORS as error:
-            sent = attempt is not None and attempt.connected
-            waited_s = left_s if sent and request.repeat is RetryPolicy.NEVER else attempt_timeout_s
-            self._mark_unresponsive(url)
-            raise _transport_error(url, error, waited_s, sent=sent) from error
-        self.addresses.unresponsive.discard(url)
-        return _parse_response(url, request, response)
-
-    def _mark_unresponsive(self, url: str) -> None:
-        """Skip the address until it responds again, and start probing it in the background."""
-        self.addresses.unresponsive.add(url)
-        if url not in self._probes and len(self.addresses.in_order) > 1 and not self._reads.closed:
-            self._probes[url] = asyncio.create_task(self._probe_until_up(url), name=f"probe {url}")
-
-    async def _probe_until_up(self, url: str) -> None:
-        try:
-            while url in self.addresses.unresponsive:
-                with contextlib.suppress(*_TRANSPORT_ERRORS, CoordinationError):
-                    async with asyncio.timeout(PROBE_INTERVAL_S) as limit:
-                        await self._exchange(self._reads, url, current_leader(), _Attempt(RetryPolicy.SAFE, limit, 0.0))
-                    break
-                await asyncio.sleep(PROBE_INTERVAL_S)
-            self.addresses.unresponsive.discard(url)
-        finally:
-            del self._probes[url]
-
-    async def _exchange(self, session: aiohttp.ClientSession, url: str, request: Request[T], attempt: _Attempt) -> ConsulResponse:
-        headers = {"Content-Type": "application/json"} | token_header(self._access.token())
+    def _headers(self, request: Request[T]) -> dict[str, str]:
+        headers = token_header(self._access.token())
         if request.method == "GET":
             headers["Accept-Encoding"] = "gzip"  # a group's heartbeats resemble one another
-        response = await fetch(
-            session,
-            request.method,
-            URL(url + request.path, encoded=True),
-            MAX_RESPONSE_BYTES + 1,
-            data=request.body or None,
-            headers=headers,
-            auto_decompress=True,
-            trace_request_ctx=attempt,
-        )
-        if len(response.body) > MAX_RESPONSE_BYTES:
-            raise ValueError(f"the response is larger than {size_text(MAX_RESPONSE_BYTES)}")
-        return ConsulResponse(response.status, response.headers, response.body.decode("utf-8"))
+        return headers
+
+    def _raise_for_error(self, url: str, response: Response) -> None:
+        if is_filtered_by_acls(response.headers):
+            raise CoordinationRefused(f"Consul at {url}: the ACL token cannot read all of quorate's keys")
+        if not 200 <= response.status < 300 and response.status not in _PARSED_ERROR_STATUSES:
+            raise _http_error(url, response)
 
 
-def _trace_config() -> aiohttp.TraceConfig:
-    trace: aiohttp.TraceConfig = aiohttp.TraceConfig()
-    trace.on_connection_create_start.append(_on_connecting)
-    trace.on_connection_create_end.append(_on_connected)
-    trace.on_connection_reuseconn.append(_on_reused)
-    return trace
-
-
-async def _on_connecting(_session: aiohttp.ClientSession, context: SimpleNamespace, _parameters: object) -> None:
-    context.trace_request_ctx.prevent_resend()
-
-
-async def _on_reused(_session: aiohttp.ClientSession, context: SimpleNamespace, _parameters: object) -> None:
-    context.trace_request_ctx.prevent_resend()
-    context.trace_request_ctx.on_connected()
-
-
-async def _on_connected(_session: aiohttp.ClientSession, context: SimpleNamespace, _parameters: object) -> None:
-    context.trace_request_ctx.on_connected()
-
-
-def _transport_error(url: str, error: Exception, waited_s: float, *, sent: bool) -> _NotExecuted | _OutcomeUnknown:
-    if isinstance(error, TimeoutError):
-        problem = f"no {'response' if sent else 'connection'} within {waited_s:.3g} s"
-    elif isinstance(error, aiohttp.ClientConnectorCertificateError) and "certificate is not valid for" in str(error):
-        problem = "the certificate does not match the address; set tls_server_name (Consul's own certificates use server.DATACENTER.consul)"
-    elif isinstance(error, aiohttp.ClientConnectorError):
-        problem = f"cannot connect ({error.os_error.strerror or error.os_error})"
-    else:
-        problem = f"{error}" or type(error).__name__
-    return (_OutcomeUnknown if sent else _NotExecuted)(f"Consul at {url}: {problem[:MAX_ERROR_LENGTH]}")
-
-
-def _parse_response(url: str, request: Request[T], response: ConsulResponse) -> T:
-    """Return the parsed response, or raise the error that it represents."""
-    if is_filtered_by_acls(response.headers):
-        raise CoordinationRefused(f"Consul at {url}: the ACL token cannot read all of quorate's keys")
-    if not 200 <= response.status < 300 and response.status not in _PARSED_ERROR_STATUSES:
-        raise _http_error(url, response)
-    try:
-        return request.parse(response)
-    except PARSE_ERRORS as error:
-        raise _OutcomeUnknown(f"Consul at {url}: the response (HTTP {response.status}) is not a valid Consul response") from error
-
-
-def _http_error(url: str, response: ConsulResponse) -> CoordinationError:
+def _http_error(url: str, response: Response) -> CoordinationError:
     message = " ".join(response.body.split()).removeprefix("rpc error making call: ")[:MAX_ERROR_LENGTH]
     sentence = f"Consul at {url}: HTTP {response.status} {message}".rstrip()
     if response.status in _DENIED_STATUSES:
-        return _AccessDenied(f"Consul at {url} denies access: {message}")
+        return AccessDenied(f"Consul at {url} denies access: {message}")
     if response.status == 429 or any(marker in message for marker in _NOT_EXECUTED_MESSAGES):
-        return _NotExecuted(sentence)
+        return NotExecuted(sentence)
     if 400 <= response.status < 500:
         return CoordinationRefused(sentence)
-    return _OutcomeUnknown(sentence)
+    return OutcomeUnknown(sentence)

@@ -12,11 +12,12 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 
+from agent.coordination.cluster.coordinator import DEFAULT_TIMEOUT_S, IDENTITY_KEY, Voter, stored_identity
 from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import (
-    RaftVoter,
     cleanup_dead_servers,
     get_key,
     list_keys,
@@ -29,18 +30,14 @@ from agent.coordination.consul.requests import (
 from agent.coordination.consul.sessions import Sessions
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.transaction_limits import validate_transaction
-from agent.decision.transaction import Operation, Transaction, Verb
+from agent.decision.transaction import Transaction
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s
 
-DEFAULT_TIMEOUT_S = 5.0
-"""The timeout of calls that have no timeout parameter."""
 SETTINGS_TIMEOUT_S = 1.0
 MIN_READ_TIMEOUT_S = 1.0
 """The minimum timeout of the read that ends a wait. While Consul is down, a wait can overrun by up to twice this time."""
-IDENTITY_KEY = "_identity"
-"""Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
 WAIT_JITTER = 1 / 16
 """Consul extends the wait time of a blocking query by up to this fraction."""
 ELECTION_S_PER_MULTIPLIER = 3.0
@@ -80,20 +77,9 @@ class ConsulCoordinator:
             )
 
     async def identity(self) -> str:
-        """Return the store's ID, creating it if necessary.
-
-        The ID is stored with the data. A restored store therefore keeps it (the epochs show its age), and a recreated store gets a new one.
-        """
         await self._read_server_settings()
-        value = await self._client.send(get_key(self._config.prefix, IDENTITY_KEY), DEFAULT_TIMEOUT_S)
-        if value is None:
-            new_identity = f"consul-{self._clock.nonce()}{self._clock.nonce()}".encode()
-            create = (Operation(Verb.CHECK_NOT_EXISTS, IDENTITY_KEY), Operation(Verb.SET, IDENTITY_KEY, value=new_identity))
-            await self.transact(create, DEFAULT_TIMEOUT_S)
-            value = await self._client.send(get_key(self._config.prefix, IDENTITY_KEY), DEFAULT_TIMEOUT_S)
-        if not value:
-            raise CoordinationError(f"the Consul key {self._config.prefix}/{IDENTITY_KEY} disappeared right after it was written")
-        return value.decode("utf-8", errors="replace")
+        read = partial(self._client.send, get_key(self._config.prefix, IDENTITY_KEY), DEFAULT_TIMEOUT_S)
+        return await stored_identity(self, read, f"consul-{self._clock.nonce()}{self._clock.nonce()}")
 
     async def _read_server_settings(self) -> None:
         """Read the Consul settings that affect fault tolerance, for display only.
@@ -112,8 +98,7 @@ class ConsulCoordinator:
         await self._read_server_settings()
         return tuple(self._setting_warnings())
 
-    async def is_readable_without_token(self) -> bool:
-        """Return whether Consul lets a client without a token read quorate's keys."""
+    async def is_readable_anonymously(self) -> bool:
         anonymous = ConsulClient(self._config.urls, Access(replace(self._config, token=None, token_file=None)), self._clock)
         try:
             await anonymous.send(get_key(self._config.prefix, IDENTITY_KEY), DEFAULT_TIMEOUT_S)
@@ -124,10 +109,9 @@ class ConsulCoordinator:
         return True
 
     async def servers(self) -> tuple[str, ...]:
-        """Return the hosts of the Consul servers."""
         return tuple(address.rpartition(":")[0].strip("[]") for address in await self._client.send(server_addresses(), DEFAULT_TIMEOUT_S))
 
-    async def voters(self) -> tuple[RaftVoter, ...]:
+    async def voters(self) -> tuple[Voter, ...]:
         """Return the voting servers. This has its own connection, because a refusal would change the address that the lease uses."""
         client = ConsulClient(self._client.addresses.in_order, self._access, self._clock)
         try:

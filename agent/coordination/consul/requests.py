@@ -11,10 +11,11 @@ import base64
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from enum import Enum, auto
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
+from agent.coordination.cluster.coordinator import Voter
+from agent.coordination.cluster.request import Request, Response, RetryPolicy
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.transaction_limits import VALUE_WRITING_VERBS, has_writes
 from agent.decision.transaction import Entry, Operation, Transaction
@@ -25,47 +26,14 @@ SESSION_TTL_S = 10
 _CONFLICT = 409
 _NOT_FOUND = 404
 
-PARSE_ERRORS = (ValueError, KeyError, TypeError, IndexError, AttributeError)
-"""The exceptions that `Request.parse` raises for a response that is not valid for Consul."""
-
 T = TypeVar("T")
 
 
-class RetryPolicy(Enum):
-    """Retry policy of a request whose outcome is unknown."""
-
-    SAFE = auto()
-    """The request is read-only or idempotent."""
-    NEVER = auto()
-    """If repeated, the request could be executed twice, or be refused because the first attempt succeeded."""
-
-
-@dataclass(frozen=True, slots=True)
-class ConsulResponse:
-    """An HTTP response: status, headers and body."""
-
-    status: int
-    headers: Mapping[str, str]
-    body: str
-
-
-@dataclass(frozen=True, slots=True)
-class Request(Generic[T]):
-    """One request. `parse` converts the response, and raises one of PARSE_ERRORS if it is invalid."""
-
-    method: str
-    path: str
-    """The path, including the query string."""
-    body: bytes
-    repeat: RetryPolicy
-    parse: Callable[[ConsulResponse], T]
-
-
-def _get(path: str, parse: Callable[[ConsulResponse], T], **parameters: str | int) -> Request[T]:
+def _get(path: str, parse: Callable[[Response], T], **parameters: str | int) -> Request[T]:
     return Request("GET", _path(path, parameters), b"", RetryPolicy.SAFE, parse)
 
 
-def _put(path: str, body: object, repeat: RetryPolicy, parse: Callable[[ConsulResponse], T], **parameters: str | int) -> Request[T]:
+def _put(path: str, body: object, repeat: RetryPolicy, parse: Callable[[Response], T], **parameters: str | int) -> Request[T]:
     return Request("PUT", _path(path, parameters), b"" if body is None else json.dumps(body).encode(), repeat, parse)
 
 
@@ -73,7 +41,7 @@ def _path(path: str, parameters: Mapping[str, str | int]) -> str:
     return f"/v1/{quote(path, safe='/:')}" + (f"?{urlencode(parameters)}" if parameters else "")
 
 
-def _parse_json(response: ConsulResponse) -> Any:
+def _parse_json(response: Response) -> Any:
     """Return the decoded JSON body, or None for a 404. Accessing a body of an unexpected shape raises one of PARSE_ERRORS."""
     if response.status == _NOT_FOUND:
         return None
@@ -82,7 +50,7 @@ def _parse_json(response: ConsulResponse) -> Any:
     return json.loads(response.body)
 
 
-def _parse_list(response: ConsulResponse) -> list[dict[str, Any]]:
+def _parse_list(response: Response) -> list[dict[str, Any]]:
     """Return the body as a list. Consul sends null or a 404 for an empty list."""
     body = _parse_json(response)
     if not isinstance(body, list | None):
@@ -90,7 +58,7 @@ def _parse_list(response: ConsulResponse) -> list[dict[str, Any]]:
     return body or []
 
 
-def _is_success(response: ConsulResponse) -> bool:
+def _is_success(response: Response) -> bool:
     return 200 <= response.status < 300
 
 
@@ -105,7 +73,7 @@ def list_keys(prefix: str, key_prefix: str, index: int | None = None, wait_s: fl
     root = f"{prefix}/"
     wait: dict[str, str | int] = {} if index is None else {"index": index, "wait": f"{max(1, round(wait_s * 1000))}ms"}
 
-    def parse_snapshot(response: ConsulResponse) -> Snapshot:
+    def parse_snapshot(response: Response) -> Snapshot:
         entries = {str(item["Key"]).removeprefix(root): _parse_entry(item) for item in _parse_list(response)}
         return Snapshot(int(response.headers["X-Consul-Index"]), entries)
 
@@ -115,7 +83,7 @@ def list_keys(prefix: str, key_prefix: str, index: int | None = None, wait_s: fl
 def get_key(prefix: str, key: str) -> Request[bytes | None]:
     """Build a request for one key's value, which is None if the key does not exist. Unlike a listing, it fails without read access."""
 
-    def parse_value(response: ConsulResponse) -> bytes | None:
+    def parse_value(response: Response) -> bytes | None:
         items = _parse_list(response)
         return _parse_entry(items[0]).value if items else None
 
@@ -154,7 +122,7 @@ def _encode_operation(prefix: str, operation: Operation, stamp: int) -> dict[str
     return raw
 
 
-def _parse_outcome(response: ConsulResponse) -> Committed | Refused:
+def _parse_outcome(response: Response) -> Committed | Refused:
     raw = json.loads(response.body)
     if response.status == _CONFLICT:
         first_error = raw["Errors"][0]
@@ -204,7 +172,7 @@ def session_exists(session: str) -> Request[bool]:
 def list_sessions() -> Request[tuple[SessionInfo, ...]]:
     """Build a request for all live sessions in the data centre that the token can read."""
 
-    def parse_sessions(response: ConsulResponse) -> tuple[SessionInfo, ...]:
+    def parse_sessions(response: Response) -> tuple[SessionInfo, ...]:
         return tuple(SessionInfo(str(item["ID"]), str(item.get("Name", ""))) for item in _parse_list(response))
 
     return _get("session/list", parse_sessions, consistent=1)
@@ -223,22 +191,12 @@ def server_addresses() -> Request[tuple[str, ...]]:
     return _get("status/peers", lambda response: tuple(map(str, _parse_json(response))))
 
 
-@dataclass(frozen=True, slots=True)
-class RaftVoter:
-    """A Consul server that counts towards the quorum."""
-
-    identity: str
-    name: str
-    host: str
-    is_healthy: bool
-
-
-def raft_voters() -> Request[tuple[RaftVoter, ...]]:
+def raft_voters() -> Request[tuple[Voter, ...]]:
     """Build a request for the voting servers as autopilot sees them. It needs the ACL `operator = "read"`."""
 
-    def parse_voters(response: ConsulResponse) -> tuple[RaftVoter, ...]:
+    def parse_voters(response: Response) -> tuple[Voter, ...]:
         return tuple(
-            RaftVoter(str(server["ID"]), str(server["Name"]), server["Address"].rpartition(":")[0].strip("[]"), bool(server["Healthy"]))
+            Voter(str(server["ID"]), str(server["Name"]), server["Address"].rpartition(":")[0].strip("[]"), bool(server["Healthy"]))
             for server in _parse_json(response)["Servers"].values()
             if server["Status"] in ("leader", "voter")
         )
@@ -249,7 +207,7 @@ def raft_voters() -> Request[tuple[RaftVoter, ...]]:
 def raft_multiplier() -> Request[int | None]:
     """Build a request for the server's raft_multiplier. Its result is None if the agent is not a server or does not report the setting."""
 
-    def parse_multiplier(response: ConsulResponse) -> int | None:
+    def parse_multiplier(response: Response) -> int | None:
         raw = _parse_json(response)
         election_timeout = str(raw.get("DebugConfig", {}).get("ConsulRaftElectionTimeout", ""))
         if not raw.get("Config", {}).get("Server") or not election_timeout.endswith("s") or not election_timeout[:-1].isdecimal():

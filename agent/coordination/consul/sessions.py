@@ -24,7 +24,8 @@ from agent.coordination.consul.requests import (
     list_sessions,
     renew_session,
 )
-from agent.toolkit.errors import CoordinationError, CoordinationRefused
+from agent.coordination.transaction_limits import validate_session_name
+from agent.toolkit.errors import CoordinationError
 from agent.toolkit.machine import machine_id
 from agent.toolkit.processes import ProcessIdentity, current_process, has_exited
 from agent.toolkit.restarting import start_loop
@@ -32,7 +33,6 @@ from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()
 
-MAX_NAME_LENGTH = 200
 RENEW_INTERVAL_S = SESSION_TTL_S / 3
 RENEW_RETRY_S = 1.0
 """The delay after a failed renewal. Three more attempts fit into the rest of the TTL."""
@@ -56,8 +56,7 @@ class Sessions:
 
     async def open(self, name: str, timeout_s: float) -> str:
         """Open a session and return its ID. Orphaned sessions with the same name are destroyed."""
-        if not 0 < len(name) <= MAX_NAME_LENGTH:
-            raise CoordinationRefused(f"a session name must have 1 to {MAX_NAME_LENGTH} characters")
+        validate_session_name(name)
         async with self._open_lock:
             session = await self._client.send(create_session(self._full_name(name)), timeout_s)
             self._open_sessions.add(session)

@@ -23,7 +23,7 @@ from typing import TypeVar
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.local.file import FileGuard, create_if_absent
 from agent.coordination.local.store import Store
-from agent.coordination.transaction_limits import validate_transaction
+from agent.coordination.transaction_limits import validate_session_name, validate_transaction
 from agent.decision.transaction import Transaction
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
@@ -38,7 +38,6 @@ POLL_INTERVAL_S = 0.02
 """The interval at which a waiting agent polls the store's version."""
 POLLS_PER_SWEEP = 25
 """The number of polls between checks for dead sessions and for a deleted file: twice a second while there are waiters."""
-MAX_NAME_LENGTH = 200
 
 T = TypeVar("T")
 
@@ -148,8 +147,7 @@ class LocalCoordinator:
         return await self._run(self._reader, lambda _: self._read_store.identity(), DEFAULT_TIMEOUT_S)
 
     async def open_session(self, name: str) -> str:
-        if not 0 < len(name) <= MAX_NAME_LENGTH:
-            raise CoordinationRefused(f"a session name must have 1 to {MAX_NAME_LENGTH} characters")
+        validate_session_name(name)
         session = self._clock.nonce() + self._clock.nonce()
         await self._run_write(partial(self._write_store.open_session, session, name), DEFAULT_TIMEOUT_S)
         return session

@@ -1,8 +1,7 @@
 """The local coordinator's operations on SQLite: one synchronous connection, used by one thread at a time.
 
 Each change is one BEGIN IMMEDIATE transaction with one new index. It first releases the locks of sessions whose process is gone, so that
-readers see what Consul would show. The verbs follow `coordinator.py`, and otherwise Consul: `cas` and `set` keep a lock,
-deleting a missing key succeeds, and an operation sees the writes before it.
+readers see what Consul would show.
 
 A change calls `claim` right before COMMIT, which raises if the caller has stopped waiting. A failure before COMMIT changes nothing.
 """
@@ -17,7 +16,8 @@ from pathlib import Path
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.local.file import BUSY, LOCKED, FileGuard, connect, describe_error
-from agent.decision.transaction import Entry, Operation, Transaction, Verb
+from agent.coordination.transaction_effect import apply_transaction
+from agent.decision.transaction import Entry, Transaction, Verb
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.processes import ProcessIdentity, current_process, has_exited
 
@@ -36,16 +36,6 @@ class Store:
         self._db = connect(path, busy_timeout_s)
         self.guard = guard or FileGuard.of(path)
         self._process = current_process()
-        self._handlers: dict[Verb, Callable[[Operation, int], str | None]] = {
-            Verb.CHECK_INDEX: self._check_index,
-            Verb.CHECK_NOT_EXISTS: self._check_not_exists,
-            Verb.CHECK_SESSION: self._check_session,
-            Verb.CAS: self._cas,
-            Verb.LOCK: self._lock,
-            Verb.UNLOCK: self._unlock,
-            Verb.SET: self._set,
-            Verb.DELETE_CAS: self._delete_cas,
-        }
 
     def close(self) -> None:
         self._db.close()
@@ -96,10 +86,7 @@ class Store:
         with self._write_transaction(busy_timeout_s):
             swept = self._sweep(self._current_index() + 1)
             index = self._current_index() + 1
-            self._db.execute("SAVEPOINT attempt")
-            refused = self._apply_operations(transaction, index)
-            if refused:
-                self._db.execute("ROLLBACK TO attempt")
+            refused = self._apply(transaction, index)
             if swept or not refused:
                 self._commit(claim)
             return refused or Committed(index)
@@ -123,68 +110,18 @@ class Store:
             if self._sweep(self._current_index() + 1):
                 self._commit(claim)
 
-    def _apply_operations(self, transaction: Transaction, index: int) -> Refused | None:
-        for number, operation in enumerate(transaction):
-            reason = self._handlers[operation.verb](operation, index)
-            if reason is not None:
-                return Refused(number, reason)
+    def _apply(self, transaction: Transaction, index: int) -> Refused | None:
+        before = {operation.key: entry for operation in transaction if (entry := self._entry(operation.key)) is not None}
+        locking = {operation.session or "" for operation in transaction if operation.verb is Verb.LOCK}
+        after = apply_transaction(transaction, before, set(filter(self._is_session_alive, locking)), index)
+        if isinstance(after, Refused):
+            return after
+        for key, entry in after.items():
+            if entry.index == index:
+                self._write(key, entry)
+        for key in before.keys() - after.keys():
+            self._delete(key, index)
         self._db.execute("UPDATE store SET idx = ?", (index,))
-        return None
-
-    # ------------------------------------------------------------------ verbs: each returns None, or the reason for refusing
-
-    def _check_index(self, operation: Operation, _: int) -> str | None:
-        entry = self._entry(operation.key)
-        if entry is None:
-            return f"{operation.key} does not exist"
-        return None if entry.index == operation.index else f"{operation.key} has index {entry.index}, not {operation.index}"
-
-    def _check_not_exists(self, operation: Operation, _: int) -> str | None:
-        return None if self._entry(operation.key) is None else f"{operation.key} exists"
-
-    def _check_session(self, operation: Operation, _: int) -> str | None:
-        entry = self._entry(operation.key)
-        if entry is None:
-            return f"{operation.key} does not exist"
-        return None if entry.session == operation.session else f"{operation.key} is not locked by this session"
-
-    def _cas(self, operation: Operation, index: int) -> str | None:
-        entry = self._entry(operation.key)
-        current_index = 0 if entry is None else entry.index
-        if current_index != operation.index:
-            return f"{operation.key} has index {current_index}, not {operation.index}"
-        return self._set(operation, index)
-
-    def _lock(self, operation: Operation, index: int) -> str | None:
-        entry = self._entry(operation.key)
-        if not self._is_session_alive(operation.session or ""):
-            return f"session {operation.session} is not alive"
-        if entry is not None and entry.session not in {None, operation.session}:
-            return f"{operation.key} is locked by another session"
-        self._write(operation.key, operation.value or b"", index, operation.session)
-        return None
-
-    def _unlock(self, operation: Operation, index: int) -> str | None:
-        entry = self._entry(operation.key)
-        if entry is None or entry.session != operation.session:
-            return f"{operation.key} is not locked by this session"
-        self._write(operation.key, operation.value or b"", index, None)
-        return None
-
-    def _set(self, operation: Operation, index: int) -> str | None:
-        entry = self._entry(operation.key)
-        self._write(operation.key, operation.value or b"", index, entry.session if entry else None)
-        return None
-
-    def _delete_cas(self, operation: Operation, index: int) -> str | None:
-        entry = self._entry(operation.key)
-        if entry is None:
-            return None
-        if entry.index != operation.index:
-            return f"{operation.key} has index {entry.index}, not {operation.index}"
-        self._db.execute("DELETE FROM entries WHERE key = ?", (operation.key,))
-        self._db.execute("INSERT OR REPLACE INTO tombstones VALUES (?, ?)", (operation.key, index))
-        self._prune_tombstones()
         return None
 
     # ------------------------------------------------------------------ helpers
@@ -193,9 +130,14 @@ class Store:
         row = self._db.execute("SELECT value, idx, session FROM entries WHERE key = ?", (key,)).fetchone()
         return None if row is None else Entry(*row)
 
-    def _write(self, key: str, value: bytes, index: int, session: str | None) -> None:
-        self._db.execute("INSERT OR REPLACE INTO entries VALUES (?, ?, ?, ?)", (key, value, index, session))
+    def _write(self, key: str, entry: Entry) -> None:
+        self._db.execute("INSERT OR REPLACE INTO entries VALUES (?, ?, ?, ?)", (key, entry.value, entry.index, entry.session))
         self._db.execute("DELETE FROM tombstones WHERE key = ?", (key,))
+
+    def _delete(self, key: str, index: int) -> None:
+        self._db.execute("DELETE FROM entries WHERE key = ?", (key,))
+        self._db.execute("INSERT OR REPLACE INTO tombstones VALUES (?, ?)", (key, index))
+        self._prune_tombstones()
 
     def _prune_tombstones(self) -> None:
         count = self._db.execute("SELECT count(*) FROM tombstones").fetchone()[0]

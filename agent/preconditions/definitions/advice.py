@@ -19,7 +19,7 @@ _in_status = partial(precondition, Scope.DOCTOR, Severity.INFO)
 
 @_in_file(
     consequence="the group does not survive the loss of this host",
-    remedy="Run the members on separate hosts, with Consul (docs/install.md)",
+    remedy="Run the members on separate hosts, with Consul or etcd (docs/install.md)",
     applies=lambda context: context.configuration.coordination.local,
     topic="local_coordinator",
     in_doctor=Severity.CRITICAL,

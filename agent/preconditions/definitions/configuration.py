@@ -73,9 +73,9 @@ def watchdog_device_timeout(context: Context) -> Iterator[Observation]:
 
 
 @_risk(
-    consequence="a Consul leader election that takes longer than ttl causes a write outage",
+    consequence="an election in the coordinator that takes longer than ttl causes a write outage",
     remedy="Set api.peer_key_file on every node",
-    applies=lambda context: context.configuration.coordination.consul,
+    applies=lambda context: context.configuration.coordination.cluster,
     topic="no_peer_key",
 )
 def peer_key(context: Context) -> Iterator[Observation]:
@@ -133,7 +133,7 @@ def api_tokens(context: Context) -> Iterator[Observation]:
 @_risk(
     consequence="other hosts cannot reach that node",
     remedy="Set an address that they can reach; the default is loopback",
-    applies=lambda context: context.configuration.coordination.consul,
+    applies=lambda context: context.configuration.coordination.cluster,
 )
 def node_addresses(context: Context) -> Iterator[Observation]:
     """A group that spans hosts has no loopback address."""

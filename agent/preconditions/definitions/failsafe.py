@@ -1,4 +1,4 @@
-"""Whether failsafe mode would work. The leader otherwise contacts the voters only when Consul has already failed."""
+"""Whether failsafe mode would work. The leader otherwise contacts the voters only when the coordinator has already failed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TIMEOUT_S = 3.0
 @precondition(
     Scope.MEMBER,
     Severity.CRITICAL,
-    consequence="failsafe mode would fail, and a Consul outage that outlasts the lease would stop the primary",
+    consequence="failsafe mode would fail, and a coordinator outage that outlasts the lease would stop the primary",
     remedy="Give every node the same api.peer_key_file, and let the nodes reach each other's API port",
     applies=lambda context: context.agent and context.agent.parts.peers,
     runs_while=lambda context: context.is_leader and context.view and context.view.group.failsafe,

@@ -17,7 +17,7 @@ from agent.engines.redis.adapter import redis_service
 from agent.preconditions import testing
 from agent.preconditions.definition import Context, Precondition
 from agent.preconditions.definitions.certificate_files import certificate_files
-from agent.preconditions.definitions.consul_certificate import consul_certificate
+from agent.preconditions.definitions.consul import consul_certificate
 from agent.preconditions.definitions.postgres_certificate import postgres_certificate
 from agent.preconditions.definitions.redis_certificate import redis_certificate
 from agent.toolkit import background_poller

@@ -11,9 +11,10 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-from agent.coordination.consul import client as consul_client
+from agent.coordination.cluster import client as cluster_client
+from agent.coordination.cluster.client import Addresses
 from agent.coordination.consul.access import Access, ConsulConfig
-from agent.coordination.consul.client import Addresses, ConsulClient
+from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import get_key, list_keys, transaction
 from agent.coordination.coordinator import Committed, Refused
 from agent.decision.transaction import Operation, Verb
@@ -95,7 +96,7 @@ async def test_unresponsive_address_is_skipped_while_another_responds(make_clien
 
 
 async def test_unresponsive_address_is_used_again_after_any_response(make_client: MakeClient, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(consul_client, "PROBE_INTERVAL_S", 0.05)
+    monkeypatch.setattr(cluster_client, "PROBE_INTERVAL_S", 0.05)
     async with scripted_server(HANG, Reply()) as recovered, scripted_server(Reply(), NO_LEADER) as other:
         client = make_client(recovered, other)
         assert await client.send(READ, 1.0)
@@ -319,7 +320,7 @@ async def test_malformed_response_is_an_error(make_client: MakeClient, reply: Re
     "reply", [Reply(body="[" + " " * 2000 + "]"), Reply(body=gzip.compress(b" " * 2000, mtime=0), headers=("Content-Encoding: gzip",))]
 )
 async def test_oversized_response_is_an_error(make_client: MakeClient, monkeypatch: pytest.MonkeyPatch, reply: Reply) -> None:
-    monkeypatch.setattr(consul_client, "MAX_RESPONSE_BYTES", 1000)
+    monkeypatch.setattr(cluster_client, "MAX_RESPONSE_BYTES", 1000)
     async with scripted_server(reply) as server:
         with pytest.raises(CoordinationError, match="larger than 1000 B"):
             await make_client(server).send(READ, 1.0)

@@ -7,10 +7,8 @@ import json
 
 import pytest
 
+from agent.coordination.cluster.request import PARSE_ERRORS, Response, RetryPolicy
 from agent.coordination.consul.requests import (
-    PARSE_ERRORS,
-    ConsulResponse,
-    RetryPolicy,
     SessionInfo,
     cleanup_dead_servers,
     create_session,
@@ -30,8 +28,8 @@ from agent.toolkit.errors import CoordinationRefused
 INDEX_HEADER = {"X-Consul-Index": "12"}
 
 
-def response(body: object, status: int = 200) -> ConsulResponse:
-    return ConsulResponse(status, INDEX_HEADER, body if isinstance(body, str) else json.dumps(body))
+def response(body: object, status: int = 200) -> Response:
+    return Response(status, INDEX_HEADER, body if isinstance(body, str) else json.dumps(body))
 
 
 def test_list_keys_builds_a_consistent_read_and_parses_entries() -> None:
@@ -81,7 +79,7 @@ def test_transaction_encodes_operations_and_parses_each_outcome() -> None:
 def test_malformed_transaction_response_raises(body: str, status: int) -> None:
     request = transaction("q", (Operation(Verb.SET, "k", value=b""),), 1)
     with pytest.raises(PARSE_ERRORS):
-        request.parse(ConsulResponse(status, {}, body))
+        request.parse(Response(status, {}, body))
 
 
 def test_session_requests_are_built_and_parsed() -> None:

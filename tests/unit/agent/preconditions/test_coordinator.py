@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.coordination.consul.requests import RaftVoter
-from agent.preconditions.definitions.consul import quorum_failures
+from agent.coordination.cluster.coordinator import Voter
+from agent.preconditions.coordinator import quorum_failures
 
 
 @pytest.mark.parametrize(
@@ -18,6 +18,6 @@ from agent.preconditions.definitions.consul import quorum_failures
         ("x", "", False),  # no member fails with it
     ],
 )
-def test_consul_must_keep_its_quorum_without_any_one_host(healthy, dead, fails) -> None:
-    voters = [RaftVoter(f"id-{host}", host, host, host in healthy) for host in healthy + dead]
-    assert len(list(quorum_failures(voters, {"a", "b"}))) == fails
+def test_coordinator_must_keep_its_quorum_without_any_one_host(healthy, dead, fails) -> None:
+    voters = [Voter(f"id-{host}", host, host, host in healthy) for host in healthy + dead]
+    assert len(list(quorum_failures(voters, {"a", "b"}, "etcd", "remove "))) == fails

@@ -1,4 +1,4 @@
-"""Checks that this node's Consul token can read and write a group's keys, for `quorate config check --node`."""
+"""Checks that this node's credentials can read and write a group's keys, for `quorate config check --node`."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ NO_SUCH_INDEX = 1 << 62
 
 
 async def check_permissions(coordinator: Coordinator, group: str, node: str) -> None:
-    """Raise CoordinationRefused if Consul denies access, and CoordinationError if it does not respond. Nothing is changed.
+    """Raise CoordinationRefused if the coordinator denies access, and CoordinationError if it does not respond. Nothing is changed.
 
-    Consul checks the ACL before it compares the index, so a write that can never match tests the write permission.
+    Consul and etcd check privileges before they compare the index, so a write that can never match tests the write permission.
     """
     await coordinator.read(group_prefix(group), TIMEOUT_S)
     await coordinator.transact((Operation(Verb.CAS, member_key(group, node), index=NO_SUCH_INDEX, value=b""),), TIMEOUT_S)

@@ -1,0 +1,1 @@
+"""The coordinator on etcd. It is imported only if etcd is configured."""

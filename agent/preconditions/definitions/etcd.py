@@ -1,0 +1,158 @@
+"""Whether etcd survives the loss of a host and has space left, which the leader of each group tests, and how it is set up."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+
+from agent.coordination.etcd.coordinator import EtcdCoordinator
+from agent.decision.severity import Severity
+from agent.preconditions import coordinator
+from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
+from agent.toolkit.errors import CoordinationError
+from agent.toolkit.etcd_api import ServerMetrics
+from agent.toolkit.text import size_text
+
+MAX_UNCOMPACTED_REVISIONS = 100_000
+"""One group writes this many in several hours, by which time the recommended compaction has run."""
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.CRITICAL,
+    consequence="the failure of a host would take etcd down too, and there would be no failover",
+    remedy="Run three etcd servers on separate hosts, and list all of them in coordination.etcd.url",
+    needs_agent=True,
+    runs_while=lambda context: context.is_leader,
+    every_s=15.0,
+    confirm_s=25.0,  # a server may be restarted
+)
+async def etcd_tolerance(context: Context) -> AsyncIterator[Observation]:
+    """Etcd keeps its quorum, and stays reachable, if any one host is lost."""
+    etcd = coordinator.running_coordinator(context, EtcdCoordinator)
+    async for observation in coordinator.tolerance_failures(context, etcd, "etcdctl member remove "):
+        yield observation
+
+
+def _is_leader_or_cannot_write(context: Context) -> bool:
+    """During an alarm there may be no leader, and the nodes cannot publish their results to one another."""
+    loop = None if context.agent is None else context.agent.parts.groups.get(context.group_name)
+    return context.is_leader or (loop is not None and bool(loop.context.runtime_state.coordinator_errors))
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.CRITICAL,
+    consequence="etcd accepts no writes, and there is no failover",
+    remedy="See docs/etcd.md#a-full-database",
+    needs_agent=True,
+    runs_while=_is_leader_or_cannot_write,
+    confirm_s=0.0,
+)
+async def etcd_alarms(context: Context) -> AsyncIterator[Observation]:
+    """Etcd has no alarm, such as NOSPACE."""
+    try:
+        alarms = await coordinator.running_coordinator(context, EtcdCoordinator).alarms()
+    except CoordinationError as error:
+        yield unknown("", f"{context.node} cannot read etcd's alarms: {error}")
+        return
+    for alarm in sorted(alarms):
+        remedy = None if alarm == "NOSPACE" else "Replace the server that `etcdctl alarm list` names, and run `etcdctl alarm disarm`"
+        yield failed(alarm, f"etcd has raised the alarm {alarm}", remedy=remedy)
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.WARNING,
+    consequence="etcd will reach its quota and stop accepting writes",
+    remedy="Set auto-compaction-retention to 1h on every etcd server (docs/etcd.md#compaction)",
+    needs_agent=True,
+    runs_while=lambda context: context.is_leader,
+    confirm_s=0.0,
+)
+async def etcd_compaction(context: Context) -> AsyncIterator[Observation]:
+    """Etcd [discards old revisions](etcd.md#compaction), and its database is below 80 % of the quota."""
+    try:
+        metrics = await coordinator.running_coordinator(context, EtcdCoordinator).metrics()
+    except CoordinationError as error:
+        yield unknown("", f"{context.node} cannot read etcd's metrics: {error}")
+        return
+    for observation in space_failures(metrics):
+        yield observation
+
+
+def space_failures(metrics: ServerMetrics) -> Iterator[Observation]:
+    quota = f"its quota of {size_text(metrics.quota_bytes)}"
+    if metrics.is_almost_full:
+        sentence = f"etcd's database takes {size_text(metrics.size_bytes)} of {quota}"
+        yield failed("", sentence, severity=Severity.CRITICAL, remedy="Compact and defragment it (docs/etcd.md#a-full-database)")
+    elif metrics.has_large_history:
+        yield failed("", f"etcd keeps {metrics.kept_revisions:,} revisions, which take {size_text(metrics.used_bytes)} of {quota}")
+    elif not metrics.was_compacted and metrics.kept_revisions > MAX_UNCOMPACTED_REVISIONS:
+        yield failed("", f"etcd has never compacted its {metrics.kept_revisions:,} revisions", severity=Severity.INFO)
+
+
+@precondition(
+    Scope.NODE,
+    Severity.CRITICAL,
+    consequence="agents cannot reach that etcd server from then on",
+    remedy="Renew its certificate; etcd reads the files again by itself",
+    applies=coordinator.https_urls,
+    every_s=coordinator.CERTIFICATE_INTERVAL_S,
+    confirm_s=0.0,
+)
+def etcd_certificate(context: Context) -> Iterator[Observation]:
+    """No certificate that etcd serves at an `https` URL [expires soon](security.md#certificates)."""
+    yield from coordinator.certificate_expiries(context)
+
+
+@precondition(
+    Scope.DOCTOR,
+    Severity.INFO,
+    consequence="its problems are unknown",
+    remedy="Run this on a node",
+    in_doctor=Severity.CRITICAL,
+)
+async def etcd_responds(context: Context) -> AsyncIterator[Observation]:
+    """Etcd can be examined."""
+    for observation in await coordinator.unreachable_clusters(context, EtcdCoordinator):
+        yield observation
+
+
+@precondition(
+    Scope.DOCTOR,
+    Severity.INFO,
+    consequence="no failover is possible while one is down",
+    remedy="Run three servers, on separate hosts",
+    in_doctor=Severity.CRITICAL,
+)
+async def etcd_servers(context: Context) -> AsyncIterator[Observation]:
+    """Etcd has at least three servers."""
+    for observation in await coordinator.small_clusters(context, EtcdCoordinator):
+        yield observation
+
+
+@precondition(
+    Scope.DOCTOR,
+    Severity.INFO,
+    consequence="anyone who can reach it can cause a failover",
+    remedy="Enable authentication, or require client certificates (docs/etcd.md#users-and-tls)",
+    applies=lambda context: (etcd := context.configuration.coordination.etcd) and etcd.cert is None,
+)
+async def etcd_authentication(context: Context) -> AsyncIterator[Observation]:
+    """Etcd requires a password, unless the agents have a client certificate."""
+    for observation in await coordinator.open_clusters(context, EtcdCoordinator, "password"):
+        yield observation
+
+
+@precondition(
+    Scope.NODE,
+    Severity.INFO,
+    consequence="the node cannot take part in its groups",
+    remedy="Use a user whose role may read and write the prefix (docs/etcd.md#users-and-tls)",
+    only_in_check=True,
+    in_check=Severity.CRITICAL,
+)
+async def etcd_permissions(context: Context) -> AsyncIterator[Observation]:
+    """The node's user may read and write the keys of its groups."""
+    for observation in await coordinator.missing_permissions(context, EtcdCoordinator):
+        yield observation

@@ -1,0 +1,154 @@
+"""Real etcd clusters on loopback addresses."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.lab.servers.consul.consul import free_loopback_addresses
+from tests.plugins.left_out import require_part
+from tests.polling import WAIT_LIMIT_S, eventually
+from tests.servers.freezing import freeze
+
+ROOT_PASSWORD = "root-secret"
+VERSIONS = ("etcd", pytest.param("etcd 3.5", marks=pytest.mark.extended), pytest.param("etcd 3.6", marks=pytest.mark.extended))
+"""The names of the parts. The first is the distribution's version."""
+
+
+@dataclass(frozen=True, slots=True)
+class EtcdTls:
+    """The servers' certificate, which `etcdctl` also uses as a client. Clients must present one from the same CA."""
+
+    ca: Path
+    cert: Path
+    key: Path
+
+
+class EtcdServer:
+    """The process of one server. After a restart it continues with the data in its directory."""
+
+    def __init__(self, binary: Path, directory: Path, address: str, addresses: Sequence[str], flags: Sequence[str], scheme: str) -> None:
+        self.binary = binary
+        self.address = address
+        self.url = f"{scheme}://{address}:2379"
+        self.data = directory / address
+        self.membership = (
+            f"--name=etcd-{address}",
+            f"--data-dir={self.data}",
+            f"--initial-advertise-peer-urls=http://{address}:2380",
+            "--initial-cluster=" + ",".join(f"etcd-{other}=http://{other}:2380" for other in addresses),
+        )
+        self.flags = flags
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        listen = (
+            f"--listen-client-urls={self.url}",
+            f"--advertise-client-urls={self.url}",
+            f"--listen-peer-urls=http://{self.address}:2380",
+        )
+        with Path(f"{self.data}.log").open("ab") as log:
+            command = (self.binary, *self.membership, *listen, "--bcrypt-cost=4", *self.flags)
+            self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env={}, start_new_session=True)
+
+    def kill(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait(WAIT_LIMIT_S)
+
+    def freeze(self) -> None:
+        assert self._process is not None
+        freeze(self._process.pid)
+
+    def thaw(self) -> None:
+        assert self._process is not None
+        self._process.send_signal(signal.SIGCONT)
+
+
+class EtcdCluster:
+    """Running servers, and `etcdctl` as their administrator."""
+
+    def __init__(self, servers: Sequence[EtcdServer], tls: EtcdTls | None) -> None:
+        self.servers = servers
+        self.urls = tuple(server.url for server in servers)
+        self._options = [] if tls is None else [f"--cacert={tls.ca}", f"--cert={tls.cert}", f"--key={tls.key}"]
+
+    def etcdctl(self, *arguments: str, urls: Sequence[str] = (), check: bool = True) -> subprocess.CompletedProcess[str]:
+        endpoints = f"--endpoints={','.join(urls or self.urls)}"
+        command = ("etcdctl", endpoints, "--dial-timeout=10s", "--command-timeout=20s", *self._options, *arguments)
+        result = subprocess.run(
+            command, capture_output=True, text=True, env={"PATH": os.environ["PATH"]}, timeout=WAIT_LIMIT_S, check=False
+        )
+        assert result.returncode == 0 or not check, result.stderr
+        return result
+
+    def wait_until_ready(self) -> None:
+        """Wait until every server answers a linearizable read."""
+        for url in self.urls:
+            eventually(lambda url=url: self.etcdctl("get", "ready", urls=[url], check=False).returncode == 0, what=f"etcd at {url}")
+
+    def status(self, server: EtcdServer) -> dict:
+        return json.loads(self.etcdctl("endpoint", "status", "-w", "json", urls=[server.url]).stdout)[0]["Status"]
+
+    def leader(self) -> EtcdServer:
+        return next(server for server in self.servers if (status := self.status(server))["leader"] == status["header"]["member_id"])
+
+    def enable_authentication(self) -> None:
+        self.etcdctl("user", "add", f"root:{ROOT_PASSWORD}")
+        self.etcdctl("user", "grant-role", "root", "root")
+        self.etcdctl("auth", "enable")
+        self._options.append(f"--user=root:{ROOT_PASSWORD}")
+
+    def add_user(self, user: str, password: str, prefix: str, permission: str = "readwrite") -> None:
+        """Create a user with only the privilege that docs/etcd.md grants."""
+        self.etcdctl("role", "add", user)
+        self.etcdctl("role", "grant-permission", user, "--prefix=true", permission, f"{prefix}/")
+        self.etcdctl("user", "add", f"{user}:{password}")
+        self.etcdctl("user", "grant-role", user, user)
+
+    def compact(self) -> None:
+        self.etcdctl("compact", "--physical", str(self.status(self.servers[0])["header"]["revision"]))
+
+    def restore(self, snapshot: Path, *options: str) -> None:
+        """Replace the data of every server with the snapshot, and start them again."""
+        for server in self.servers:
+            server.kill()
+            server.data.rename(tempfile.mkdtemp(dir=server.data.parent))
+            tool = utility if (utility := server.binary.with_name("etcdutl")).exists() else "etcdctl"
+            command = (tool, "snapshot", "restore", snapshot, *server.membership, *options)
+            subprocess.run(command, capture_output=True, check=True, timeout=WAIT_LIMIT_S)
+        for server in self.servers:
+            server.start()
+        self.wait_until_ready()
+
+
+@contextmanager
+def etcd_cluster(
+    part: str = "etcd", servers: int = 3, flags: Sequence[str] = (), tls: EtcdTls | None = None, addresses: Sequence[str] = ()
+) -> Iterator[EtcdCluster]:
+    """Run a cluster on `addresses`, or on free loopback addresses. At the end it is killed and its directory is removed."""
+    binary = require_part(part)
+    require_part("etcd")
+    addresses = addresses or free_loopback_addresses(servers)
+    if tls is not None:
+        flags = (*flags, f"--trusted-ca-file={tls.ca}", f"--cert-file={tls.cert}", f"--key-file={tls.key}", "--client-cert-auth")
+    if len(addresses) == 1:
+        flags = (*flags, "--heartbeat-interval=10", "--election-timeout=100")  # a single server then starts at once
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="q-etcd-")))
+        scheme = "http" if tls is None else "https"
+        cluster = EtcdCluster([EtcdServer(binary, directory, address, addresses, flags, scheme) for address in addresses], tls)
+        for server in cluster.servers:
+            stack.callback(server.kill)
+            server.start()
+        cluster.wait_until_ready()
+        yield cluster

@@ -8,6 +8,7 @@ WORKERS ?= 4
 PYTEST_OPTIONS := -q --dist worksteal
 PYTEST := $(VENV)/pytest $(PYTEST_OPTIONS)
 DEFAULT_TESTS = -n $(WORKERS) -m "not extended" --ignore=tests/tidy
+LAB_OPTIONS = $(if $(COORDINATOR),--coordinator $(COORDINATOR))
 
 # Always cache bytecode. Otherwise several hundred test processes would each spend two seconds compiling.
 unexport PYTHONDONTWRITEBYTECODE
@@ -57,9 +58,9 @@ walks: install  ## run the end-to-end tests: installation, reboots, containers, 
 sim: install  ## run 50,000 simulations (N=50000 SEED=0) and all mutants; a clean result is recorded in docs/measurements.md
 	@$(VENV)/python -m tests.simulation.tally $(if $(N),--runs $(N)) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
-lab: install  ## inject failures on three hosts with real Consul and report medians; needs root (N=5 SCENARIOS=tests/lab/scenarios/host_dead.yaml)
-	@$(VENV)/python -m tests.lab repeat $(or $(N),1) $(or $(SCENARIOS),$(filter-out %/large_database.yaml %/logical_subscriber.yaml,$(wildcard tests/lab/scenarios/*.yaml tests/lab/scenarios/*/*.yaml)))
-	@$(if $(SCENARIOS),true,$(VENV)/python -m tests.lab fences)
+lab: install  ## inject failures on three hosts and report medians; needs root (N=5 COORDINATOR=etcd SCENARIOS=tests/lab/scenarios/host_dead.yaml)
+	@$(VENV)/python -m tests.lab repeat $(LAB_OPTIONS) $(or $(N),1) $(or $(SCENARIOS),$(filter-out %/large_database.yaml %/logical_subscriber.yaml,$(wildcard tests/lab/scenarios/*.yaml tests/lab/scenarios/*/*.yaml)))
+	@$(if $(SCENARIOS),true,$(VENV)/python -m tests.lab fences $(LAB_OPTIONS))
 	@$(if $(SCENARIOS),true,QUORATE_TIMED=1 $(VENV)/python -m pytest -q -m timed tests/integration)
 
 bench: install  ## benchmark the simulator, and quorate against other tools; needs root and two hours; updates the README and docs/measurements.md

@@ -55,8 +55,8 @@ def read_samples(driver: BusyDriver) -> measures.Samples:
 def prepare(driver: BusyDriver, contender: Contender) -> LabHost:
     """Return the primary, once it has 300 MB of dirty pages and Consul's leader is on another host."""
     primary = eventually(driver.healthy_primary, WAIT_LIMIT_S, "the group is healthy")
-    if driver.lab.observer.consul_leader == primary.name:
-        driver.lab.make_consul_leader(next(name for name in driver.lab.hosts if name != primary.name))
+    if driver.lab.observer.coordinator_leader == primary.name:
+        driver.lab.make_coordinator_leader(next(name for name in driver.lab.hosts if name != primary.name))
     driver.run_script(primary, "dirty 300")
     sleep(SETTLE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
     if driver.healthy_primary() is not primary:

@@ -78,7 +78,7 @@ class BusyPatroni(BusyDriver):
         lab = self.lab
         lab.make_hosts()
         for host in lab.members():
-            host.start_consul()
+            host.coordinator.start()
             host.prepare({})
             self._configure(host)
         busy.flush_data_disks(lab.members())

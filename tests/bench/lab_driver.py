@@ -17,28 +17,27 @@ from tests.bench.contenders import ConsulSettings
 from tests.bench.driver import Driver
 from tests.bench.faults import Fault
 from tests.bench.services import Service
-from tests.bench.testbed import LEADER, with_settings
+from tests.bench.testbed import LEADER
 from tests.lab.host import LabHost
 from tests.lab.lab import Lab
-from tests.lab.scenario import Expect, HostSpec, Scenario, Start
+from tests.lab.scenario import CoordinatorSpec, Expect, HostSpec, Scenario, Start
 
 VIP = "192.0.2.100/24"
 
 
-class BenchLab(Lab):
-    """A lab whose Consul servers have the benchmark's settings."""
-
-    consul_settings = ConsulSettings()
-
-    def make_hosts(self) -> None:
-        super().make_hosts()
-        for host in self.hosts.values():
-            host.consul = with_settings(host.consul, self.consul_settings)
+def consul_with(settings: ConsulSettings) -> CoordinatorSpec:
+    """Return Consul with the benchmark's settings. Gossip keeps its default timing, as in testbed.py."""
+    changes: dict[str, JsonValue] = {
+        "performance": {"raft_multiplier": settings.raft_multiplier, "leave_drain_time": "0s"},
+        "autopilot": {"cleanup_dead_servers": settings.cleanup_dead_servers},
+        "gossip_lan": "default",
+    }
+    return CoordinatorSpec(type="consul", settings={"consul": changes})
 
 
 def scenario_of(service: Service, group: dict[str, JsonValue], consul_leader: str | None = None) -> Scenario:
     """Return a lab scenario that runs the service and has no steps. `group` holds further group settings for quorate.yaml."""
-    start = Start(leader=LEADER, consul_leader=consul_leader)
+    start = Start(leader=LEADER, coordinator_leader=consul_leader)
     if not service.behind_vip:
         return Scenario(engine=service.engine, start=start, group=group)
     return Scenario(
@@ -54,7 +53,7 @@ class LabDriver(Driver):
     """The parts of a driver that do not depend on the failover tool."""
 
     def __init__(self, scenario: Scenario) -> None:
-        self.lab = BenchLab(scenario, lambda _line: None)
+        self.lab = Lab(scenario, lambda _line: None)
 
     @abstractmethod
     def kill_agent(self, host: LabHost) -> None:

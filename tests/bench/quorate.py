@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.bench.contenders import Contender, QuorateSettings
-from tests.bench.lab_driver import LabDriver, scenario_of
+from tests.bench.lab_driver import LabDriver, consul_with, scenario_of
 from tests.lab.engines.service import ServiceLab
 from tests.lab.host import LabHost
 
@@ -14,9 +14,9 @@ class Quorate(LabDriver):
     def __init__(self, contender: Contender, settings: QuorateSettings, consul_leader: str) -> None:
         lease = {"ttl": f"{settings.ttl_ms}ms", "renew": f"{settings.renew_ms}ms", "fence_budget": f"{settings.fence_budget_ms}ms"}
         durability = "sync" if contender.is_sync else "async"
-        super().__init__(scenario_of(contender.service, {"durability": durability, "lease": dict(lease)}, consul_leader))
+        scenario = scenario_of(contender.service, {"durability": durability, "lease": dict(lease)}, consul_leader)
+        super().__init__(scenario.model_copy(update={"coordinator": consul_with(contender.consul)}))
         self._is_behind_vip = contender.service.behind_vip
-        self.lab.consul_settings = contender.consul
         if (check := settings.check) is not None:
             assert isinstance(self.lab.engine, ServiceLab)
             self.lab.engine.check |= {"every": f"{check.every_ms}ms", "timeout": f"{check.timeout_ms}ms", "fall": check.fall}

@@ -5,9 +5,10 @@
     python -m tests.lab soak --minutes N --seed S [--mode async|sync|strict] [--untimed] [--harmless]
     python -m tests.lab fences --runs N
 
-`--untimed` does not check durations, for use on a busy machine. Progress goes to standard error, and the result to standard output. The
-exit code is 0 for success, 1 if an expectation failed, 2 if a soak test was inconclusive, 64 for an invalid file or usage, 70 if the lab
-failed, and 130 if interrupted.
+Each takes `--coordinator`. `--untimed` does not check durations, for use on a busy machine.
+
+Progress goes to standard error, and the result to standard output. The exit code is 0 for success, 1 if an expectation failed, 2 if a soak
+test was inconclusive, 64 for an invalid file or usage, 70 if the lab failed, and 130 if interrupted.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from typing import NoReturn
 
 from tests.install import needs
 from tests.lab import fence_latency, harmless_soak, runner, scenario, soak
+from tests.lab.coordinators import COORDINATORS
 from tests.lab.network import LabFailed
 from tests.lab.priority import high_cpu_share
 
@@ -73,6 +75,8 @@ def main() -> int:
     fences_parser = commands.add_parser("fences", help="measure the watchdog's fencing latency on a busy host")
     fences_parser.add_argument("--runs", type=int, default=20)
     fences_parser.add_argument("--output", choices=("text", "json"), default="text")
+    for command in (run_parser, repeat_parser, soak_parser, fences_parser):
+        command.add_argument("--coordinator", choices=COORDINATORS, help="default: consul, unless the scenario needs another")
     arguments = parser.parse_args()
     if arguments.command == "soak" and arguments.harmless and (arguments.untimed or arguments.mode is not soak.Mode.SYNC):
         parser.error("--harmless cannot be combined with --untimed or another --mode")
@@ -110,7 +114,9 @@ def run_once(arguments: argparse.Namespace) -> int:
         busy = (loaded.busy or scenario.Busy()).model_copy(update={"scale": arguments.scale})
         loaded = loaded.model_copy(update={"busy": busy})
     keep = threading.Event() if arguments.keep else None
-    outcome = runner.run(loaded, arguments.file.stem, print_progress, keep, arguments.logs, untimed=arguments.untimed)
+    outcome = runner.run(
+        loaded, arguments.file.stem, print_progress, keep, arguments.logs, untimed=arguments.untimed, coordinator=arguments.coordinator
+    )
     return _print_outcome(outcome, arguments)
 
 
@@ -125,7 +131,7 @@ def format_outcome(outcome: runner.Outcome) -> str:
     """Format the timeline and then the figures as text."""
     lines = [f"{entry['at_s']:9.3f}  {entry['what']}" for entry in outcome.timeline]
     figures = {key: value for key, value in outcome.as_json().items() if key not in {"timeline", "failed", "outages_s"}}
-    lines += ["", *(f"{key:<21}{value}" for key, value in figures.items())]
+    lines += ["", *(f"{key:<23}{value}" for key, value in figures.items())]
     lines += [f"outage_s of {phase:<43} {value}" for phase, value in outcome.outages_s.items()]
     lines += [f"FAILED: {sentence}" for sentence in outcome.failed]
     return "\n".join(lines)
@@ -137,10 +143,13 @@ def repeat(arguments: argparse.Namespace) -> int:
     exit_code = EX_OK
     for file in arguments.files:
         loaded = scenario.load(file)
+        if not loaded.runs_on(arguments.coordinator):
+            print_progress(f"{file.stem:<40}skipped: it needs {loaded.coordinator.type}")
+            continue
         outcomes: list[runner.Outcome] = []
         for number in range(1, arguments.times + 1):
             progress_lines: list[str] = []
-            outcome = runner.run(loaded, file.stem, progress_lines.append)
+            outcome = runner.run(loaded, file.stem, progress_lines.append, coordinator=arguments.coordinator)
             outcomes.append(outcome)
             if not outcome.ok:
                 exit_code = EX_FAILED
@@ -155,7 +164,8 @@ def run_soak(arguments: argparse.Namespace) -> int:
     """Run the soak test. Return 1 if it found a violation, and 2 if it was inconclusive."""
     if arguments.harmless:
         generated = harmless_soak.generate(arguments.minutes * 60, arguments.seed)
-        return _print_outcome(runner.run(generated, "harmless soak", print_progress, logs=arguments.logs), arguments)
+        outcome = runner.run(generated, "harmless soak", print_progress, logs=arguments.logs, coordinator=arguments.coordinator)
+        return _print_outcome(outcome, arguments)
     report = soak.run(
         arguments.minutes * 60,
         arguments.seed,
@@ -164,6 +174,7 @@ def run_soak(arguments: argparse.Namespace) -> int:
         mode=arguments.mode,
         frozen_hosts=arguments.with_frozen_hosts,
         untimed=arguments.untimed,
+        coordinator=arguments.coordinator,
     )
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(asdict(report)) if arguments.output == "json" else soak.format_report(report), flush=True)
@@ -174,7 +185,7 @@ def run_soak(arguments: argparse.Namespace) -> int:
 
 def run_fences(arguments: argparse.Namespace) -> int:
     """Measure the fencing latency on a busy host. Return 1 if a fence was late."""
-    latencies = fence_latency.run(arguments.runs, print_progress)
+    latencies = fence_latency.run(arguments.runs, print_progress, arguments.coordinator)
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(asdict(latencies)) if arguments.output == "json" else fence_latency.format_latencies(latencies), flush=True)
     return EX_OK if latencies.ok else EX_FAILED
@@ -185,7 +196,7 @@ def _format_run(name: str, outcome: runner.Outcome) -> str:
     figures = f"outage {outcome.outage_s:7.3f} s  overlap {outcome.writable_overlap_s:g}  lost {outcome.acknowledged_lost}"
     figures += f"  vip {outcome.vip_lag_s:.3f} s" if outcome.vip_lag_s is not None else ""
     figures += f"  name {outcome.dns_lag_s} s" if outcome.dns_lag_s is not None else ""
-    return f"{name:<40}{figures}  Consul {outcome.consul_outage_s:6.3f} s  changes {outcome.leader_changes}  {verdict}"
+    return f"{name:<40}{figures}  coordinator {outcome.coordinator_outage_s:6.3f} s  changes {outcome.leader_changes}  {verdict}"
 
 
 def _summarise(name: str, outcomes: list[runner.Outcome]) -> dict[str, object]:
@@ -196,7 +207,7 @@ def _summarise(name: str, outcomes: list[runner.Outcome]) -> dict[str, object]:
         "outage_s": outages,
         "outage_s_median": round(statistics.median(outages), 3),
         "outage_s_max": max(outages),
-        "consul_outage_s_median": round(statistics.median(outcome.consul_outage_s for outcome in outcomes), 3),
+        "coordinator_outage_s_median": round(statistics.median(outcome.coordinator_outage_s for outcome in outcomes), 3),
         "writable_overlap_s_max": max(outcome.writable_overlap_s for outcome in outcomes),
         "acknowledged_lost": [outcome.acknowledged_lost for outcome in outcomes],
         "vip_lag_s": [outcome.vip_lag_s for outcome in outcomes],

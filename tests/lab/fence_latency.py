@@ -62,10 +62,10 @@ class FenceLatencies:
         return bool(self.after_ms) and self.in_time_count == len(self.after_ms)
 
 
-def run(times: int, on_progress: ProgressCallback) -> FenceLatencies:
+def run(times: int, on_progress: ProgressCallback, coordinator: str | None = None) -> FenceLatencies:
     """Measure `times` fences. Raise LabFailed if the lab itself fails."""
     fences = FenceLatencies()
-    with Lab(parse(SCENARIO, "the fences' own scenario"), on_progress) as lab:
+    with Lab(parse(SCENARIO, "the fences' own scenario"), on_progress, coordinator=coordinator) as lab:
         lab.start()
         host = lab.hosts["h1"]
         fences.load = f"{host.faults.start_cpu_hog(LOOPS_PER_CORE)}, {host.faults.start_memory_hog(MEMORY_SHARE)}"

@@ -8,12 +8,12 @@ from pathlib import Path
 import yaml
 from pydantic import JsonValue
 
+from tests.lab.coordinators.base import Coordinator
 from tests.lab.engines.base import ConfigTree, EngineConfig
 from tests.lab.network import LabFailed
 from tests.lab.scenario import GROUP, ROUTING_KEY, Scenario
 
 API_PORT = 8480
-CONSUL_PORT = 8500
 INTERFACE = "eth0"
 INFREQUENT_CHECK: ConfigTree = {"every": "2s", "timeout": "2s", "fall": 3}
 """For `other_groups`: no fault is aimed at their services, and frequent checks would overload a small machine."""
@@ -28,26 +28,27 @@ def configuration(
     dns: ConfigTree | None = None,
     cloud: ConfigTree | None = None,
     *,
+    coordinator: Coordinator,
     other_configs: Mapping[str, EngineConfig] | None = None,
 ) -> ConfigTree:
-    """Return the configuration for the host `local_host`. Hosts differ only in that each lists its own Consul server first.
+    """Return the configuration for the host `local_host`. Hosts differ only in that each lists its own server of the coordinator first.
 
     `paths` has the directories "state", "secrets" and "backups". `engine_config` is the engine's part, and `other_configs` the same for
     each of `other_groups`. `dns` configures the DNS record that points to the leader, and `cloud` the provider of the VIP.
     """
 
     def urls_of(cluster: Collection[str]) -> list[JsonValue]:
-        return [
-            f"http://{addresses[name]}:{CONSUL_PORT}" for name in sorted(addresses, key=lambda name: name != local_host) if name in cluster
-        ]
+        return [coordinator.url(addresses[name]) for name in sorted(addresses, key=lambda name: name != local_host) if name in cluster]
 
-    consul: ConfigTree = {"url": urls_of(addresses)}
+    servers: ConfigTree = {"url": urls_of(addresses)}
     nodes: dict[str, ConfigTree] = {name: {"address": address, "api": f"{address}:{API_PORT}"} for name, address in addresses.items()}
     for name, host in scenario.hosts.items():
         if host.site is not None:
             nodes[name]["site"] = host.site
-    if scenario.consul == "per_site":
-        consul = {"sites": {str(host.site): {"url": urls_of(scenario.consul_cluster_of(name))} for name, host in scenario.hosts.items()}}
+    if scenario.coordinator.per_site:
+        servers = {
+            "sites": {str(host.site): {"url": urls_of(scenario.coordinator_cluster_of(name))} for name, host in scenario.hosts.items()}
+        }
     overrides = {
         key: value for key, value in scenario.group.items() if key != "vip" and not (key == ROUTING_KEY and isinstance(value, dict))
     }
@@ -69,7 +70,7 @@ def configuration(
     secrets = paths["secrets"]
     return {
         "state_dir": str(paths["state"]),
-        "coordination": {"consul": consul},
+        "coordination": {coordinator.name: servers},
         "api": {"tokens_file": str(secrets / "tokens.yaml"), "peer_key_file": str(secrets / "peer")},
         "nodes": dict(nodes),
         **({"checks": checks} if checks else {}),

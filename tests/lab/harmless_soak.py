@@ -38,7 +38,7 @@ def _cpu_hog(rng: random.Random) -> list[RawStep]:
 
 
 def _disk_stall(rng: random.Random) -> list[RawStep]:
-    disks = rng.choice((["data"], ["state", "consul"], ["data", "state", "consul"]))
+    disks = rng.choice((["data"], ["state", "coordinator"], ["data", "state", "coordinator"]))
     return [{"fault": "disk_stall", "host": rng.choice(HOSTS), "disks": disks}, _heal_after(rng.uniform(1, MAX_STALL_S))]
 
 
@@ -52,13 +52,13 @@ def _agent_restart(rng: random.Random) -> list[RawStep]:
     return [{"fault": "kill_agent", "host": rng.choice(HOSTS[:-1])}]
 
 
-def _consul_restart(rng: random.Random) -> list[RawStep]:
-    return [{"fault": "consul_down", "host": rng.choice(("consul_leader", *HOSTS[:-1]))}, _heal_after(rng.uniform(1, 10))]
+def _coordinator_restart(rng: random.Random) -> list[RawStep]:
+    return [{"fault": "coordinator_down", "host": rng.choice(("coordinator_leader", *HOSTS[:-1]))}, _heal_after(rng.uniform(1, 10))]
 
 
 DISTURBANCES: tuple[Callable[[random.Random], list[RawStep]], ...] = (
     *(_maintenance,) * 3,
-    *(_cpu_hog, _disk_stall, _network_stall, _agent_restart, _consul_restart),
+    *(_cpu_hog, _disk_stall, _network_stall, _agent_restart, _coordinator_restart),
 )
 
 

@@ -1,7 +1,7 @@
-"""The processes of a lab host: a Consul server, the service, a watchdog and an agent, under a small supervisor (init.py).
+"""The processes of a lab host: the coordinator's server, the service, a watchdog and an agent, under a small supervisor (init.py).
 
-As in production, the agent starts and stops the service. The lab only prepares its files and kills it; see engines/. A killed Consul server
-is not restarted until `consul_up` or `heal`.
+As in production, the agent starts and stops the service. The lab only prepares its files and kills it; see engines/. A killed server of
+the coordinator is not restarted until `coordinator_up` or `heal`.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from agent.group.crash_points import ENVIRONMENT_VARIABLE, FILE_PREFIX
 from agent.group.disk.state_directory import GroupState
 from agent.toolkit.codec import CodecError, loads
 from agent.toolkit.files import is_locked
+from tests.lab.coordinators.server import Server
 from tests.lab.engines.base import LabEngine
 from tests.lab.faults import disks, host_faults
 from tests.lab.faults.throttled_disks import ThrottledDisks
 from tests.lab.group_file import with_changes
 from tests.lab.network import ROOT, Host, LabFailed, tail
 from tests.lab.scenario import GROUP, Busy
-from tests.lab.servers.consul.consul import ServerPlan
 from tests.lab.steps import Disk
 from tests.polling import eventually
 from tests.servers.postgres import PASSWORDS, PostgresServer
@@ -45,11 +45,11 @@ SHELL_FUNCTIONS = tuple(Path(__file__).with_name(name) for name in ("operator.sh
 
 @dataclass
 class LabHost:
-    """One host with its services. `consul` describes its Consul server, and `config_file` is its quorate.yaml."""
+    """One host with its services. `config_file` is its quorate.yaml."""
 
     host: Host
     directory: Path
-    consul: ServerPlan
+    coordinator: Server
     config_file: Path
     engine: LabEngine
     is_witness: bool = False
@@ -57,7 +57,6 @@ class LabHost:
     """Set only on members with the engine `postgres`."""
     frozen_units: set[str] = field(default_factory=set)
     dead_units: set[str] = field(default_factory=set)
-    consul_is_down: bool = False
     crashes: int = 0
     """How often its agent died at a configured crash point."""
     clock: host_faults.FakeWallClock | None = None
@@ -118,20 +117,6 @@ class LabHost:
             self.engine.prepare(self, settings)
 
     # ------------------------------------------------------------------ units
-
-    def start_consul(self) -> None:
-        """Start the Consul server, with its existing data if there is any."""
-        self.consul_is_down = False
-        self.consul.directory.mkdir(parents=True, exist_ok=True)
-        file = self.consul.directory / "consul.json"
-        file.write_text(json.dumps(self.consul.configuration()), encoding="utf-8")
-        command = [str(self.consul.binary), "agent", f"-config-file={file}"]
-        self.host.start_unit("consul", command, self.directory / "consul.log", {"GOMAXPROCS": "2"}, restart=False)
-
-    def stop_consul(self, signal_number: signal.Signals = signal.SIGTERM) -> None:
-        """Stop the Consul server with the given signal. The default is a clean shutdown."""
-        self.consul_is_down = True
-        self.host.stop_unit("consul", signal_number)
 
     def start_quorate(self) -> None:
         """Start the watchdog and the agent and, on a member, the engine's companion processes."""
@@ -298,7 +283,7 @@ class LabHost:
         self.faults.on_boot()
         if self.throttled_disks is not None:
             self.throttled_disks.add_host(self.host.namespaces.pid)
-        self.start_consul()
+        self.coordinator.start()
 
     def heal(self) -> None:
         """Undo all faults on this host that can be undone."""
@@ -315,8 +300,8 @@ class LabHost:
         self.thaw()
         self.faults.stop_hogs()
         self.restore_config()
-        if self.consul_is_down:
-            self.start_consul()
+        if self.coordinator.is_down:
+            self.coordinator.start()
         for unit in sorted(self.dead_units, reverse=True):  # the watchdog first
             self.start_unit(unit)
         self.dead_units.clear()
@@ -340,10 +325,6 @@ class LabHost:
         base = f"host={address or self.address} port={PORT} user=plain dbname=postgres sslmode=disable gssencmode=disable"
         return f"{base} options='{options}'" if options else base
 
-    def consul_elections(self) -> int:
-        """Return how many elections this host's Consul server has won so far."""
-        return self._read_log("consul.log").count("entering leader state")
-
     def failsafe_periods(self) -> int:
         """Return how often the agent has entered failsafe mode so far, in any group."""
         return self._read_log("agent.log").count("-> failsafe")
@@ -358,7 +339,7 @@ class LabHost:
             self.directory / "agent.log",
             self.directory / "watchdog.log",
             *(() if self.is_witness else self.engine.logs(self)),
-            self.directory / "consul.log",
+            self.coordinator.log,
         ]
         return "\n".join(f"---- {self.name}/{log.name}\n{tail(log, lines)}" for log in logs if log.exists())
 

@@ -1,4 +1,4 @@
-"""The life cycle of one lab: its hosts, Consul, the group, the client and the observer, built from a scenario and removed at the end.
+"""The life cycle of one lab: its hosts, the coordinator, the group, the client and the observer, from a scenario until their removal.
 
     with Lab(scenario, on_progress) as lab:
         lab.start()                 # waits until one primary accepts writes and every other member streams
@@ -10,7 +10,6 @@ after the first step show up in the figures instead.
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
 import subprocess
@@ -30,23 +29,24 @@ from agent.toolkit.errors import ConfigurationError
 from tests.install import needs
 from tests.lab import busy
 from tests.lab.cloud import start_cloud
+from tests.lab.coordinators import COORDINATORS
+from tests.lab.coordinators.server import Server
 from tests.lab.dns_endpoints import CONSUL_DNS_PORT, FULL_NAME, DnsEndpoints
 from tests.lab.engines import ENGINES
 from tests.lab.engines.base import ConfigTree, LeaderSource
 from tests.lab.faults import cgroups, disks
 from tests.lab.faults.host_faults import FakeWallClock
 from tests.lab.faults.throttled_disks import ThrottledDisks
-from tests.lab.group_file import API_PORT, CONSUL_PORT, configuration, configured_members
+from tests.lab.group_file import API_PORT, configuration, configured_members
 from tests.lab.host import LabHost, disk_path, script_command, write_secrets
 from tests.lab.measurement import pager
 from tests.lab.measurement.alert_recorder import AlertRecorder
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.processes import Client, Observer, TimelineEntry
 from tests.lab.measurement.status_recorder import StatusRecorder
-from tests.lab.network import ROOT, LabFailed, Network, unsupported_reason
+from tests.lab.network import ROOT, Host, LabFailed, Network, unsupported_reason
 from tests.lab.other_groups import RunningGroup
 from tests.lab.scenario import GROUP, InvalidScenario, Scenario
-from tests.lab.servers.consul.consul import ServerPlan
 from tests.lab.steps import CLIENT, SHOWN_CHARACTERS, Disk, Role, Selector, names_of
 from tests.polling import WAIT_LIMIT_S
 from tests.servers import pgbackrest
@@ -73,22 +73,37 @@ MEMORY_BYTES = 3 << 30
 ProgressCallback = Callable[[str], None]
 
 
-def missing_requirement(engine: str = "postgres") -> tuple[str, str] | None:
-    """Return why a lab with this engine cannot run here and how to fix that, or None if it can run."""
+def missing_requirement(coordinator: str, engine: str = "postgres") -> tuple[str, str] | None:
+    """Return why a lab with this coordinator and engine cannot run here and how to fix that, or None if it can run."""
     if reason := unsupported_reason():
         return reason, "run as root on Linux with iproute2 and nftables"
     if (missing := ENGINES[engine]().missing_requirement()) is not None:
         return missing
-    consul = needs.PARTS["Consul"]
-    return (consul.left_out, consul.hint) if consul.find() is None else None
+    part = needs.PARTS[COORDINATORS[coordinator].part]
+    return (part.left_out, part.hint) if part.find() is None else None
 
 
 class Lab:
-    """Everything that runs for one scenario. `in_memory` keeps all files on a tmpfs. For `untimed`, see `effective_timeout_s`."""
+    """Everything that runs for one scenario.
 
-    def __init__(self, scenario: Scenario, on_progress: ProgressCallback, *, in_memory: bool = False, untimed: bool = False) -> None:
+    `coordinator` is a key of COORDINATORS. `in_memory` keeps all files on a tmpfs. For `untimed`, see `effective_timeout_s`.
+    """
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        on_progress: ProgressCallback,
+        *,
+        coordinator: str | None = None,
+        in_memory: bool = False,
+        untimed: bool = False,
+    ) -> None:
+        if not scenario.runs_on(coordinator):
+            raise InvalidScenario((f"coordinator.type: this scenario needs {scenario.coordinator.type}",))
+        self.coordinator_name = coordinator or scenario.default_coordinator
+        self.coordinator = COORDINATORS[self.coordinator_name]
         for engine in (scenario.engine, *(other.engine for other in scenario.other_groups.values())):
-            if (missing := missing_requirement(engine)) is not None:
+            if (missing := missing_requirement(self.coordinator_name, engine)) is not None:
                 raise LabFailed("; ".join(missing))
         self.scenario = scenario
         self.engine = ENGINES[scenario.engine]()
@@ -138,7 +153,7 @@ class Lab:
         self.progress("hosts")
         self.make_hosts()
         for host in self.hosts.values():
-            host.start_consul()
+            host.coordinator.start()
         self.progress("services")
         self._prepare_services()
         self.endpoints.start()
@@ -152,12 +167,11 @@ class Lab:
         if self.scenario.start.quorate:
             for host in self.hosts.values():
                 host.start_quorate()
-        self.progress("Consul")
-        self._wait(
-            lambda: self.observer.consul_takes_writes[-1:] and self.observer.consul_takes_writes[-1][1], WAIT_LIMIT_S, "Consul takes writes"
-        )
-        if self.scenario.start.consul_leader is not None:
-            self.make_consul_leader(self.scenario.start.consul_leader)
+        self.progress(self.coordinator.part)
+        takes_writes = self.observer.coordinator_takes_writes
+        self._wait(lambda: takes_writes and takes_writes[-1][1], WAIT_LIMIT_S, "the coordinator takes writes")
+        if self.scenario.start.coordinator_leader is not None:
+            self.make_coordinator_leader(self.scenario.start.coordinator_leader)
         if self.scenario.start.quorate:
             self._wait_for_the_group()
         self.start_client()
@@ -191,7 +205,7 @@ class Lab:
         self.progress("the group")
         self._wait(self.is_healthy, self.effective_timeout_s(STARTUP_TIMEOUT_S), "the group is whole", pause_s=0.2)
         if self.engine.leader_source is not LeaderSource.SENTINEL:
-            voters = [self.hosts[name] for name in self.scenario.consul_cluster_of(self.leader())]
+            voters = [self.hosts[name] for name in self.scenario.coordinator_cluster_of(self.leader())]
             self._wait(lambda: all(host.is_trusted for host in voters), WAIT_LIMIT_S, "the state of every voter is trusted")
         self._wait(lambda: self.endpoints.all_point_to(self.leader()), WAIT_LIMIT_S, "the names point to the leader")
 
@@ -222,22 +236,13 @@ class Lab:
         """Create and boot the hosts, without starting any service on them."""
         names = list(self.scenario.hosts)
         addresses = {name: f"192.0.2.{FIRST_NUMBER + index}" for index, name in enumerate(names)}
-        binary = needs.find("Consul")
-        assert binary is not None
         self.network.add_sites({link.between: link.round_trip for link in self.scenario.links})
         for index, name in enumerate(names):
             self._make_host_directory(self.directory / name)
             host = self.network.add(name, FIRST_NUMBER + index, self.scenario.hosts[name].site)
-            data = disk_path(self.directory / name, Disk.CONSUL)
-            cluster = tuple(addresses[item] for item in self.scenario.consul_cluster_of(name))
-            quick_gossip = not self.scenario.sites and self.scenario.busy is None
-            plan = ServerPlan(
-                name, data, binary, host.address, cluster, len(cluster), removes_dead_servers=False, quick_gossip=quick_gossip
-            )
-            if self.scenario.routing.consul_service is not None:
-                plan = replace(plan, dns_port=CONSUL_DNS_PORT)
+            server = self._server_on(host, addresses)
             file = self.directory / name / "quorate.yaml"
-            self.hosts[name] = LabHost(host, self.directory / name, plan, file, self.engine, self.scenario.hosts[name].witness)
+            self.hosts[name] = LabHost(host, self.directory / name, server, file, self.engine, self.scenario.hosts[name].witness)
             if self.scenario.busy is not None:
                 self.hosts[name].busy = self.scenario.busy
                 self.hosts[name].throttled_disks = self._throttled_disks[name]
@@ -248,10 +253,26 @@ class Lab:
                 self.hosts[name].faults.create_cgroups()
         self._make_outside_hosts(addresses)
 
+    def _server_on(self, host: Host, addresses: Mapping[str, str]) -> Server:
+        program = needs.find(self.coordinator.part)
+        assert program is not None
+        return Server(
+            self.coordinator,
+            program,
+            host,
+            disk_path(self.directory / host.name, Disk.COORDINATOR),
+            self.directory / host.name / "coordinator.log",
+            cluster={name: addresses[name] for name in self.scenario.coordinator_cluster_of(host.name)},
+            settings=self.scenario.coordinator.settings.get(self.coordinator.name, {}),
+            starts_quickly=not self.scenario.sites and self.scenario.busy is None,
+            dns_port=None if self.scenario.routing.consul_service is None else CONSUL_DNS_PORT,
+        )
+
     def _make_outside_hosts(self, addresses: dict[str, str]) -> None:
         """Create the hosts of the observer and the client, and prepare what runs on them."""
         observer_host = self.network.add("observer", OBSERVER_NUMBER)
-        self.observer = Observer(observer_host, self.directory / "observer", addresses, self.engine.leader_source is LeaderSource.SENTINEL)
+        has_sentinels = self.engine.leader_source is LeaderSource.SENTINEL
+        self.observer = Observer(observer_host, self.directory / "observer", self.coordinator_name, addresses, has_sentinels)
         vip = str(self.scenario.routing.vip).split("/")[0] if self.scenario.through == "vip" else None
         dns_name = FULL_NAME if self.scenario.through == "name" else ""
         plan = self.engine.client_plan(self.directory / CLIENT, self.members(), dns_name or vip, self.scenario.workload.every)
@@ -290,7 +311,17 @@ class Lab:
         cloud = self._start_cloud()
         for name, host in self.hosts.items():
             paths = {"state": host.state_dir, "secrets": secrets, "backups": self.directory / BACKUPS_DIRECTORY}
-            tree = configuration(self.scenario, addresses, name, paths, keys, self.endpoints.dns, cloud, other_configs=other_keys)
+            tree = configuration(
+                self.scenario,
+                addresses,
+                name,
+                paths,
+                keys,
+                self.endpoints.dns,
+                cloud,
+                coordinator=self.coordinator,
+                other_configs=other_keys,
+            )
             host.config_file.write_text(yaml.safe_dump(tree | channels, sort_keys=False), encoding="utf-8")
         self._check_configuration(next(iter(self.hosts.values())).config_file)
 
@@ -319,19 +350,19 @@ class Lab:
         except ConfigurationError as error:
             raise InvalidScenario(tuple(f"group: {line.removeprefix(f'{file}:')}" for line in str(error).splitlines())) from None
 
-    def make_consul_leader(self, name: str) -> None:
-        def is_consul_leader() -> bool:
-            if self.observer.consul_leader == name:
+    def make_coordinator_leader(self, name: str) -> None:
+        def send_to_leader(method: str, path: str, body: bytes) -> bytes:
+            url = self.hosts[self.observer.coordinator_leader or name].coordinator.url
+            return self.observer.request(url + path, method, body.decode(), timeout_s=5.0)[1].encode()
+
+        def is_leader() -> bool:
+            if self.observer.coordinator_leader == name:
                 return True
-            if self.observer.consul_leader is not None:
-                url = f"http://{self.hosts[self.observer.consul_leader].address}:{CONSUL_PORT}/v1/operator/raft"
-                with suppress(ValueError, KeyError, StopIteration):
-                    servers = json.loads(self.observer.request(f"{url}/configuration")[1])["Servers"]
-                    server_id = next(server["ID"] for server in servers if server["Node"] == name)
-                    self.observer.request(f"{url}/transfer-leader?id={server_id}", "POST", timeout_s=5.0)
+            with suppress(ValueError, KeyError):
+                self.coordinator.transfer_leadership(send_to_leader, name)
             return False
 
-        self._wait(is_consul_leader, WAIT_LIMIT_S, f"{name} leads Consul", pause_s=0.3)
+        self._wait(is_leader, WAIT_LIMIT_S, f"{name} leads the coordinator", pause_s=0.3)
 
     def is_healthy(self) -> bool:
         """Return whether the lease is held, all other members stream from one primary and, in sync mode, the sync set is not empty."""
@@ -379,7 +410,7 @@ class Lab:
 
     def run_script(self, host: LabHost, script: str) -> None:
         """Run a bash script as root on this host, and add its output to the timeline. A failure is recorded in `script_failures`."""
-        settings = {**self.environment_of(host), "LAB": str(self.directory)}
+        settings = {**self.environment_of(host), "LAB": str(self.directory), "ADDRESS": host.address, "COORDINATOR": self.coordinator_name}
         for member in (*host.other_groups, host):
             settings |= member.engine.environment(member)
         settings["SCRIPT_S"] = f"{self.effective_timeout_s(SCRIPT_TIMEOUT_S):.0f}"
@@ -445,10 +476,10 @@ class Lab:
             return [host.name for host in self.members() if host.is_up and host.name != self.leader()]
         if name == Role.WITNESS:
             return self.scenario.witnesses
-        if name == Role.CONSUL_LEADER:
-            if self.observer.consul_leader is None:
-                raise LabFailed("Consul has no leader")
-            return (self.observer.consul_leader,)
+        if name == Role.COORDINATOR_LEADER:
+            if self.observer.coordinator_leader is None:
+                raise LabFailed("the coordinator has no leader")
+            return (self.observer.coordinator_leader,)
         if name == Role.ALL:
             return (*self.hosts, CLIENT)
         return (name,)

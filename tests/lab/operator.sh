@@ -22,6 +22,12 @@ sql() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1"; }
 # redis WORD...
 redis() { redis-cli -s "$SOCKET" "$@"; }
 
+# key KEY [VALUE]: print or set a key, through the coordinator's server on this host.
+key() { python -m tests.lab.coordinators.client "$@"; }
+
+# use_only_server ADDRESS: remove the coordinator's other servers from this host's quorate.yaml.
+use_only_server() { sed -i "/^coordination:/,/^api:/ {/- http:/ {/\/$1:/! d}}" "$QUORATE_CONFIG"; }
+
 # json EXPRESSION: print a Python expression, in which the keys of the JSON object on standard input are names.
 json() { python -Sc 'import json, sys; print(eval(sys.argv[1], json.load(sys.stdin)))' "$1"; }
 

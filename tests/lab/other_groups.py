@@ -22,7 +22,7 @@ class RunningGroup:
         self.name = name
         self.spec = spec
         self.engine = ENGINES[spec.engine]()
-        self.members = [LabHost(host.host, host.directory / name, host.consul, host.config_file, self.engine) for host in hosts]
+        self.members = [LabHost(host.host, host.directory / name, host.coordinator, host.config_file, self.engine) for host in hosts]
         for host, member in zip(hosts, self.members, strict=True):
             member.directory.mkdir(mode=0o755)
             host.other_groups.append(member)

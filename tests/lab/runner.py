@@ -33,7 +33,7 @@ EVENT_TIMEOUT_S = 30.0
 ALERT_TIMEOUT_S = 60.0
 """On an idle machine an alert takes half of this, for the scrape, the evaluation and the rule's own 15 s."""
 SETTLE_TIMEOUT_S = 20.0
-"""How long after `until` an expected result may still arrive. On a busy machine Consul may hold another election, or a member rewind."""
+"""How long after `until` an expected result may still arrive. On a busy machine there may be another election, or a rewind."""
 
 
 @dataclass
@@ -78,8 +78,8 @@ class Outcome:
     leader_changes: int = 0
     all_streaming: bool = False
     drill_rtos_s: dict[str, float | None] = field(default_factory=dict)
-    consul_outage_s: float = 0.0
-    consul_elections: int = 0
+    coordinator_outage_s: float = 0.0
+    coordinator_elections: int = 0
     failsafe_periods: int = 0
     notified_after_s: float | None = None
     other_groups: dict[str, GroupOutcome] = field(default_factory=dict)
@@ -106,6 +106,7 @@ def run(
     logs: Path | None = None,
     *,
     untimed: bool = False,
+    coordinator: str | None = None,
 ) -> Outcome:
     """Run the scenario and return its outcome. Raise LabFailed if the lab itself fails.
 
@@ -113,14 +114,14 @@ def run(
     """
     if untimed:
         scenario = scenario.untimed
-    with Lab(scenario, on_progress, in_memory=untimed and scenario.busy is None, untimed=untimed) as lab:
+    with Lab(scenario, on_progress, coordinator=coordinator, in_memory=untimed and scenario.busy is None, untimed=untimed) as lab:
         try:
             lab.start()
             start_ns = now_ns()
             counts = _count_instabilities(lab)
             first_step_ns, timeouts = _execute_steps(lab, start_ns)
             elections, periods = (after - before for before, after in zip(counts, _count_instabilities(lab), strict=True))
-            outcome = Outcome(name, consul_elections=elections, failsafe_periods=periods)
+            outcome = Outcome(name, coordinator_elections=elections, failsafe_periods=periods)
             _fill_outcome(lab, outcome, start_ns, first_step_ns or start_ns, timeouts)
         finally:
             if logs is not None:
@@ -133,9 +134,9 @@ def run(
 
 
 def _count_instabilities(lab: Lab) -> tuple[int, int]:
-    """Return the number of Consul elections and of failsafe periods so far."""
+    """Return the number of the coordinator's elections and of failsafe periods so far."""
     hosts = lab.hosts.values()
-    return sum(host.consul_elections() for host in hosts), sum(host.failsafe_periods() for host in hosts)
+    return sum(host.coordinator.elections() for host in hosts), sum(host.failsafe_periods() for host in hosts)
 
 
 def _keep_running(lab: Lab, outcome: Outcome, until: threading.Event) -> None:
@@ -276,7 +277,7 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
     outcome.crashes = lab.crashes()
     outcome.blind_s = round(measures.blind_s(samples), 3)
     outcome.leader_changes = _leader_changes(lab, first_step_ns)
-    outcome.consul_outage_s = round(measures.longest_false_s(lab.observer.consul_takes_writes, first_step_ns, closed_ns), 3)
+    outcome.coordinator_outage_s = round(measures.longest_false_s(lab.observer.coordinator_takes_writes, first_step_ns, closed_ns), 3)
     if lab.status_recorder is not None:
         lab.status_recorder.stop()
         outcome.told_outage_s = round(reported_outage_s(lab.status_recorder.samples, first_step_ns, end_ns), 3)
@@ -360,11 +361,11 @@ def build_timeline(lab: Lab, samples: Samples, start_ns: int) -> list[dict[str, 
 def check_expectations(scenario: Scenario, outcome: Outcome) -> list[str]:
     """Return a message for each expectation that the outcome violates."""
     expect = scenario.expect
-    over_consul_s = round(outcome.outage_s - outcome.consul_outage_s, 3)
+    over_coordinator_s = round(outcome.outage_s - outcome.coordinator_outage_s, 3)
     others = outcome.other_groups.items()
     upper_limits = (
         ("outage_s", outcome.outage_s, expect.outage_s_max),
-        ("outage_s over Consul's own", over_consul_s, expect.outage_s_over_consul_max),
+        ("outage_s over the coordinator's own", over_coordinator_s, expect.outage_s_over_coordinator_max),
         ("acknowledged_lost", outcome.acknowledged_lost, expect.acknowledged_lost_max),
         ("writable_overlap_s", outcome.writable_overlap_s, expect.writable_overlap_s_max),
         *((f"writable_overlap_s of {name}", other.writable_overlap_s, expect.writable_overlap_s_max) for name, other in others),
@@ -429,7 +430,7 @@ def _check_required_events(expect: Expect, outcome: Outcome) -> Iterator[str]:
             yield f"{figure}: {value}, and the client was without writes for {outcome.outage_s:g} s"
     if expect.critical_alerts is not None and set(expect.critical_alerts) != set(outcome.alerts):
         yield f"alerts: {outcome.alerts}, {list(expect.critical_alerts)} expected"
-    for figure in ("leader_changes", "all_streaming", "consul_elections", "failsafe_periods"):
+    for figure in ("leader_changes", "all_streaming", "coordinator_elections", "failsafe_periods"):
         value = getattr(outcome, figure)
         expected = getattr(expect, figure)
         if expected is not None and value != expected:

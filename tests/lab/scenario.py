@@ -18,6 +18,7 @@ from agent.configuration.section import Name
 from agent.configuration.validation import Section as Place
 from agent.configuration.validation import validate
 from agent.toolkit.units import format_duration, parse_duration_s
+from tests.lab.coordinators import COORDINATORS, DEFAULT_COORDINATOR
 from tests.lab.engines import ENGINES
 from tests.lab.steps import (
     ROLES,
@@ -76,11 +77,22 @@ class OtherGroup(StrictModel):
     """The VIP of each site. The client tries each in turn."""
 
 
+class CoordinatorSpec(StrictModel):
+    """The coordinator."""
+
+    type: Literal["consul", "etcd"] | None = None
+    """Set only if the scenario needs this type."""
+    per_site: bool = False
+    """Whether each of two sites has its own cluster, instead of one over all hosts."""
+    settings: dict[str, dict[str, JsonValue]] = Field(default_factory=dict)
+    """For each type, changes to the servers' configuration file. The value `default` removes a key."""
+
+
 class Start(StrictModel):
     """The initial state."""
 
     leader: Name | None = None
-    consul_leader: Name | None = None
+    coordinator_leader: Name | None = None
     quorate: bool = True
     """If false, a `before` script starts the service, and a later step starts quorate while the client is already writing."""
 
@@ -127,7 +139,7 @@ class Expect(StrictModel):
 
     outage_s_max: float | None = None
     outage_s_min: float | None = None
-    outage_s_over_consul_max: float | None = None
+    outage_s_over_coordinator_max: float | None = None
     acknowledged_lost_max: int | None = None
     writable_overlap_s_max: float | None = None
     writable_overlap_s_min: float | None = None
@@ -144,7 +156,7 @@ class Expect(StrictModel):
     all_streaming: bool | None = None
     told_off_s_max: float | None = None
     drill_off_s_max: float | None = None
-    consul_elections: int | None = None
+    coordinator_elections: int | None = None
     failsafe_periods: int | None = None
     notified_after_s_max: float | None = None
     phases: dict[str, PhaseLimits] = Field(default_factory=dict)
@@ -176,7 +188,7 @@ class Scenario(StrictModel):
         default_factory=lambda: {name: HostSpec() for name in ("h1", "h2", "h3")}
     )
     links: tuple[Link, ...] = ()
-    consul: Literal["shared", "per_site"] = "shared"
+    coordinator: CoordinatorSpec = CoordinatorSpec()
     start: Start = Start()
     group: dict[str, JsonValue] = Field(default_factory=dict)
     settings: dict[str, str | int] = Field(default_factory=dict)
@@ -205,9 +217,17 @@ class Scenario(StrictModel):
     def sites(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys(host.site for host in self.hosts.values() if host.site is not None))
 
-    def consul_cluster_of(self, name: str) -> tuple[str, ...]:
-        """Return the hosts whose Consul servers form a cluster with this host's."""
-        return tuple(other for other, host in self.hosts.items() if self.consul == "shared" or host.site == self.hosts[name].site)
+    @property
+    def default_coordinator(self) -> str:
+        return self.coordinator.type or DEFAULT_COORDINATOR
+
+    def runs_on(self, coordinator: str | None) -> bool:
+        """Return whether the scenario can run on this entry of COORDINATORS. None stands for its default."""
+        return coordinator is None or self.coordinator.type in {None, COORDINATORS[coordinator].name}
+
+    def coordinator_cluster_of(self, name: str) -> tuple[str, ...]:
+        """Return the hosts whose servers form a cluster with this host's."""
+        return tuple(other for other, host in self.hosts.items() if not self.coordinator.per_site or host.site == self.hosts[name].site)
 
     @property
     def ordered_steps(self) -> tuple[Step, ...]:
@@ -296,8 +316,11 @@ def _validate(scenario: Scenario) -> list[Problem]:
     problems += [Problem(("hosts", name), "this name is reserved") for name in scenario.hosts if name in ROLES]
     if scenario.start.leader is not None and scenario.start.leader not in scenario.members:
         problems.append(Problem(("start", "leader"), f"expected a host that runs the service: {', '.join(scenario.members)}"))
-    if scenario.start.consul_leader is not None and scenario.start.consul_leader not in scenario.hosts:
-        problems.append(Problem(("start", "consul_leader"), f"expected a host: {', '.join(scenario.hosts)}"))
+    if scenario.start.coordinator_leader is not None and scenario.start.coordinator_leader not in scenario.hosts:
+        problems.append(Problem(("start", "coordinator_leader"), f"expected a host: {', '.join(scenario.hosts)}"))
+    types = sorted({coordinator.name for coordinator in COORDINATORS.values()})
+    unknown_types = [name for name in scenario.coordinator.settings if name not in types]
+    problems += [Problem(("coordinator", "settings", name), f"expected one of {', '.join(types)}") for name in unknown_types]
     problems += _validate_sites(scenario)
     problems += _validate_routing(scenario)
     if GROUP in scenario.other_groups:
@@ -325,8 +348,8 @@ def _validate_sites(scenario: Scenario) -> list[Problem]:
         problems.append(
             Problem(("links",), f"expected one for each pair of sites: {', '.join(map(' and '.join, pairs)) or 'there is none'}")
         )
-    if scenario.consul == "per_site" and len(pairs) != 1:
-        problems.append(Problem(("consul",), "per_site needs exactly two sites"))
+    if scenario.coordinator.per_site and len(pairs) != 1:
+        problems.append(Problem(("coordinator", "per_site"), "needs exactly two sites"))
     for name, other in scenario.other_groups.items():
         if other.vips and other.vips.keys() != {scenario.hosts[member].site for member in scenario.members}:
             problems.append(Problem(("other_groups", name, "vips"), "expected one for each site that has a member"))
@@ -339,6 +362,8 @@ def _validate_routing(scenario: Scenario) -> list[Problem]:
     routing = scenario.routing
     if "vip" in scenario.group and ROUTING_KEY in scenario.group:
         problems.append(Problem(("group", "vip"), f"expected it in `{ROUTING_KEY}`, which is given, too"))
+    if routing.consul_service is not None and scenario.coordinator.type != "consul":
+        problems.append(Problem(("group", ROUTING_KEY, "consul_service"), "expected `coordinator: {type: consul}`"))
     if scenario.workload.through == "vip" and not routing.vip:
         problems.append(Problem(("workload", "through"), "there is no vip in `group`"))
     if scenario.workload.through == "name" and not (routing.dns and scenario.engine == "postgres"):

@@ -38,15 +38,15 @@ from tests.lab.steps import Fault, Step
 TTL_S = 2
 BASE_SCENARIO = f"""
 about: The group of a soak.
-start: {{leader: h1, consul_leader: h2}}
+start: {{leader: h1, coordinator_leader: h2}}
 group: {{lease: {{ttl: {TTL_S}s, renew: 400ms, fence_budget: 300ms}}, vip: 192.0.2.100/24}}
 workload: {{every: 20ms, through: leader}}
 """
 MIN_OUTAGE_S = 0.5
 """A shorter gap between acknowledged writes is not an outage, because a single commit can take that long in a loaded lab."""
 RECOVERY_TIMEOUT_S = 90.0
-MAX_CONSUL_OUTAGE_S = 20.0
-"""Consul normally elects a leader within seconds, and the group cannot recover without it."""
+MAX_COORDINATOR_OUTAGE_S = 20.0
+"""The coordinator normally elects a leader within seconds, and the group cannot recover without it."""
 READ_BACK_TIMEOUT_S = 20.0
 POLL_INTERVAL_S = 0.5
 BLIND_SHARE = 0.2
@@ -196,9 +196,9 @@ class Soak:
                 self._report.recovery_s_max = max(self._report.recovery_s_max, round((now_ns() - healed_ns) / 1e9, 3))
                 return
             time.sleep(POLL_INTERVAL_S)
-        consul_outage_s = measures.longest_false_s(lab.observer.consul_takes_writes, healed_ns, now_ns())
-        if consul_outage_s > MAX_CONSUL_OUTAGE_S:
-            raise LabFailed(f"Consul took no writes for {consul_outage_s:.0f} s after all was healed: this machine is too busy for a lab")
+        coordinator_outage_s = measures.longest_false_s(lab.observer.coordinator_takes_writes, healed_ns, now_ns())
+        if coordinator_outage_s > MAX_COORDINATOR_OUTAGE_S:
+            raise LabFailed(f"the coordinator took no writes for {coordinator_outage_s:.0f} s after healing: this machine is too busy")
         raise _NotRecovered(f"the group is not whole {timeout_s:g} s after all was healed")
 
     def _check_round(self, soak_round: Round, began_ns: int, samples_offset: int) -> None:
@@ -282,6 +282,7 @@ def run(
     mode: Mode = Mode.SYNC,
     frozen_hosts: bool = False,
     untimed: bool = False,
+    coordinator: str | None = None,
 ) -> Report:
     """Run a soak test and return its report. Raise LabFailed if the lab itself fails.
 
@@ -290,7 +291,7 @@ def run(
     """
     report = Report(seed, mode, untimed)
     scenario = soak_scenario(mode)
-    with Lab(scenario.untimed if untimed else scenario, on_progress, in_memory=True, untimed=untimed) as lab:
+    with Lab(scenario.untimed if untimed else scenario, on_progress, coordinator=coordinator, in_memory=True, untimed=untimed) as lab:
         soak = Soak(lab, report)
         try:
             lab.start()

@@ -137,9 +137,9 @@ def _config_change(rng: random.Random) -> list[RawStep]:
     return [{"fault": Fault.CONFIG_CHANGE, "host": rng.choice((*TARGET_ROLES, "all")), "set": change}]
 
 
-def _consul_down(rng: random.Random) -> list[RawStep]:
-    host = rng.choice((*TARGET_ROLES, "consul_leader", None))
-    return [{"fault": Fault.CONSUL_DOWN, **({} if host is None else {"host": host})}]
+def _coordinator_down(rng: random.Random) -> list[RawStep]:
+    host = rng.choice((*TARGET_ROLES, "coordinator_leader", None))
+    return [{"fault": Fault.COORDINATOR_DOWN, **({} if host is None else {"host": host})}]
 
 
 FAULT_GENERATORS: Mapping[str, Callable[[random.Random], list[RawStep]]] = {
@@ -152,7 +152,7 @@ FAULT_GENERATORS: Mapping[str, Callable[[random.Random], list[RawStep]]] = {
     "freeze_watchdog": _on_the_leader(Fault.FREEZE_WATCHDOG),
     "freeze_service": _on_a_member(Fault.FREEZE_SERVICE),
     "host_down": _on_a_member(Fault.HOST_DOWN),
-    "host_of_consul_leader_down": _fixed_step(fault=Fault.HOST_DOWN, host="consul_leader"),
+    "host_of_coordinator_leader_down": _fixed_step(fault=Fault.HOST_DOWN, host="coordinator_leader"),
     "partition": _partition,
     "one_way": _one_way,
     "loss": _loss,
@@ -163,8 +163,8 @@ FAULT_GENERATORS: Mapping[str, Callable[[random.Random], list[RawStep]]] = {
     "disk_full_data": _on_the_leader(Fault.DISK_FULL, of="data"),
     "disk_full_state": _on_a_member(Fault.DISK_FULL, of="state"),
     "config_change": _config_change,
-    "consul_leader_kill": _fixed_step(fault=Fault.CONSUL_LEADER_KILL),
-    "consul_down": _consul_down,
+    "coordinator_leader_kill": _fixed_step(fault=Fault.COORDINATOR_LEADER_KILL),
+    "coordinator_down": _coordinator_down,
     "switchover": _fixed_step(command="switchover main"),
 }
 """The faults that a round can inject, each with the function that generates its steps."""

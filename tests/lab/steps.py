@@ -48,9 +48,13 @@ class Fault(StrEnum):
     DISK_STALL = "disk_stall"
     CLOCK_STEP = "clock_step"
     CONFIG_CHANGE = "config_change"
-    CONSUL_LEADER_KILL = "consul_leader_kill"
-    CONSUL_DOWN = "consul_down"
-    CONSUL_UP = "consul_up"
+    COORDINATOR_LEADER_KILL = "coordinator_leader_kill"
+    COORDINATOR_DOWN = "coordinator_down"
+    COORDINATOR_UP = "coordinator_up"
+    COORDINATOR_WIPE = "coordinator_wipe"
+    COORDINATOR_REPLACE = "coordinator_replace"
+    COORDINATOR_SNAPSHOT = "coordinator_snapshot"
+    COORDINATOR_RESTORE = "coordinator_restore"
     QUORATE_DOWN = "quorate_down"
     QUORATE_UP = "quorate_up"
     DNS_DOWN = "dns_down"
@@ -64,7 +68,7 @@ class Role(StrEnum):
     LEADER = "leader"
     STANDBY = "standby"
     WITNESS = "witness"
-    CONSUL_LEADER = "consul_leader"
+    COORDINATOR_LEADER = "coordinator_leader"
     CLIENT = CLIENT
     ALL = "all"
 
@@ -85,7 +89,7 @@ class Disk(StrEnum):
 
     DATA = "data"
     STATE = "state"
-    CONSUL = "consul"
+    COORDINATOR = "coordinator"
 
 
 ROLES = frozenset(role.value for role in Role)
@@ -100,7 +104,7 @@ FENCING_FAULTS = frozenset(
 HOST = ("host",)
 REQUIRED_KEYS: Mapping[Fault, tuple[str, ...]] = {
     **dict.fromkeys((Fault.KILL_SERVICE, Fault.KILL_BACKEND, Fault.KILL_AGENT, Fault.KILL_WATCHDOG, Fault.HOST_DOWN, Fault.HOST_UP), HOST),
-    **dict.fromkeys((Fault.END_SERVICE, Fault.QUORATE_DOWN, Fault.QUORATE_UP), HOST),
+    **dict.fromkeys((Fault.END_SERVICE, Fault.QUORATE_DOWN, Fault.QUORATE_UP, Fault.COORDINATOR_REPLACE), HOST),
     **dict.fromkeys((Fault.FREEZE_SERVICE, Fault.FREEZE_AGENT, Fault.FREEZE_WATCHDOG, Fault.FREEZE_HOST, Fault.CPU_HOG), HOST),
     **dict.fromkeys((Fault.SITE_DOWN, Fault.SITE_UP, Fault.SITE_ISOLATED), ("site",)),
     Fault.LINK_CUT: ("between",),
@@ -119,8 +123,8 @@ OPTIONAL_KEYS: Mapping[Fault, tuple[str, ...]] = {
     Fault.KILL_WATCHDOG: ("stay",),
     Fault.FREEZE_AGENT: ("watchdog",),
     Fault.CPU_HOG: ("per_core",),
-    Fault.CONSUL_DOWN: HOST,
-    Fault.CONSUL_UP: HOST,
+    Fault.COORDINATOR_DOWN: HOST,
+    Fault.COORDINATOR_UP: HOST,
     Fault.DNS_DOWN: ("stay",),
 }
 COMMON_KEYS = frozenset({"at", "wait", "after", "phase", "fault", "command", "shell"})

@@ -74,15 +74,15 @@ def lose(*given):
     return [3] if len(calls) > 1 else found
 
 soak.read_lost_rows = lose
-report = soak.run(900, 28, lambda line: print(line, file=sys.stderr), Path(sys.argv[1]), untimed=True)
+report = soak.run(900, 28, lambda line: print(line, file=sys.stderr), Path(sys.argv[1]), untimed=True, coordinator="etcd")
 print(json.dumps(asdict(report)))
 """
 
 
 @pytest.fixture
 def lab_requirements() -> None:
-    require_part("Consul")
-    if (missing := missing_requirement()) is not None:
+    require_part("etcd")
+    if (missing := missing_requirement("etcd")) is not None:
         left_out(*missing)
 
 
@@ -112,7 +112,7 @@ def seed_that_starts_with(name: str, min_hold_s: float) -> int:
 def run_one_round(mode: str, seed: int, logs: Path) -> tuple[int, dict[str, Any]]:
     """Return the exit code and the report."""
     options = ["--mode", mode, "--minutes", "0.05", "--seed", str(seed), "--logs", str(logs), "--untimed", "--output", "json"]
-    command = [sys.executable, "-m", "tests.lab", "soak", *options]
+    command = [sys.executable, "-m", "tests.lab", "soak", "--coordinator", "etcd", *options]
     result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=RUN_TIMEOUT_S)
     assert result.stdout, result.stderr
     return result.returncode, json.loads(result.stdout.splitlines()[-1])

@@ -14,7 +14,7 @@ from tests.lab.network import ROOT, Host, LabFailed
 from tests.lab.priority import set_cpu_share
 
 MEMORY_BYTES = 1 << 30
-"""The memory limit of a host with a memory hog. Consul, Postgres, the agent and the watchdog use about 0.3 GB of it."""
+"""The memory limit of a host with a memory hog. The coordinator, Postgres, the agent and the watchdog use about 0.3 GB of it."""
 HOG_LIFETIME_S = 1800
 """A hog exits by itself after this time."""
 CPU_UNIT = "cpu_hog"

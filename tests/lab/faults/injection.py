@@ -7,14 +7,16 @@ import signal
 import sys
 from collections.abc import Callable, Mapping
 
+from tests.lab.coordinators.server import Server
 from tests.lab.host import BACKEND, LabHost
 from tests.lab.lab import Lab
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import LabFailed
-from tests.lab.steps import CLIENT, Fault, Step
+from tests.lab.steps import CLIENT, Fault, Role, Step
 
 COMMAND_TIMEOUT_S = 60.0
 LOOPS_PER_CORE = 2
+SNAPSHOT = "coordinator.snapshot"
 
 
 class NoTarget(LabFailed):
@@ -209,28 +211,58 @@ def _loss(lab: Lab, step: Step) -> str:
     return f"{step.share:.0%} of the packets are lost: {', '.join(names)}"
 
 
-def _consul_leader_kill(lab: Lab, _step: Step) -> str:
-    name = lab.select("consul_leader")[0]
+def _coordinator_leader_kill(lab: Lab, _step: Step) -> str:
+    name = lab.select(Role.COORDINATOR_LEADER)[0]
     if not lab.hosts[name].is_running:
-        raise NoTarget(f"Consul's leader was on {name}, which is down or frozen")
-    lab.hosts[name].stop_consul(signal.SIGKILL)
-    return f"Consul's leader killed: {name}"
+        raise NoTarget(f"the coordinator's leader was on {name}, which is down or frozen")
+    lab.hosts[name].coordinator.stop(signal.SIGKILL)
+    return f"the coordinator's leader killed: {name}"
 
 
-def _consul_down(lab: Lab, step: Step) -> str:
-    hosts = [
-        host for host in (_active_hosts(lab, step) if step.host else lab.hosts.values()) if host.is_running and not host.consul_is_down
-    ]
+def _coordinator_hosts(lab: Lab, step: Step, *, is_down: bool) -> list[LabHost]:
+    hosts = _active_hosts(lab, step) if step.host else lab.hosts.values()
+    return [host for host in hosts if host.is_running and host.coordinator.is_down == is_down]
+
+
+def _coordinator_down(lab: Lab, step: Step) -> str:
+    hosts = _coordinator_hosts(lab, step, is_down=False)
     for host in hosts:
-        host.stop_consul()
-    return _describe("Consul stopped cleanly", hosts)
+        host.coordinator.stop()
+    return _describe("coordinator stopped cleanly", hosts)
 
 
-def _consul_up(lab: Lab, step: Step) -> str:
-    hosts = [host for host in (_active_hosts(lab, step) if step.host else lab.hosts.values()) if host.is_running and host.consul_is_down]
+def _coordinator_up(lab: Lab, step: Step) -> str:
+    hosts = _coordinator_hosts(lab, step, is_down=True)
     for host in hosts:
-        host.start_consul()
-    return _describe("Consul started", hosts)
+        host.coordinator.start()
+    return _describe("coordinator started", hosts)
+
+
+def _coordinator_wipe(lab: Lab, _step: Step) -> str:
+    for host in lab.hosts.values():
+        host.coordinator.wipe()
+    return "coordinator killed and wiped"
+
+
+def _coordinator_replace(lab: Lab, step: Step) -> str:
+    hosts = _active_hosts(lab, step)
+    for host in hosts:
+        host.coordinator.replace()
+    return _describe("new, empty coordinator", hosts)
+
+
+def _leaders_servers(lab: Lab) -> list[Server]:
+    return [lab.hosts[name].coordinator for name in lab.scenario.coordinator_cluster_of(lab.leader())]
+
+
+def _coordinator_snapshot(lab: Lab, _step: Step) -> str:
+    lab.coordinator.save_snapshot(_leaders_servers(lab)[0], lab.directory / SNAPSHOT)
+    return "snapshot of the coordinator saved"
+
+
+def _coordinator_restore(lab: Lab, _step: Step) -> str:
+    lab.coordinator.restore_snapshot(_leaders_servers(lab), lab.directory / SNAPSHOT)
+    return "coordinator restored"
 
 
 def _dns_down(lab: Lab, step: Step) -> str:
@@ -280,9 +312,13 @@ _FAULTS: Mapping[Fault, Callable[[Lab, Step], str]] = {
     Fault.PARTITION: _partition,
     Fault.ONE_WAY: _one_way,
     Fault.LOSS: _loss,
-    Fault.CONSUL_LEADER_KILL: _consul_leader_kill,
-    Fault.CONSUL_DOWN: _consul_down,
-    Fault.CONSUL_UP: _consul_up,
+    Fault.COORDINATOR_LEADER_KILL: _coordinator_leader_kill,
+    Fault.COORDINATOR_DOWN: _coordinator_down,
+    Fault.COORDINATOR_UP: _coordinator_up,
+    Fault.COORDINATOR_WIPE: _coordinator_wipe,
+    Fault.COORDINATOR_REPLACE: _coordinator_replace,
+    Fault.COORDINATOR_SNAPSHOT: _coordinator_snapshot,
+    Fault.COORDINATOR_RESTORE: _coordinator_restore,
     Fault.DNS_DOWN: _dns_down,
     Fault.DNS_UP: _dns_up,
     Fault.HEAL: _heal,

@@ -32,7 +32,7 @@ return ids"""
 @contextmanager
 def running_lab(engine: str, group: dict[str, object]) -> Iterator[Lab]:
     settings = {"max_connections": 200} if engine == "postgres" else {"appendonly": "yes"}
-    tree = {"engine": engine, "start": {"leader": "h1", "consul_leader": "h2"}, "group": group, "settings": settings}
+    tree = {"engine": engine, "start": {"leader": "h1", "coordinator_leader": "h2"}, "group": group, "settings": settings}
     with Lab(parse(json.dumps(tree), "the libraries' lab"), lambda _: None, in_memory=True) as lab:
         lab.start()
         yield lab
@@ -48,7 +48,7 @@ def inject(lab: Lab, fault: str, applications: Applications, clients: int) -> di
     eventually(lab.is_healthy)
     applications.wait_until_working(clients)
     leader = lab.hosts[lab.leader()]
-    lab.make_consul_leader(next(name for name in lab.hosts if name != leader.name))
+    lab.make_coordinator_leader(next(name for name in lab.hosts if name != leader.name))
     fault_s = time.time()
     {"switchover": lambda: shell(lab, "quorate switchover main --yes"), "crash": leader.kill_service, "dead host": leader.crash}[fault]()
     eventually(lambda: lab.is_taken_over(leader.name))

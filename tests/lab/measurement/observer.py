@@ -1,23 +1,22 @@
-"""The lab's observer process. It watches Consul and sends HTTP requests for the lab, from a host that is never partitioned.
+"""The lab's observer process. It watches the coordinator and sends HTTP requests for the lab, from a host that is never partitioned.
 
     python -m tests.lab.measurement.observer PLAN.json        # runs until its standard input is closed
 
 It prints one JSON line for each of these events:
 
-- The epoch, state, holder or sync set of the lease changes. The lease is read from each Consul server in turn. Stale reads are allowed,
+- The epoch, state, holder or sync set of the lease changes. The lease is read from each server in turn. Stale reads are allowed,
   so that a server without a leader still responds, and a value older than one already seen is ignored.
 - With Redis Sentinel, the master changes. Each Sentinel is queried in turn, and an epoch older than one already seen is ignored.
-- Consul's leader changes.
-- Consul starts or stops accepting writes. A small write is tried every 50 ms, so Consul's own election is measured in the same run.
+- The coordinator's leader changes.
+- The coordinator starts or stops accepting writes. A small write is tried every 50 ms, so its own election is measured in the same run.
 - A request from the lab completes. The input is {"token", "url", "method", "body", "timeout_s"}, and the output is {"token", "status",
   "text"}.
 
-Every line has a CLOCK_BOOTTIME timestamp in nanoseconds. The observer imports only the standard library, and writes only its probe key.
+Every line has a CLOCK_BOOTTIME timestamp in nanoseconds. The observer loads no library, and writes only its probe key.
 """
 
 from __future__ import annotations
 
-import base64
 import http.client
 import json
 import socket
@@ -31,29 +30,31 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from tests.lab.coordinators import COORDINATORS
+from tests.lab.coordinators.base import Coordinator
+from tests.lab.coordinators.client import REQUEST_ERRORS, Connection
+
 LEASE_POLL_S = 0.1
 PROBE_INTERVAL_S = 0.05
 TIMEOUT_S = 0.3
 SENTINEL_PORT = 26379
 SENTINEL_MASTER = "mymaster"
 SENTINEL_POLL_S = 0.01
-LEASE_PATH = "/v1/kv/quorate/main/lease?stale"
-LEADER_PATH = "/v1/status/leader"
-PROBE_PATH = "/v1/kv/lab/probe"
-SERVER_PORT = ":8300"
+LEASE_KEY = "quorate/main/lease"
+PROBE_KEY = "lab/probe"
 
 _stdout_lock = threading.Lock()
-REQUEST_ERRORS = (OSError, http.client.HTTPException, ValueError)
 
 
 @dataclass(frozen=True)
 class Plan:
     """The observer's configuration.
 
-    `servers` has the address of each host's Consul server, whose HTTP port is 8500. With `sentinels`, each host runs a Sentinel, and the
-    leader is read from those instead of from the lease.
+    `servers` has the address of each host's server of the `coordinator`. With `sentinels`, each host runs a Sentinel, and the leader is
+    read from those instead of from the lease.
     """
 
+    coordinator: str
     servers: dict[str, str]
     sentinels: bool = False
 
@@ -66,49 +67,26 @@ def emit(**message: object) -> None:
         sys.stdout.flush()
 
 
-class ConsulConnection:
-    """A keep-alive connection to one Consul server."""
-
-    def __init__(self, address: str) -> None:
-        self._address = address
-        self._connection: http.client.HTTPConnection | None = None
-
-    def request(self, path: str, method: str = "GET", body: bytes | None = None) -> tuple[int, bytes]:
-        """Return the status and body of the response. On failure, raise one of REQUEST_ERRORS and reconnect for the next request."""
-        if self._connection is None:
-            self._connection = http.client.HTTPConnection(self._address, 8500, timeout=TIMEOUT_S)
-        try:
-            self._connection.request(method, path, body)
-            response = self._connection.getresponse()
-            return response.status, response.read()
-        except REQUEST_ERRORS:
-            self._connection.close()
-            self._connection = None
-            raise
-
-
 class LeaseWatch:
     """Reports changes of the lease."""
 
-    def __init__(self, addresses: Sequence[str]) -> None:
-        self._connections = [ConsulConnection(address) for address in addresses]
+    def __init__(self, coordinator: Coordinator, addresses: Sequence[str]) -> None:
+        self._coordinator = coordinator
+        self._connections = [Connection(address, coordinator.port, TIMEOUT_S) for address in addresses]
         self._newest = (-1, -1)
         self._reported: tuple[object, ...] = ()
 
     def run(self) -> None:
         while True:
             for connection in self._connections:
-                with suppress(*REQUEST_ERRORS, KeyError):
+                with suppress(*REQUEST_ERRORS):
                     self._poll(connection)
                 time.sleep(LEASE_POLL_S)
 
-    def _poll(self, connection: ConsulConnection) -> None:
-        status, text = connection.request(LEASE_PATH)
-        if status != http.client.OK:
-            return
-        entry = json.loads(text)[0]
-        record = json.loads(base64.b64decode(entry["Value"]))
-        newest = (record["epoch"], entry["ModifyIndex"])
+    def _poll(self, connection: Connection) -> None:
+        value, index = self._coordinator.read(connection.send, LEASE_KEY)
+        record = json.loads(value)
+        newest = (record["epoch"], index)
         if newest <= self._newest:
             return
         self._newest = newest
@@ -149,12 +127,13 @@ class SentinelWatch:
             emit(lease=lease)
 
 
-class ConsulWatch:
-    """Reports Consul's leader, and whether Consul accepts writes."""
+class CoordinatorWatch:
+    """Reports the coordinator's leader, and whether the coordinator accepts writes."""
 
-    def __init__(self, servers: dict[str, str]) -> None:
+    def __init__(self, coordinator: Coordinator, servers: dict[str, str]) -> None:
+        self._coordinator = coordinator
         self._names = {address: name for name, address in servers.items()}
-        self._connections = {address: ConsulConnection(address) for address in servers.values()}
+        self._connections = {address: Connection(address, coordinator.port, TIMEOUT_S) for address in servers.values()}
         self._current_address = next(iter(self._connections))
         self._leader: str | None = None
         self._accepts_writes = False
@@ -172,7 +151,7 @@ class ConsulWatch:
         accepts_writes = self._probe()
         if accepts_writes != self._accepts_writes:
             self._accepts_writes = accepts_writes
-            emit(consul_takes_writes=accepts_writes, **({} if accepts_writes else {"at_ns": sent_ns}))
+            emit(coordinator_takes_writes=accepts_writes, **({} if accepts_writes else {"at_ns": sent_ns}))
         if self._probe_count % 4 == 0 or not accepts_writes:
             self._poll_leader()
 
@@ -180,20 +159,18 @@ class ConsulWatch:
         """Write through the current server, and return whether that succeeded. After a failure, switch to the next server."""
         self._probe_count += 1
         with suppress(*REQUEST_ERRORS):
-            status, _ = self._connections[self._current_address].request(PROBE_PATH, "PUT", str(self._probe_count).encode())
-            if status == http.client.OK:
-                return True
+            self._coordinator.write(self._connections[self._current_address].send, PROBE_KEY, str(self._probe_count).encode())
+            return True
         addresses = list(self._connections)
         self._current_address = addresses[(addresses.index(self._current_address) + 1) % len(addresses)]
         return False
 
     def _poll_leader(self) -> None:
         with suppress(*REQUEST_ERRORS):
-            _, text = self._connections[self._current_address].request(LEADER_PATH)
-            leader = self._names.get(json.loads(text).removesuffix(SERVER_PORT))
+            leader = self._names.get(self._coordinator.leader(self._connections[self._current_address].send))
             if leader is not None and leader != self._leader:
                 self._leader = leader
-                emit(consul_leader=leader)
+                emit(coordinator_leader=leader)
 
 
 def forward_request(request: dict[str, object]) -> None:
@@ -214,8 +191,9 @@ def forward_request(request: dict[str, object]) -> None:
 
 def main() -> int:
     plan = Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))
-    leader = SentinelWatch(plan.servers) if plan.sentinels else LeaseWatch(list(plan.servers.values()))
-    for target in (leader.run, ConsulWatch(plan.servers).run):
+    coordinator = COORDINATORS[plan.coordinator]
+    leader = SentinelWatch(plan.servers) if plan.sentinels else LeaseWatch(coordinator, list(plan.servers.values()))
+    for target in (leader.run, CoordinatorWatch(coordinator, plan.servers).run):
         threading.Thread(target=target, daemon=True).start()
     pool = ThreadPoolExecutor(8)
     for line in sys.stdin:

@@ -1,4 +1,4 @@
-"""The lab's handles for its two helper processes: the observer, which watches the lease and Consul, and the client."""
+"""The lab's handles for its two helper processes: the observer, which watches the lease and the coordinator, and the client."""
 
 from __future__ import annotations
 
@@ -57,23 +57,27 @@ class TimelineEntry:
 
 @dataclass
 class Observer:
-    """Watches the lease and Consul from a host that is never partitioned."""
+    """Watches the lease and the coordinator from a host that is never partitioned."""
 
     host: Host
     directory: Path
+    coordinator: str
     servers: Mapping[str, str]
     sentinels: bool = False
     holders: list[Holder] = field(default_factory=list)
     sync_set: tuple[str, ...] | None = None
-    consul_leader: str | None = None
-    consul_takes_writes: list[tuple[int, bool]] = field(default_factory=list)
+    coordinator_leader: str | None = None
+    coordinator_takes_writes: list[tuple[int, bool]] = field(default_factory=list)
     timeline: list[TimelineEntry] = field(default_factory=list)
 
     def start(self) -> None:
         self._replies: dict[str, dict[str, Any]] = {}
         self._changed = threading.Condition()
         self._process = _start(
-            self.host, "tests.lab.measurement.observer", self.directory, asdict(ObserverPlan(dict(self.servers), self.sentinels))
+            self.host,
+            "tests.lab.measurement.observer",
+            self.directory,
+            asdict(ObserverPlan(self.coordinator, dict(self.servers), self.sentinels)),
         )
         threading.Thread(target=self._read_messages, daemon=True, name="observer reader").start()
 
@@ -113,13 +117,15 @@ class Observer:
                 self._replies[message["token"]] = message
             elif "lease" in message:
                 self._on_lease(message["at_ns"], message["lease"])
-            elif "consul_leader" in message:
-                self.consul_leader = message["consul_leader"]
-                self.timeline.append(TimelineEntry(message["at_ns"], f"Consul is led by {self.consul_leader}"))
+            elif "coordinator_leader" in message:
+                self.coordinator_leader = message["coordinator_leader"]
+                self.timeline.append(TimelineEntry(message["at_ns"], f"the coordinator is led by {self.coordinator_leader}"))
             else:
-                accepts_writes = bool(message["consul_takes_writes"])
-                self.consul_takes_writes.append((message["at_ns"], accepts_writes))
-                self.timeline.append(TimelineEntry(message["at_ns"], f"Consul takes {'writes' if accepts_writes else 'no writes'}"))
+                accepts_writes = bool(message["coordinator_takes_writes"])
+                self.coordinator_takes_writes.append((message["at_ns"], accepts_writes))
+                self.timeline.append(
+                    TimelineEntry(message["at_ns"], f"the coordinator takes {'writes' if accepts_writes else 'no writes'}")
+                )
             self._changed.notify_all()
 
     def _on_lease(self, at_ns: int, lease: dict[str, Any]) -> None:

@@ -8,40 +8,36 @@ and whether the two agree (`is_protected`). Members are identified by address, b
 
 from __future__ import annotations
 
-import base64
-import http.client
 import json
 import os
 import time
-from contextlib import closing
 from pathlib import Path
 
 import psycopg
 import yaml
 
-from tests.lab.group_file import CONSUL_PORT
-from tests.lab.measurement.observer import LEASE_PATH, emit
+from tests.lab.coordinators.base import Coordinator
+from tests.lab.coordinators.client import Connection, local_server
+from tests.lab.measurement.observer import LEASE_KEY, emit
 
 INTERVAL_S = 0.02
 TIMEOUT_S = 30
 SYNCHRONOUS_SQL = "SELECT host(client_addr) FROM pg_stat_replication WHERE state = 'streaming' AND sync_state IN ('sync', 'quorum')"
 
 
-def _read_sync_set(consul: http.client.HTTPConnection) -> list[str]:
-    consul.request("GET", LEASE_PATH)
-    (entry,) = json.load(consul.getresponse())
-    return json.loads(base64.b64decode(entry["Value"]))["sync_set"] or []
+def _read_sync_set(coordinator: Coordinator, connection: Connection) -> list[str]:
+    return json.loads(coordinator.read(connection.send, LEASE_KEY)[0])["sync_set"] or []
 
 
 def main() -> None:
     nodes = yaml.safe_load(Path(os.environ["QUORATE_CONFIG"]).read_text(encoding="utf-8"))["nodes"]
     names = {node["address"]: name for name, node in nodes.items()}
-    consul = http.client.HTTPConnection(nodes[os.environ["QUORATE_NODE"]]["address"], CONSUL_PORT, timeout=TIMEOUT_S)
-    with closing(consul), psycopg.connect(autocommit=True, connect_timeout=TIMEOUT_S) as postgres:
+    server = local_server()
+    with psycopg.connect(autocommit=True, connect_timeout=TIMEOUT_S) as postgres:
         while True:
-            earlier_sync_set = _read_sync_set(consul)  # one standby may replace another between the requests
+            earlier_sync_set = _read_sync_set(*server)  # one standby may replace another between the requests
             synchronous = {names[address] for (address,) in postgres.execute(SYNCHRONOUS_SQL)}
-            sync_set = _read_sync_set(consul)
+            sync_set = _read_sync_set(*server)
             is_protected = bool(sync_set) and any(members and set(members) <= synchronous for members in (earlier_sync_set, sync_set))
             emit(sync_set=sync_set, synchronous=sorted(synchronous), is_protected=is_protected)
             time.sleep(INTERVAL_S)

@@ -1,4 +1,4 @@
-"""The observer dates a Consul outage correctly, tested against a server that stops responding."""
+"""The observer dates an outage of the coordinator correctly, tested against a server that stops responding."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ import time
 
 import pytest
 
-from tests.lab.measurement.observer import TIMEOUT_S, ConsulWatch
+from tests.lab.coordinators import COORDINATORS
+from tests.lab.measurement.observer import TIMEOUT_S, CoordinatorWatch
 
 pytestmark = pytest.mark.extended
 
@@ -25,13 +26,13 @@ def respond_once(listener: socket.socket, finished: threading.Event) -> None:
         finished.wait(30)
 
 
-def test_consul_outage_starts_when_the_first_failed_write_was_sent(capsys: pytest.CaptureFixture[str]) -> None:
+def test_coordinator_outage_starts_when_the_first_failed_write_was_sent(capsys: pytest.CaptureFixture[str]) -> None:
     finished = threading.Event()
     with socket.create_server(ADDRESS) as listener:
         server = threading.Thread(target=respond_once, args=(listener, finished))
         server.start()
         try:
-            watch = ConsulWatch({"h1": ADDRESS[0]})
+            watch = CoordinatorWatch(COORDINATORS["consul"], {"h1": ADDRESS[0]})
             watch.poll()
             sent_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
             watch.poll()
@@ -39,5 +40,5 @@ def test_consul_outage_starts_when_the_first_failed_write_was_sent(capsys: pytes
             finished.set()
             server.join()
     accepted, refused = map(json.loads, capsys.readouterr().out.splitlines())
-    assert (accepted["consul_takes_writes"], refused["consul_takes_writes"]) == (True, False)
+    assert (accepted["coordinator_takes_writes"], refused["coordinator_takes_writes"]) == (True, False)
     assert accepted["at_ns"] <= sent_ns <= refused["at_ns"] < sent_ns + TIMEOUT_S * 1e9

@@ -1,7 +1,7 @@
 about: >-
   The primary is partitioned from the other hosts but not from clients, so it diverges. When it returns, its agent crashes at the end of the
   rewind. The restarted agent completes the rejoin.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: partition, a: h1, b: [h2, h3]}

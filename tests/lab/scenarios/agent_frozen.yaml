@@ -1,7 +1,7 @@
 about: >-
   The primary's agent is frozen for 8 s (see agent_frozen_60s for a longer freeze). The watchdog fences at the deadline, and another member
   takes over after takeover_wait. When the agent resumes, it finds its lease expired and follows the new leader.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: freeze_agent, host: leader}

@@ -1,5 +1,5 @@
 about: The agent of the primary is frozen for 60 s. A longer form of agent_frozen.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: freeze_agent, host: leader}

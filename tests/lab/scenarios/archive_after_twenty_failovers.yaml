@@ -13,7 +13,7 @@ before:
       cat > $LAB/write <<'SCRIPT'
       for n in 1 2 3; do psql -Xq -c "INSERT INTO marks DEFAULT VALUES" -c "SELECT pg_switch_wal()" > /dev/null; done
       SCRIPT
-      echo "curl -s 'http://192.0.2.11:8500/v1/kv/quorate/main/lease?raw' | grep -o '\"holder\":\"h.'" > $LAB/holder
+      echo "python -m tests.lab.coordinators.client quorate/main/lease | grep -o '\"holder\":\"h.'" > $LAB/holder
 steps:
   - at: 1s
     host: h1

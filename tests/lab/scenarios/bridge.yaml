@@ -1,5 +1,5 @@
 about: The primary is partitioned from one standby, but both can reach the third host. There is at most one primary, and no flapping.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: partition, a: h1, b: h3}

@@ -1,5 +1,5 @@
 about: The primary's Postgres is killed. Clients find the new primary through a DNS record in a real BIND.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {dns: bind}}
 steps:
   - {at: 1s, fault: kill_service, host: leader}

@@ -2,7 +2,7 @@ about: >-
   The client knows only a name in PowerDNS, which is a CNAME until quorate starts, and caches it for its TTL of 5 s. The group goes through
   a switchover, a crash, a dead host and a return to the first host.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group:
   durability: sync
   follows_leader: {dns: powerdns, dns_records: [db 5 IN CNAME h1, h1 IN A 192.0.2.11]}

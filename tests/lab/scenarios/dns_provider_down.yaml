@@ -1,7 +1,7 @@
 about: >-
   The name server accepts connections but does not respond when Postgres is killed. The VIP still moves, and the DNS record is updated when
   the name server resumes.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group:
   durability: sync
   lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}

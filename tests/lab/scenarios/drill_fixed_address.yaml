@@ -1,5 +1,5 @@
 about: A drill fails if the failover succeeds but the client's address still points to the former primary.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group:
   durability: sync
   lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}

@@ -1,5 +1,5 @@
 about: Each guard that fails refuses the drill and is named, even during the warm-up. The client sees no outage.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {dns: bind}}
 steps:
   - at: 1s

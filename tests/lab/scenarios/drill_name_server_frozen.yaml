@@ -1,7 +1,7 @@
 about: >-
   A drill fails if it misses its objective. It is refused while the name server is frozen, because the client's DNS record could not be
   updated.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 before: [{host: [h1, h2, h3], shell: "echo nameserver 192.0.2.200 > $LAB/resolv.conf; mount --bind $LAB/resolv.conf /etc/resolv.conf"}]
 group:
   durability: sync

@@ -1,5 +1,5 @@
 about: Both drills succeed through the VIP, measure the same outage as the lab's client, and appear in the history (sync).
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group:
   durability: sync
   lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}

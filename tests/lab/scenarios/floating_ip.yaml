@@ -2,7 +2,7 @@ about: >-
   The client knows only a floating address, and the cloud takes 1 s to assign it. The group goes through a switchover, a crash, a dead host
   and a return to the first host.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group: {durability: sync, follows_leader: {vip: 203.0.113.10/32, cloud_delay: 1s}}
 steps:
   - {at: 3s, phase: switchover, command: switchover main --to h2}

@@ -2,7 +2,7 @@ about: >-
   The cloud's API does not respond when the primary crashes. The database fails over without it, the status reports the floating address, and
   the address follows when the API is back.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group: {durability: sync, follows_leader: {vip: 203.0.113.10/32, cloud_delay: 1s}}
 steps:
   - at: 1s

@@ -1,7 +1,7 @@
 about: >-
   `postgres.parameters` gets the `listen_addresses` of h1, as in a block copied from its postgresql.conf. The restarted standbys still stream,
   but no client can connect to them. The rolling restart stops, and h1 keeps serving.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync}
 steps:
   - {wait: 1s, fault: config_change, host: [h1, h2, h3], set: {groups.main.postgres.parameters: {listen_addresses: "localhost,192.0.2.11"}}}

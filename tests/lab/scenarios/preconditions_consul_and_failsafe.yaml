@@ -1,17 +1,18 @@
 about: >-
   A Consul server stays down, and then the leader gets a peer key that the others lack. The group works throughout, but every node names
   what would defeat the next failover, until it is repaired. The first is notified once.
-start: {leader: h1, consul_leader: h2}
+coordinator: {type: consul}  # the advice is Consul's
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 20s, renew: 2s}}
 webhook: true
 workload: {every: 200ms}
 steps:
   - {at: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}
   - {wait: 0s, host: h2, shell: no_precondition_has_failed}
-  - {wait: 0s, fault: consul_down, host: h3}
+  - {wait: 0s, fault: coordinator_down, host: h3}
   - {wait: 20s, host: h2, shell: 'eventually fails_precondition consul_tolerance; quorate status | grep "raft remove-peer -id="'}
   - {wait: 0s, host: h2, shell: 'eventually prints began notified group.at_risk; ! no_precondition_has_failed'}
-  - {wait: 0s, fault: consul_up, host: h3}
+  - {wait: 0s, fault: coordinator_up, host: h3}
   - {wait: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}
   - {wait: 0s, host: h2, shell: 'eventually prints "began over" notified group.at_risk'}
   - wait: 0s

@@ -1,19 +1,14 @@
 about: >-
-  Two of three hosts are lost, the leader among them. The survivor gets a new, empty Consul and is recovered. Later the two return with
-  their old Consul, which has a quorum, and their old configuration. There is never a second primary, and they rejoin once reconfigured.
+  Two of three hosts are lost, the leader among them. The survivor gets a new, empty coordinator and is recovered. Later the two return with
+  their old coordinator, which has a quorum, and their old configuration. There is never a second primary, and they rejoin once
+  reconfigured.
 start: {leader: h1}
 steps:
   - {at: 0s, host: h1, shell: "sql 'CREATE TABLE orders AS SELECT generate_series(1, 10) AS n'"}
   - {at: 0s, host: h2, shell: "eventually prints 10 sql 'SELECT count(*) FROM orders'"}
   - {at: 0s, fault: host_down, host: [h1, h3]}
-  - at: 0s
-    host: h2
-    shell: |
-      old=$(pgrep -x consul); consul=$(readlink /proc/$old/exe)
-      kill -KILL $old; eventually test ! -e /proc/$old
-      setsid $consul agent -server -bootstrap-expect 1 -data-dir $LAB/h2/new-consul -bind 192.0.2.12 -client 192.0.2.12 \
-        -server-port 8310 -encrypt "$($consul keygen)" -hcl 'performance {raft_multiplier = 1}' &> $LAB/h2/new-consul.log < /dev/null &
-  - {at: 0s, fault: config_change, host: h2, set: {coordination.consul.url: "http://192.0.2.12:8500"}}
+  - {at: 0s, fault: coordinator_replace, host: h2}
+  - {at: 0s, host: h2, shell: "use_only_server 192.0.2.12"}
   - {at: 0s, fault: kill_agent, host: h2}
   - {at: 40s, host: h2, shell: "obey 'quorate recover main --to h2 --assume-down h1,h3' --accept-data-loss"}
   - {at: 40s, host: h2, shell: "sql 'INSERT INTO orders VALUES (0)'"}
@@ -21,11 +16,11 @@ steps:
   - at: 40s
     host: h1
     shell: |
-      eventually curl -sf -X PUT -d 1 http://192.0.2.11:8500/v1/kv/lab/quorum
+      eventually key lab/quorum 1
       sleep 20  # time for a second primary to appear
       quorate status --node h1
   - {at: 40s, host: h2, shell: "prints '11|f' sql 'SELECT count(*), pg_is_in_recovery() FROM orders'"}
-  - {at: 40s, fault: config_change, host: [h1, h3], set: {coordination.consul.url: "http://192.0.2.12:8500"}}
+  - {at: 40s, host: [h1, h3], shell: "use_only_server 192.0.2.12"}
   - {at: 40s, fault: kill_agent, host: [h1, h3]}
   - {at: 40s, host: h2, shell: "eventually rebuild_until_healthy"}
   - {after: whole, host: [h1, h2, h3], shell: "eventually prints 11 sql 'SELECT count(*) FROM orders'"}

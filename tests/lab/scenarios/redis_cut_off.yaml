@@ -2,7 +2,7 @@ about: >-
   The master is partitioned from the other hosts, but clients reach both sides. Clients do not use WAIT, so writes that only the old master
   accepted are lost.
 engine: redis
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: partition, a: leader, b: standby}

@@ -2,7 +2,7 @@ about: >-
   The master is partitioned from the other hosts, but clients reach both sides. Clients wait for one replica (WAIT 1), so no acknowledged
   write is lost.
 engine: redis
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 workload: {wait_for: 1}
 steps:

@@ -1,6 +1,6 @@
 about: Both drills run against Redis through the VIP. The kill drill requires --allow-data-loss.
 engine: redis
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24, drills: {client: {host: 192.0.2.100}}}
 steps:
   - at: 1s

@@ -2,7 +2,7 @@ about: >-
   The primary's host dies, and both replicas lag and have `nofailover`. The operator forces a failover. The former primary returns
   read-only with the data that only it has, and is rebuilt by `reinit`.
 engine: redis
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 settings: {appendonly: "yes"}
 group:
   members: {h2: {nofailover: true}, h3: {nofailover: true}}

@@ -1,6 +1,6 @@
 about: The master's host loses power. Clients wait for one replica (WAIT 1).
 engine: redis
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 workload: {wait_for: 1}
 steps:

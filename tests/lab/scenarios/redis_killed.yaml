@@ -1,6 +1,6 @@
 about: The master's Redis process is killed. Clients do not use WAIT.
 engine: redis
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: kill_service, host: leader}

@@ -2,7 +2,7 @@ about: >-
   The primary crashes with a damaged append-only file while both replicas lag by more than `max_lag`. It releases the lease, and no replica
   is promoted until the operator accepts the loss.
 engine: redis
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 settings: {appendonly: "yes"}
 group: {restart_timeout: 8s, max_lag: 64KiB}
 steps:

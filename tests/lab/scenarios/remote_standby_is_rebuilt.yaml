@@ -1,7 +1,7 @@
 about: A link is down until the remote standby's WAL is removed. When the link returns, that standby is rebuilt without an operator.
 hosts: {e1: {site: east}, w1: {site: west}}
 links: [{between: [east, west], round_trip: 200ms}]
-consul: per_site
+coordinator: {per_site: true}
 start: {leader: e1}
 settings: {max_slot_wal_keep_size: 8MB, max_wal_size: 16MB, min_wal_size: 2MB}
 group: {lease: {ttl: 12s, renew: 2s}, sites: {first: east}}

@@ -1,6 +1,6 @@
 about: The switchover drill runs through the VIP against a group that Sentinel manages.
 engine: sentinel
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {vip: 192.0.2.100/24, drills: {client: {host: 192.0.2.100}}}
 steps:
   - at: 1s

@@ -1,6 +1,6 @@
 about: The Redis master is killed, and Sentinel fails over. The VIP moves to the new master.
 engine: sentinel
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: kill_service, host: leader}

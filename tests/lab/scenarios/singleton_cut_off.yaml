@@ -3,7 +3,7 @@ about: >-
   on another member.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24, service: {runs: leader}}
 steps:
   - {at: 1s, fault: partition, a: leader, b: [standby, h3, client]}

@@ -1,12 +1,11 @@
-about: Consul is wiped while both members of a service group are down. After `recover` the service runs again, on one host.
+about: The coordinator is wiped while both members of a service group are down. After `recover` the service runs again, on one host.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24, service: {runs: leader}}
 steps:
   - {at: 0s, fault: host_down, host: [h1, h2]}
-  - {at: 0s, fault: consul_down, host: h3}
-  - {at: 0s, host: h3, shell: "eventually prints '' pgrep -x consul; rm -r $LAB/h[123]/consul/data"}
+  - {at: 0s, fault: coordinator_wipe}
   - {at: 0s, fault: heal}
   - at: 0s
     host: h3

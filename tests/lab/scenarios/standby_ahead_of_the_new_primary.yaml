@@ -1,5 +1,5 @@
 about: The other standby has more WAL than the synchronous one. It is rewound, and the first commits wait for up to sync_timeout.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - at: 1s

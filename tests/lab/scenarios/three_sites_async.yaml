@@ -6,7 +6,7 @@ links:
   - {between: [east, west], round_trip: 50ms}
   - {between: [east, north], round_trip: 30ms}
   - {between: [west, north], round_trip: 80ms}
-start: {leader: e1, consul_leader: e1}
+start: {leader: e1, coordinator_leader: e1}
 group: {sites: {}, follows_leader: {dns: bind}}
 other_groups:
   cache: {engine: redis, group: {sites: {}}, settings: {appendonly: "yes"}}

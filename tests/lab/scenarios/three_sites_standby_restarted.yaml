@@ -6,7 +6,7 @@ links:
   - {between: [east, west], round_trip: 50ms}
   - {between: [east, north], round_trip: 30ms}
   - {between: [west, north], round_trip: 80ms}
-start: {leader: e1, consul_leader: w1}
+start: {leader: e1, coordinator_leader: w1}
 group: {durability: sync, sites: {sync_standby: same_site}}
 workload: {every: 50ms}
 steps:

@@ -6,7 +6,7 @@ links:
   - {between: [east, west], round_trip: 50ms}
   - {between: [east, north], round_trip: 30ms}
   - {between: [west, north], round_trip: 80ms}
-start: {leader: e1, consul_leader: e2}
+start: {leader: e1, coordinator_leader: e2}
 group: {durability: sync, sites: {sync_standby: other_site}, follows_leader: {dns: bind}}
 workload: {every: 50ms}
 steps:

@@ -2,7 +2,7 @@ about: >-
   The leader's Traefik gets SIGTERM, as in an upgrade. It reports that it is draining, and the VIP moves while it still serves requests.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group:
   lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}
   vip: 192.0.2.100/24

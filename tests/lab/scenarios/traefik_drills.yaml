@@ -1,7 +1,7 @@
 about: Both drills of a service that runs everywhere, measured from the witness through the VIP.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24, drills: {client: {url: "http://192.0.2.100/"}}}
 steps:
   - {at: 1s, phase: switchover, host: h1, shell: "eventually prints '' failed_guards switchover; drill succeeded switchover"}

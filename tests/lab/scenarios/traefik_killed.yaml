@@ -1,7 +1,7 @@
 about: The leader's Traefik is killed. Its agent releases the lease and restarts it.
 engine: service
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: kill_service, host: leader}

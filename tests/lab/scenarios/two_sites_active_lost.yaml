@@ -3,7 +3,7 @@ about: >-
   while the link is down, and accepts no write in five minutes. When the link returns it stands by, and the failback loses nothing.
 hosts: {e1: {site: east}, w1: {site: west}}
 links: [{between: [east, west], round_trip: 80ms}]
-consul: per_site
+coordinator: {per_site: true}
 start: {leader: e1}
 group: {sites: {first: east}, follows_leader: {dns: bind}}
 other_groups:

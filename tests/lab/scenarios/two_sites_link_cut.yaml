@@ -3,7 +3,7 @@ about: >-
   site stops. Each acknowledged row of Postgres is either on the new primary or held on the old one, until the operator runs `reinit`.
 hosts: {e1: {site: east}, w1: {site: west}}
 links: [{between: [east, west], round_trip: 80ms}]
-consul: per_site
+coordinator: {per_site: true}
 start: {leader: e1}
 group: {sites: {first: east}, follows_leader: {dns: bind}}
 other_groups:

@@ -3,7 +3,7 @@ about: >-
   group was recovered elsewhere, so it waits until the operator types the command that `status` prints.
 hosts: {e1: {site: east}, e2: {site: east}, e3: {site: east, witness: true}, w1: {site: west}}
 links: [{between: [east, west], round_trip: 80ms}]
-consul: per_site
+coordinator: {per_site: true}
 start: {leader: e1}
 group: {durability: sync, sites: {first: east}, follows_leader: {dns: bind}}
 workload: {every: 50ms}

@@ -1,7 +1,8 @@
 about: >-
   Version 0.2.0 takes a backup and begins a point-in-time restore. While that job waits for its confirmation, one host after the other is
   upgraded to this version, which then completes it. It needs a clone with its history.
-start: {leader: h1, consul_leader: h2}
+coordinator: {type: consul}  # the release supports no other
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}}
 backups: true
 before:

@@ -2,7 +2,8 @@ about: >-
   Version 0.2.0 runs a group under a write load. It takes a backup, sets traffic weights and records a failed check. One host after the
   other is upgraded, and the group fails over while the versions are mixed. This version then opens everything that was stored, and
   restores a table from that backup. It needs Traefik, and a clone with its history.
-start: {leader: h1, consul_leader: h2}
+coordinator: {type: consul}  # the release supports no other
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
 backups: true
 before:

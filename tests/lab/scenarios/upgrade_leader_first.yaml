@@ -1,7 +1,8 @@
 about: >-
   Version 0.3.0 runs a group under a write load. One host after the other is upgraded, the leader first. The group has a synchronous
   standby throughout, and the failover that follows loses no row. It needs a clone with its history.
-start: {leader: h1, consul_leader: h2}
+coordinator: {type: consul}  # the release supports no other
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
 before:
   - {host: h1, shell: start_with_release d074b9e1}

@@ -3,7 +3,8 @@ about: >-
   configuration and state unchanged. While the versions are mixed, the group fails over from each version to the other, and overrides are
   refused. No agent discards its saved state. It needs a clone with its history. The environment variable RELEASE names the commit of the
   earlier release; the default is 0.1.0.
-start: {leader: h1, consul_leader: h2}
+coordinator: {type: consul}  # the release supports no other
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
 before:
   - {host: h1, shell: "start_with_release ${RELEASE:-a0dbccb}"}

@@ -1,5 +1,5 @@
 about: The primary's watchdog is killed, as in an upgrade, and its supervisor restarts it. The primary keeps running, and is still guarded.
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, vip: 192.0.2.100/24}
 steps:
   - {at: 2s, phase: restart, fault: kill_watchdog, host: h1}

@@ -2,7 +2,7 @@ about: >-
   With `durability: async`, the primary writes many times max_lag a second, and the standbys keep up. A switchover is not refused for lag,
   and a crash is a failover and not a restart.
 busy: {}
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: async}
 steps:
   - &write {after: whole, host: leader, shell: write_wal 10}

@@ -2,7 +2,7 @@ about: >-
   A standby is away during a switchover, and later the primary is away after a failover. Each misses 50 MB of WAL and several
   checkpoints, and catches up without a base backup.
 busy: {}
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync}
 steps:
   - {at: 1s, host: [h2, h3], shell: "stat -c '%i %w' $DATA/base > $LAB/$QUORATE_NODE.before"}

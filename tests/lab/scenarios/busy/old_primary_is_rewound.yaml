@@ -1,6 +1,6 @@
 about: The primary crashes with WAL that the synchronous standby lacks. It and the other standby are rewound with the manual's role.
 busy: {}
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync}
 steps:
   - {at: 1s, host: h1, shell: dirty 200}

@@ -3,7 +3,7 @@ about: >-
   synchronisation. With the suggested backlog and enough time to save, so does the old primary.
 busy: {}
 engine: redis
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {redis: {stop_timeout: 30s}}
 steps:
   - {at: 1s, host: h1, shell: fill 900}

@@ -1,12 +1,13 @@
-about: The disks of Consul and the agents stall for 8 s on all hosts, and writes go on. Then all disks stall, and the primary is kept.
+about: >-
+  The disks of the coordinator and the agents stall for 8 s on all hosts, and writes go on. Then all disks stall, and the primary is kept.
 busy: {}
-start: {leader: h1, consul_leader: h2}
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync}
 steps:
   - {at: 1s, host: h1, shell: dirty 200}
-  - {wait: 2s, phase: system disks, fault: disk_stall, host: all, disks: [state, consul]}
+  - {wait: 2s, phase: system disks, fault: disk_stall, host: all, disks: [state, coordinator]}
   - {wait: 8s, fault: heal}
-  - {wait: 12s, phase: all disks, fault: disk_stall, host: all, disks: [data, state, consul]}
+  - {wait: 12s, phase: all disks, fault: disk_stall, host: all, disks: [data, state, coordinator]}
   - {wait: 8s, fault: heal}
   - {wait: 12s, host: all, shell: "! grep service.fencing $LAB/$QUORATE_NODE/agent.log"}
 until: whole

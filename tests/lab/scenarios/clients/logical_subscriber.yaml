@@ -2,7 +2,7 @@ about: >-
   A logical subscriber follows five failovers and a switchover under load, and then has exactly the primary's rows. Before the first, the
   primary writes rows that no standby receives. It needs Postgres 17 or later.
 hosts: {h1: {}, h2: {}, h3: {}, h4: {witness: true}}
-start: {leader: h1, consul_leader: h4}
+start: {leader: h1, coordinator_leader: h4}
 settings: {wal_level: logical}
 group: {durability: sync, vip: 192.0.2.100/24, postgres: {logical_slots: failover}}
 steps:

@@ -2,7 +2,7 @@ about: >-
   An operator's PAUSE outlasts a switchover. A long transaction delays one for `patience`. An agent that dies during its pause, with or
   without a restart, does not leave PgBouncer paused.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group:
   durability: sync
   follows_leader:

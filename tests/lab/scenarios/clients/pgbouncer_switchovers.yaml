@@ -1,6 +1,6 @@
 about: pgbench runs through the example's PgBouncer during ten switchovers, a restart, a drill and a shutdown. No transaction fails.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group:
   durability: sync
   follows_leader:

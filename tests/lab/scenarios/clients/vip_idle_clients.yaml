@@ -2,7 +2,7 @@ about: >-
   Clients wait on the VIP for a server that quorate does not manage, such as a proxy. Some use IPv6, some are behind NAT, some reach a
   container, and some run on the next leader. All are disconnected by a switchover, and by the failover after the leader's host has died.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
-start: {leader: h1, consul_leader: h3}
+start: {leader: h1, coordinator_leader: h3}
 group:
   durability: sync
   follows_leader: [{vip: {address: [192.0.2.100/24, "2001:db8::100/64"]}}]

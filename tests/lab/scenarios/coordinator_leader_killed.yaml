@@ -1,8 +1,7 @@
-about: All Consul servers are stopped for 60 s. A longer form of consul_down.
-start: {leader: h1, consul_leader: h2}
+about: Only the coordinator's leader is killed. There is no failover, because failsafe mode extends the primary's lease.
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
-  - {at: 1s, fault: consul_down}
-  - {at: 61s, fault: consul_up}
-until: 70s
+  - {at: 1s, fault: coordinator_leader_kill}
+until: 8s
 expect: {outage_s_max: 0.5, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true}

@@ -1,10 +1,10 @@
 about: >-
-  Consul is down, and the primary is partitioned from the other hosts but not from its clients. It gets no more failsafe acknowledgements,
-  so it is fenced at its deadline.
-start: {leader: h1, consul_leader: h2}
+  The coordinator is down, and the primary is partitioned from the other hosts but not from its clients. It gets no more failsafe
+  acknowledgements, so it is fenced at its deadline.
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
-  - {at: 1s, fault: consul_down}
+  - {at: 1s, fault: coordinator_down}
   - {at: 5s, fault: partition, a: leader, b: standby}
   - {at: 10s, fault: heal}
 until: 13s

@@ -1,7 +1,8 @@
-about: Only Consul's leader is killed. There is no failover, because failsafe mode extends the primary's lease.
-start: {leader: h1, consul_leader: h2}
+about: All of the coordinator's servers are stopped for 60 s. A longer form of coordinator_down.
+start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
-  - {at: 1s, fault: consul_leader_kill}
-until: 8s
+  - {at: 1s, fault: coordinator_down}
+  - {at: 61s, fault: coordinator_up}
+until: 70s
 expect: {outage_s_max: 0.5, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true}

@@ -6,7 +6,8 @@ import os
 import pwd
 import socket
 import sys
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -33,6 +34,10 @@ FROM_HELP = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a 
 CONSUL_HELP = "URL of a Consul server or agent. Repeatable."
 CONSUL_CONFIG_HELP = "Also write a configuration for Consul servers on these hosts."
 CONSUL_POLICY_HELP = "Also write the Consul ACL policy for quorate's token."
+COORDINATOR_HELP = "The coordinator to use (default: that of the other options or the imported files, or else consul)."
+ETCD_HELP = "Client URL of an etcd server. Repeat it for each server."
+ETCD_CONFIG_HELP = "Also write NODE.env, the configuration of an etcd server, for each of these hosts."
+ETCD_POLICY_HELP = "Also write a script that creates quorate's etcd user, with access to its keys only."
 REPLACE_SENTINEL_HELP = "Let quorate fail over the Redis that Sentinel manages, and answer Sentinel's clients."
 OUTPUT_HELP = f"File to write, with the secrets beside it (default: {DEFAULT_FILE}, or quorate/quorate.yaml beside a Compose file)."
 MONITOR_HELP = "Monitor the Compose file's services from a sidecar, even if its variables describe a group on other hosts."
@@ -44,8 +49,26 @@ APPLY_HELP = "Create the roles and pg_hba.conf entries in the local PostgreSQL, 
 ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 
 
+class Coordinator(StrEnum):
+    """The choices of --coordinator."""
+
+    CONSUL = "consul"
+    ETCD = "etcd"
+
+
+@dataclass(frozen=True, slots=True)
+class CoordinatorFiles:
+    """Where to write the files for the coordinator's servers. None means that one is not wanted."""
+
+    consul_config: Path | None
+    consul_policy: Path | None
+    etcd_config: Path | None
+    etcd_policy: Path | None
+
+
 @app.command()
 def init(
+    context: typer.Context,
     sources: Annotated[list[Path] | None, typer.Option("--from", metavar="FILE", help=FROM_HELP)] = None,
     answers: Annotated[Path | None, typer.Option("--answers", metavar="FILE", help=ANSWERS_HELP)] = None,
     output: Annotated[Path | None, typer.Option("--output", "-o", metavar="FILE", help=OUTPUT_HELP, show_default=False)] = None,
@@ -61,9 +84,13 @@ def init(
     witnesses: Annotated[
         list[str] | None, typer.Option("--witness", metavar="NAME=ADDRESS", help="Add a witness, which only votes. Repeatable.")
     ] = None,
+    coordinator: Annotated[Coordinator | None, typer.Option("--coordinator", help=COORDINATOR_HELP, show_default=False)] = None,
     consul: Annotated[list[str] | None, typer.Option("--consul", metavar="URL", envvar="CONSUL_HTTP_ADDR", help=CONSUL_HELP)] = None,
     consul_config: Annotated[Path | None, typer.Option("--consul-config", metavar="FILE", help=CONSUL_CONFIG_HELP)] = None,
     consul_policy: Annotated[Path | None, typer.Option("--consul-policy", metavar="FILE", help=CONSUL_POLICY_HELP)] = None,
+    etcd: Annotated[list[str] | None, typer.Option("--etcd", metavar="URL", help=ETCD_HELP)] = None,
+    etcd_config: Annotated[Path | None, typer.Option("--etcd-config", metavar="DIRECTORY", help=ETCD_CONFIG_HELP)] = None,
+    etcd_policy: Annotated[Path | None, typer.Option("--etcd-policy", metavar="FILE", help=ETCD_POLICY_HELP)] = None,
     vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address to assign to the primary.")] = None,
     failover: Annotated[str | None, typer.Option("--failover", metavar="SERVICE", help=FAILOVER_HELP)] = None,
     project_name: Annotated[str | None, typer.Option("--project-name", metavar="NAME", help=PROJECT_NAME_HELP)] = None,
@@ -84,9 +111,14 @@ def init(
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
     from agent.setup import assembly  # noqa: PLC0415 - pydantic and a client library are not needed for --help
+    from agent.setup.coordinator import CoordinatorOptions  # noqa: PLC0415 - slow, and not always needed
     from agent.setup.import_result import to_name  # noqa: PLC0415 - slow, and not always needed
 
-    has_host_options = any((node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel))
+    has_etcd_options = any((etcd, etcd_config, etcd_policy))
+    has_consul_options = any((_is_on_command_line(context, "consul"), consul_config, consul_policy))
+    kind = _selected_coordinator(coordinator, has_consul_options=has_consul_options, has_etcd_options=has_etcd_options)
+    host_options = (node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel)
+    has_host_options = any(host_options) or has_etcd_options
     if failover is not None and no_failover:
         raise UsageError("--failover cannot be combined with --no-failover")
     is_requested = any((monitor, no_failover, failover is not None, project_name, env_files))
@@ -95,7 +127,7 @@ def init(
         from agent.setup.compose.project import read_project  # noqa: PLC0415 - slow, and not always needed
 
         project = read_project(sources or [], env_files or [], project_name or "")
-        init_stack(project, output, answers, failover, no_failover=no_failover, apply=apply)
+        init_stack(project, output, answers, failover, no_failover=no_failover, apply=apply, coordinator=coordinator and coordinator.value)
         return 0
     options = assembly.InitOptions(
         node=node or to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
@@ -106,11 +138,12 @@ def init(
         answers=answers,
         members=tuple(members or ()),
         witnesses=tuple(witnesses or ()),
-        consul=tuple(consul or ()),
+        coordinator=CoordinatorOptions(kind, tuple(consul or ()), tuple(etcd or ()), etcd_config is not None, etcd_policy is not None),
         vip=vip,
         replaces_sentinel=replace_sentinel,
     )
-    return _init_hosts(options, output or DEFAULT_FILE, consul_config, consul_policy, yes=yes, apply=apply)
+    paths = CoordinatorFiles(consul_config, consul_policy, etcd_config, etcd_policy)
+    return _init_hosts(options, output or DEFAULT_FILE, paths, yes=yes, apply=apply)
 
 
 @app.command()
@@ -164,9 +197,20 @@ def create(
         echo(line)
 
 
-def _init_hosts(
-    options: InitOptions, output: Path, consul_config: Path | None, consul_policy: Path | None, *, yes: bool, apply: bool
-) -> int:
+def _is_on_command_line(context: typer.Context, parameter: str) -> bool:
+    source = context.get_parameter_source(parameter)
+    return source is not None and source.name == "COMMANDLINE"
+
+
+def _selected_coordinator(named: Coordinator | None, *, has_consul_options: bool, has_etcd_options: bool) -> str | None:
+    """Return the coordinator that the options name or imply, if any."""
+    kinds = {named, Coordinator.CONSUL if has_consul_options else None, Coordinator.ETCD if has_etcd_options else None}
+    if kinds >= {*Coordinator}:
+        raise UsageError("the options for Consul cannot be combined with those for etcd")
+    return next((kind.value for kind in kinds if kind is not None), None)
+
+
+def _init_hosts(options: InitOptions, output: Path, paths: CoordinatorFiles, *, yes: bool, apply: bool) -> int:
     """Write the configuration for agents on hosts, and return the exit code."""
     from agent.setup import assembly, detect_postgres  # noqa: PLC0415 - not needed for --help
     from agent.setup.atomic_files import write_if_changed  # noqa: PLC0415 - not needed for --help
@@ -175,12 +219,12 @@ def _init_hosts(
     draft, server = assembly.discover(options)
     if not yes and sys.stdin.isatty():
         options = _prompt_for_options(draft, options)
-    assembly.complete(draft, options, output.absolute().parent, assembly.asynchronous_groups(output))
+    assembly.complete(draft, options, output.absolute().parent, assembly.read_previous(output))
     _print_remarks(draft)
-    consul_files = _consul_files(draft, consul_config, consul_policy)  # any error here must be raised before a file is written
-    require_replaceable((output, *consul_files))
+    server_files = _coordinator_files(draft, paths)  # any error here must be raised before a file is written
+    require_replaceable((output, *server_files))
     is_complete = _write(draft, output, _agent_uid(draft, server))
-    for file, text in consul_files.items():
+    for file, text in server_files.items():
         echo(write_if_changed(file, text, 0o644))
     if isinstance(server, detect_postgres.RunningPostgres):
         _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
@@ -226,12 +270,23 @@ def _prompt_for_options(draft: Draft, options: InitOptions) -> InitOptions:
     return replace(options, members=tuple(members), witnesses=tuple(witnesses), vip=vip or None)
 
 
-def _consul_files(draft: Draft, servers: Path | None, policy: Path | None) -> dict[Path, str]:
+def _coordinator_files(draft: Draft, paths: CoordinatorFiles) -> dict[Path, str]:
     from agent.setup.consul_server import consul_configuration, consul_policy  # noqa: PLC0415 - not needed for --help
+    from agent.setup.coordinator import node_addresses, server_addresses  # noqa: PLC0415 - not needed for --help
+    from agent.setup.etcd_server import etcd_environment_file, etcd_policy  # noqa: PLC0415 - not needed for --help
 
-    texts = {} if policy is None else {policy: consul_policy(draft.keys)}
-    if servers is not None:
-        texts[servers] = consul_configuration({name: str(node.get("address", "")) for name, node in draft.nodes().items()})
+    texts: dict[Path, str] = {}
+    if paths.consul_policy is not None:
+        texts[paths.consul_policy] = consul_policy(draft.keys)
+    if paths.consul_config is not None:
+        texts[paths.consul_config] = consul_configuration(node_addresses(draft))
+    if paths.etcd_policy is not None:
+        texts[paths.etcd_policy] = etcd_policy(draft.keys)
+    if paths.etcd_config is not None:
+        if paths.etcd_config.exists() and not paths.etcd_config.is_dir():
+            raise UsageError(f"--etcd-config: {paths.etcd_config} is not a directory; each server gets its own file")
+        servers = server_addresses(node_addresses(draft), "--etcd-config")
+        texts |= {paths.etcd_config / f"{name}.env": etcd_environment_file(name, servers) for name in servers}
     return texts
 
 

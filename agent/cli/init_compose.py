@@ -23,7 +23,14 @@ NOTHING_CHANGED = "Nothing was changed. To proceed, repeat the command with --ap
 
 
 def init_stack(
-    project: Project, output: Path | None, answers_file: Path | None, failover: str | None, *, no_failover: bool, apply: bool
+    project: Project,
+    output: Path | None,
+    answers_file: Path | None,
+    failover: str | None,
+    *,
+    no_failover: bool,
+    apply: bool,
+    coordinator: str | None = None,
 ) -> None:
     """Write the files for the project. Raises QuorateError."""
     output = (output or project.files.directory / "quorate" / "quorate.yaml").absolute()
@@ -32,6 +39,10 @@ def init_stack(
     adoption = read_adoption(output)
     if project.mismatch and (adoption is not None or failover is not None):
         raise UsageError(f"{project.mismatch}, so starting it with other files could change its services; name the same files with --from")
+    if coordinator is not None and adoption is None and failover is None:
+        raise UsageError("--coordinator applies to a Compose project only with --failover")
+    if adoption is not None and coordinator not in (None, adoption.coordinator):
+        raise UsageError(f"--coordinator: the group {adoption.group} uses {adoption.coordinator}; remove it first with --no-failover")
     if no_failover:
         if adoption is None:
             raise UsageError(f"--no-failover: the project has no failover group ({output.with_name(ADOPTION_FILE)} does not exist)")
@@ -41,7 +52,7 @@ def init_stack(
     elif adoption is not None and failover not in (None, adoption.service):
         raise UsageError(f"--failover: the project already has a failover group for {adoption.service}, and can have only one")
     elif adoption is None and failover is not None:
-        _add_group(project, draft, output, answers, failover, apply=apply)
+        _add_group(project, draft, output, answers, failover, coordinator or "consul", apply=apply)
     else:
         _monitor(project, draft, assemble(project, draft, output, answers, adoption), has_group=adoption is not None)
 
@@ -68,9 +79,9 @@ def _write(files: StackFiles) -> None:
         echo(line)
 
 
-def _add_group(project: Project, draft: StackDraft, output: Path, answers: Keys, service: str, *, apply: bool) -> None:
+def _add_group(project: Project, draft: StackDraft, output: Path, answers: Keys, service: str, coordinator: str, *, apply: bool) -> None:
     _print_remarks(remark for remark in project.remarks if remark.is_warning)
-    inspection = adopting.inspect(project, service)
+    inspection = adopting.inspect(project, service, coordinator)
     adoption = inspection.adoption
     files = assemble(project, draft, output, answers, adoption)
     first, second = adoption.members

@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from agent.configuration.document import UnreadableDocument, read_document, read_foreign_document
+from agent.configuration.document import Tree, UnreadableDocument, read_document, read_foreign_document
 from agent.configuration.loader import format_problems, read_text
-from agent.setup import catalogue, defaults, detect_postgres, neighbours, sources
+from agent.setup import catalogue, coordinator, defaults, detect_postgres, neighbours, sources
+from agent.setup.coordinator import CoordinatorOptions
 from agent.setup.detect_redis import RunningRedis, read_redis, running_redis
 from agent.setup.draft import PER_MEMBER_KEYS, Draft, as_list, subsections
 from agent.setup.import_result import SECRETS_DIR, WILDCARDS, Keys, Remark, ThisHost, Value, host_and_port, to_name
@@ -41,7 +42,7 @@ class InitOptions:
     answers: Path | None = None
     members: tuple[str, ...] = ()
     witnesses: tuple[str, ...] = ()
-    consul: tuple[str, ...] = ()
+    coordinator: CoordinatorOptions = field(default_factory=CoordinatorOptions)
     vip: str | None = None
     replaces_sentinel: bool = False
 
@@ -140,25 +141,24 @@ def _add_server(draft: Draft, server: detect_postgres.RunningPostgres) -> None:
             draft.merge(replication, "the running Postgres")
 
 
-def complete(draft: Draft, options: InitOptions, secrets_dir: Path, keeps_async: Collection[str] = ()) -> None:
+def complete(draft: Draft, options: InitOptions, secrets_dir: Path, previous: Mapping[str, Tree] | None = None) -> None:
     """Complete the draft configuration with the command-line options and the --answers file, and then with the defaults.
 
-    Options and answers override imported and detected values. `keeps_async` names the groups that are not new.
+    Options and answers override imported and detected values. `previous` is the configuration that is to be replaced.
     Raises ConfigurationError or UsageError.
     """
     imported = [*draft.groups()]
     _add_nodes(draft, options)
-    if options.consul:
-        urls: list[Value] = [url if "://" in url else f"http://{url}" for url in options.consul]
-        overlay(draft.keys, {"coordination": {"consul": {"url": urls[0] if len(urls) == 1 else urls}}})
     if options.vip is not None:
         for group in draft.groups().values():
             group["follows_leader"] = [*as_list(group, "follows_leader"), {"vip": {"address": options.vip}}]
     answers = {} if options.answers is None else read_answers(options.answers)
     answered = {name for name, group in subsections(answers.copy(), "groups").items() if "durability" in group}
+    coordinator.choose(draft, options.coordinator, subsections(answers.copy(), "coordination"), _section_of(previous, "coordination"))
     _apply_answers(draft, answers)
+    coordinator.complete_etcd(draft, options.coordinator, secrets_dir)
     if not options.sources:
-        _choose_durability(draft, {*keeps_async, *answered})
+        _choose_durability(draft, {*_asynchronous_groups(previous), *answered})
     for name, group in draft.groups().items():
         if "engine" not in group or not group.get("members"):
             others = ", ".join(other for other in draft.groups() if other != name) or "none"
@@ -178,13 +178,21 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path, keeps_async:
     draft.keys = _relocate_secrets(draft.keys, {f"{SECRETS_DIR}/{name}": f"{secrets_dir}/{name}" for name in draft.secrets})
 
 
-def asynchronous_groups(path: Path) -> set[str]:
-    """Return the groups of an existing configuration file that do not have `durability: sync`."""
+def read_previous(path: Path) -> Mapping[str, Tree]:
+    """Return the keys of an existing configuration file, or none if it cannot be read."""
     with contextlib.suppress(ConfigurationError, UnreadableDocument):
-        groups = read_foreign_document(read_text(path)).get("groups")
-        if isinstance(groups, dict):
-            return {name for name, group in groups.items() if isinstance(group, dict) and group.get("durability") != "sync"}
-    return set()
+        return read_foreign_document(read_text(path))
+    return {}
+
+
+def _section_of(previous: Mapping[str, Tree] | None, name: str) -> Mapping[str, Tree]:
+    section = (previous or {}).get(name)
+    return section if isinstance(section, dict) else {}
+
+
+def _asynchronous_groups(previous: Mapping[str, Tree] | None) -> set[str]:
+    groups = _section_of(previous, "groups")
+    return {name for name, group in groups.items() if isinstance(group, dict) and group.get("durability") != "sync"}
 
 
 def _choose_durability(draft: Draft, decided: Collection[str]) -> None:

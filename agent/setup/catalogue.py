@@ -43,8 +43,8 @@ def add_checks(draft: Draft, node: str) -> None:
     for name, keys in draft.neighbours.items():
         if node in draft.nodes():
             _add_checks(added, f"{node}-{name}", node, _neighbour_checks(keys))
-    if "consul" in subsections(draft.keys, "coordination"):  # the URL, the token and TLS are the coordinator's
-        added["consul"] = {"type": "consul", "level": "readiness", "severity": "warning", "every": "15s"}
+    for kind in subsections(draft.keys, "coordination").keys() & {"consul", "etcd"}:  # the URL, the token and TLS are the coordinator's
+        added[kind] = {"type": kind, "level": "readiness", "severity": "warning", "every": "15s"}
     for name, check in added.items():
         subsections(draft.keys, "checks").setdefault(name, check)
 

@@ -29,8 +29,8 @@ def add_defaults(draft: Draft, secrets_dir: Path) -> None:
     )
     draft.keys.setdefault("coordination", coordination)
     draft.keys.setdefault("api", {"tokens_file": f"{SECRETS_DIR}/tokens.yaml", "peer_key_file": f"{SECRETS_DIR}/peer.key"})
-    _add_secret(draft, secrets_dir, "peer.key", 32)
-    token = _add_secret(draft, secrets_dir, "operator.token", 16)
+    add_secret(draft, secrets_dir, "peer.key", 32)
+    token = add_secret(draft, secrets_dir, "operator.token", 16)
     draft.secrets.setdefault("tokens.yaml", f"tokens: [{{name: operator, roles: [operator], token: {token}}}]")
     _add_api_addresses(draft)
     for name, group in draft.groups().items():
@@ -69,13 +69,13 @@ def _add_postgres(draft: Draft, name: str, group: Keys, secrets_dir: Path) -> No
                     f"no source has its password, so a new one was generated; if it has one, write that to {secrets_dir}/{key}.password"
                 )
                 draft.remarks.append((name, Remark(f"role {login['user']}", sentence, is_warning=True)))
-            _add_secret(draft, secrets_dir, f"{key}.password", 16)
+            add_secret(draft, secrets_dir, f"{key}.password", 16)
             login["password_file"] = f"{SECRETS_DIR}/{key}.password"
         elif login.get("password_file") == str(secrets_dir / f"{key}.password"):  # as in the examples, when they are used as answers
-            _add_secret(draft, secrets_dir, f"{key}.password", 16)
+            add_secret(draft, secrets_dir, f"{key}.password", 16)
 
 
-def _add_secret(draft: Draft, secrets_dir: Path, name: str, length_bytes: int) -> str:
+def add_secret(draft: Draft, secrets_dir: Path, name: str, length_bytes: int) -> str:
     """Make sure that the draft configuration has the named secret, and return it.
 
     A missing secret is read from its file in `secrets_dir` if that exists, and is otherwise generated as random hexadecimal digits.

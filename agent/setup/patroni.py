@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Mapping
 
 from agent.configuration.document import Tree
-from agent.setup import patroni_cluster
+from agent.setup import patroni_cluster, patroni_coordinator
 from agent.setup.import_result import WILDCARDS, ImportResult, ThisHost, host_and_port, to_name
 from agent.setup.postgres_safety import POSTGRES_PORT, TLS_PARAMETERS, put_tls
 from agent.setup.settings import Settings
@@ -14,14 +14,11 @@ from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.hosts import with_port
 
 API_PORT = 8008
-USE_CONSUL = "quorate uses Consul instead; run a Consul server on three hosts (docs/install.md)"
 LOGINS = {"replication": "replication", "rewind": "rewind", "admin": "superuser"}
 
 REMARKS: Mapping[str, str] = {
     **patroni_cluster.POSTGRESQL_REMARKS,
-    **dict.fromkeys(("etcd", "etcd3", "zookeeper", "exhibitor", "kubernetes", "raft"), USE_CONSUL),
-    "namespace": "not imported; quorate stores all keys under coordination.consul.prefix",
-    "consul": "not imported; if it is needed to reach Consul, set it in coordination.consul",
+    **patroni_coordinator.REMARKS,
     "restapi.authentication": "not imported; the API requires a token from api.tokens_file instead",
     **dict.fromkeys(
         (f"bootstrap.{key}" for key in ("initdb", "method", "post_init", "post_bootstrap", "users")),
@@ -67,7 +64,7 @@ def read(tree: Mapping[str, Tree], host: ThisHost) -> ImportResult:
     _read_tags(settings, reading, ("groups", group, "members", node))
     _read_watchdog(settings, reading, node)
     _read_logins(settings, reading, group)
-    _read_consul(settings, reading, group)
+    patroni_coordinator.read(settings, reading, group)
     patroni_cluster.read_postgresql(settings, reading, group)
     patroni_cluster.read_settings(settings, reading, ("groups", group, "members", node), patroni_cluster.CLUSTER_WIDE_ONLY)
     reading.report_unread(settings, REMARKS, WARNINGS)
@@ -145,26 +142,3 @@ def _read_logins(settings: Settings, reading: ImportResult, group: str) -> None:
                 if (value := (settings.verbatim if name == "sslpassword" else settings.text)(f"{path}.{name}"))
             }
     put_tls(reading, group, connections)
-
-
-def _read_consul(settings: Settings, reading: ImportResult, group: str) -> None:
-    if not settings.has("consul"):
-        return
-    path = ("coordination", "consul")
-    url = settings.text("consul.url")
-    if url is None:
-        host, port = host_and_port(settings.text("consul.host") or "127.0.0.1", settings.number("consul.port", 8500), "consul.host")
-        url = f"{(settings.text('consul.scheme') or 'http').lower()}://{with_port(host, port)}"
-    reading.put((*path, "url"), url)
-    if token := settings.verbatim("consul.token"):
-        reading.put((*path, "token_file"), reading.store_secret("consul.token", token))
-    if url.startswith("https:"):
-        cert = settings.text("consul.cert")
-        reading.put((*path, "ca_file"), settings.text("consul.cacert"))
-        reading.put((*path, "cert"), cert)
-        reading.put((*path, "key"), settings.text("consul.key") or cert)  # the certificate's file may contain the key
-        if settings.flag("consul.verify") is False:
-            reading.remark("consul.verify", "quorate always verifies Consul's certificate; set coordination.consul.ca_file")
-    if settings.flag("consul.register_service"):
-        reading.put(("groups", group, "follows_leader"), [{"consul_service": {"name": group}}])
-        reading.remark("consul.register_service", f"only the primary is registered as service {group} in the Consul catalogue")

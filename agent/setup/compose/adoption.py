@@ -71,7 +71,7 @@ class Container:
         return self.run("psql", "-XAtqw", *options, stdin=script).strip()
 
 
-def inspect(project: Project, name: str) -> Inspection:
+def inspect(project: Project, name: str, coordinator: str = "consul") -> Inspection:
     """Inspect the running server without changing it. Raises QuorateError if it cannot be adopted."""
     service = project.services.get(name)
     if service is None or not is_postgres(service):
@@ -93,7 +93,7 @@ def inspect(project: Project, name: str) -> Inspection:
     config_file = "" if settings["config_file"] == f"{data_dir}/postgresql.conf" else settings["config_file"]
     target = "" if mount is None else str(mount.target)
     identity = (name, container.superuser, int(settings["port"]), int(uid), int(gid))
-    adoption = Adoption(*identity, target, data_dir, config_file, _free_network())
+    adoption = Adoption(*identity, target, data_dir, config_file, _free_network(), coordinator=coordinator)
     obstacles = [*_project_obstacles(project, service, adoption, mount), *_server_obstacles(facts, has_wal_link=has_wal_link)]
     if obstacles:
         raise AdoptionRefused(f"{name} cannot become a failover group: {'; '.join(obstacles)}. Nothing was changed")

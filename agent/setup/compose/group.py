@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar
 
+from agent.setup import etcd_server
 from agent.setup.compose.interpolation import escape
 from agent.setup.compose.override import API_PORT, SECRETS_DIR, SIDECAR, Definition, Layout, Replace, agent_service
 from agent.setup.compose.project import Service
@@ -19,8 +20,7 @@ from agent.setup.own_files import MARKER
 
 NETWORK = "quorate"
 ROLES = {"monitor": "quorate", "replication": "quorate_replication", "rewind": "quorate_rewind"}
-CONSUL_SERVERS = {f"quorate-consul{number}": 20 + number for number in (1, 2, 3)}
-"""The last octet of each server's address."""
+CLIENT_PORTS = {"consul": 8500, "etcd": etcd_server.CLIENT_PORT}
 WITNESS_OCTET = 10
 PROXY_HEALTH_PORT = 8404
 PROXY_KEEPS = frozenset({"container_name", "depends_on", "expose", "hostname", "labels", "logging", "networks", "ports", "profiles"})
@@ -50,6 +50,12 @@ class Adoption:
     """The first three octets of the group's network."""
     is_leaving: bool = False
     """The way back has begun, and the first member is known to have all data."""
+    coordinator: str = "consul"
+
+    @property
+    def servers(self) -> dict[str, int]:
+        """The coordinator's servers, with the last octet of each one's address."""
+        return {f"quorate-{self.coordinator}{number}": 20 + number for number in (1, 2, 3)}
 
     @property
     def group(self) -> str:
@@ -78,15 +84,15 @@ class Adoption:
     def volumes(self) -> tuple[str, ...]:
         """The volumes that the group adds."""
         per_member = (f"{member}-{purpose}" for member in self.members for purpose in ("run", "state"))
-        return (f"{self.members[1]}-data", *per_member, f"{self.group}-witness-state", *CONSUL_SERVERS)
+        return (f"{self.members[1]}-data", *per_member, f"{self.group}-witness-state", *self.servers)
 
     @property
     def services(self) -> tuple[str, ...]:
         """The services that the group adds."""
-        return (*self.members, *map(sidecar_of, self.members), self.mover, *CONSUL_SERVERS)
+        return (*self.members, *map(sidecar_of, self.members), self.mover, *self.servers)
 
     def address(self, node: str) -> str:
-        octets = {SIDECAR: WITNESS_OCTET, self.members[0]: 11, self.members[1]: 12, **CONSUL_SERVERS}
+        octets = {SIDECAR: WITNESS_OCTET, self.members[0]: 11, self.members[1]: 12, **self.servers}
         return f"{self.network}.{octets[node]}"
 
 
@@ -110,13 +116,13 @@ def configuration_keys(adoption: Adoption) -> Keys:
         node: {"address": adoption.address(node), "api": f"{adoption.address(node)}:{API_PORT}", "listen": f"0.0.0.0:{API_PORT}"}
         for node in (SIDECAR, *adoption.members)
     }
-    urls = {name: f"http://{adoption.address(name)}:8500" for name in CONSUL_SERVERS}
+    urls = {name: f"http://{adoption.address(name)}:{CLIENT_PORTS[adoption.coordinator]}" for name in adoption.servers}
     group: Keys = {"engine": "postgres", "members": {member: {} for member in adoption.members}, "witnesses": [SIDECAR]}
     return {
-        "coordination": {"consul": {"url": [*urls.values()]}},
+        "coordination": {adoption.coordinator: {"url": [*urls.values()]}},
         "api": {"peer_key_file": f"{SECRETS_DIR}/peer.key"},
         "nodes": nodes,
-        "checks": {name: {"type": "consul", "url": url, "severity": "warning"} for name, url in urls.items()},
+        "checks": {name: {"type": adoption.coordinator, "url": url, "severity": "warning"} for name, url in urls.items()},
         "groups": {adoption.group: group | {"durability": "sync", "postgres": postgres}},
     }
 
@@ -128,7 +134,7 @@ def group_services(adoption: Adoption, original: Service, compose_file: str, lay
     for member, source in sources.items():
         services[member] = _member(adoption, original, compose_file, layout, member, source)
         services[sidecar_of(member)] = _member_sidecar(adoption, layout, member)
-    return services | {name: _consul_server(adoption, layout, name) for name in CONSUL_SERVERS}
+    return services | {name: _coordinator_server(adoption, layout, name) for name in adoption.servers}
 
 
 def network_definition(adoption: Adoption) -> Definition:
@@ -201,20 +207,33 @@ def _member_sidecar(adoption: Adoption, layout: Layout, member: str) -> Definiti
         "pid": f"service:{member}",
         "network_mode": f"service:{member}",
         "volumes_from": [member],
-        "depends_on": {name: {"condition": "service_started"} for name in CONSUL_SERVERS},
+        "depends_on": {name: {"condition": "service_started"} for name in adoption.servers},
         "stop_grace_period": "1m",
     }
 
 
-def _consul_server(adoption: Adoption, layout: Layout, name: str) -> Definition:
+def _coordinator_server(adoption: Adoption, layout: Layout, name: str) -> Definition:
+    server = _etcd_server(adoption, name) if adoption.coordinator == "etcd" else _consul_server(layout, name)
+    return server | {"hostname": name, "networks": {NETWORK: {"ipv4_address": adoption.address(name)}}, "restart": "unless-stopped"}
+
+
+def _consul_server(layout: Layout, name: str) -> Definition:
     return {
         "image": "${QUORATE_CONSUL_IMAGE:-hashicorp/consul:1.19}",
         "entrypoint": ["consul", "agent", "-config-file=/etc/consul.hcl"],
         "user": "consul",
-        "hostname": name,
-        "networks": {NETWORK: {"ipv4_address": adoption.address(name)}},
         "volumes": [f"{name}:/consul/data", f"{layout.directory}/consul.hcl:/etc/consul.hcl:ro,z"],
-        "restart": "unless-stopped",
+    }
+
+
+def _etcd_server(adoption: Adoption, name: str) -> Definition:
+    return {
+        "image": "${QUORATE_ETCD_IMAGE:-quay.io/coreos/etcd:v3.6.4}",
+        "entrypoint": ["etcd"],
+        "user": "0",  # the image has no directory of another user, from which a new volume could take its owner
+        "cap_drop": ["ALL"],
+        "environment": etcd_server.server_variables(name, {server: adoption.address(server) for server in adoption.servers}),
+        "volumes": [f"{name}:{etcd_server.STATE_DIR}"],
     }
 
 

@@ -152,8 +152,8 @@ def _configuration(draft: StackDraft, keys: Keys, adoption: Adoption | None, rem
 
 
 def _remove_group(keys: Keys, adoption: Adoption) -> None:
-    entries = {"groups": (adoption.group,), "nodes": (SIDECAR, *adoption.members), "checks": tuple(group.CONSUL_SERVERS)}
-    for name, removed in (*entries.items(), ("api", ("peer_key_file",)), ("coordination", ("consul",))):
+    entries = {"groups": (adoption.group,), "nodes": (SIDECAR, *adoption.members), "checks": tuple(adoption.servers)}
+    for name, removed in (*entries.items(), ("api", ("peer_key_file",)), ("coordination", (adoption.coordinator,))):
         section = keys.get(name)
         if isinstance(section, dict):
             keys[name] = {key: value for key, value in section.items() if key not in removed}
@@ -173,13 +173,12 @@ def _secrets(directory: Path, adoption: Adoption | None) -> dict[str, str]:
 
 
 def _group_files(adoption: Adoption) -> Mapping[str, str]:
-    consul = (shipped.directory() / "config/compose/consul.hcl").read_text(encoding="utf-8").partition("\n")[2]
     script = (shipped.directory() / "config/container/quorate-database").read_text(encoding="utf-8")
-    return {
-        "haproxy.cfg": group.haproxy_configuration(adoption),
-        "consul.hcl": f"{MARKER}.\n" + consul.replace('"consul', '"quorate-consul'),
-        "quorate-database": script.replace("\n", f"\n{MARKER}.\n", 1),
-    }
+    files = {"haproxy.cfg": group.haproxy_configuration(adoption), "quorate-database": script.replace("\n", f"\n{MARKER}.\n", 1)}
+    if adoption.coordinator == "consul":  # etcd's settings are in the override file
+        consul = (shipped.directory() / "config/compose/consul.hcl").read_text(encoding="utf-8").partition("\n")[2]
+        files["consul.hcl"] = f"{MARKER}.\n" + consul.replace('"consul', '"quorate-consul')
+    return files
 
 
 def _override(project: Project, draft: StackDraft, output: Path, files: StackFiles, adoption: Adoption | None) -> str:

@@ -31,7 +31,8 @@ class Stack:
 
     def script(self, script: str) -> str:
         variables = f"PATH=$PATH:{Path(sys.executable).parent} QUORATE_PYTHON_IMAGE=python WEBHOOK=http://198.51.100.1:9000/"
-        return f"cd {self.directory}; export {variables} QUORATE_HAPROXY_IMAGE=servers QUORATE_CONSUL_IMAGE=servers\n{script}"
+        images = "QUORATE_HAPROXY_IMAGE=servers QUORATE_CONSUL_IMAGE=servers QUORATE_ETCD_IMAGE=servers"
+        return f"cd {self.directory}; export {variables} {images}\n{script}"
 
     def shell(self, script: str) -> str:
         return self.docker.shell(self.script(script))
@@ -84,11 +85,12 @@ def test_every_service_is_checked_and_its_death_pages_with_its_name(stack: Stack
     stack.shell("docker compose up -d")
 
 
-def test_database_is_adopted_fails_over_and_goes_back_with_every_row(stack: Stack) -> None:
-    retry_until_output(stack.docker, f"{PSQL} 'CREATE TABLE orders (id uuid); SELECT 1'")
+@pytest.mark.parametrize("coordinator", ["consul", "etcd"])
+def test_database_is_adopted_fails_over_and_goes_back_with_every_row(stack: Stack, coordinator: str) -> None:
+    retry_until_output(stack.docker, f"{PSQL} 'CREATE TABLE IF NOT EXISTS orders (id uuid); SELECT 1'")
     insert = f"{PSQL} 'INSERT INTO orders VALUES (gen_random_uuid()) RETURNING id, extract(epoch FROM now())'"  # noqa: S608
     writer = f"while :; do row=$({insert} 2> /dev/null) && echo $row; sleep 0.2; done"
-    rows = stack.directory / "rows"
+    rows = stack.directory / f"rows.{coordinator}"
     stack.docker.host.start_unit("writer", ["bash", "-c", writer], rows)
 
     def assert_no_row_is_lost() -> None:
@@ -102,12 +104,15 @@ def test_database_is_adopted_fails_over_and_goes_back_with_every_row(stack: Stac
 
     assert_no_row_is_lost()
     backend = stack.shell("docker compose ps -q backend")
-    stack.follow("Add failover")
+    option = "" if coordinator == "consul" else f" --coordinator {coordinator}"
+    stack.shell(manual_script("Add failover", "compose.md").replace("--apply", f"--apply{option}"))
+    assert stack.shell(f"docker compose ps -q quorate-{coordinator}1")
     assert_no_row_is_lost()
     assert stack.shell("docker compose ps -q backend") == backend
     stack.follow("Test the failover")
     assert_no_row_is_lost()
-    stack.follow("Remove failover")
+    advice = stack.shell(manual_script("Remove failover", "compose.md")).splitlines()[-1]
+    stack.shell(advice[advice.index("docker volume rm") :])
     assert_no_row_is_lost()
     slots = "SELECT count(*) FROM pg_replication_slots"
     assert stack.shell(f"{PSQL} '{slots}' -c 'SHOW data_directory'").split() == [

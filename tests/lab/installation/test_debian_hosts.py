@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from config.debian.pages import completion
+from tests.install import debian
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.manual import manual_script
 from tests.lab.measurement import measures
@@ -88,6 +90,36 @@ def write_load(hosts: DebianHosts, directory: Path) -> Iterator[WriteLoad]:
     command = ["env", "-C", str(ROOT), sys.executable, "-m", "tests.lab.measurement.postgres_client", str(plan)]
     with hosts.network.add("client", 50).popen(command, stdin=subprocess.PIPE):
         yield WriteLoad(directory)
+
+
+def install_etcd(hosts: DebianHosts, name: str) -> None:
+    """Install the programs and the unit of Debian's package, and start a cluster of one as that package does."""
+    unit = debian.find_file("etcd-server", "lib/systemd/system/etcd.service") or debian.find_file("etcd-server", "usr/lib/*/*/etcd.service")
+    hosts.shell(f"scp {unit} {name}:/lib/systemd/system/etcd.service")
+    for program in ("etcd", "etcdctl"):
+        hosts.shell(f"scp {require_part('etcd').with_name(program)} {name}:/usr/bin/{program}")
+    hosts.run_on(name, "chmod +x /usr/bin/etcd* && useradd --system --create-home --home /var/lib/etcd etcd && systemctl enable --now etcd")
+
+
+@pytest.mark.walk
+@pytest.mark.usefixtures("namespaces")
+def test_three_hosts_are_installed_with_etcd_and_a_least_privileged_user(package: Path) -> None:
+    options = "--etcd-config /etc/quorate/etcd --etcd-policy /etc/quorate/etcd-user.sh"
+    script = re.sub(r"--consul-config \S+", options, manual_script("Three hosts"))
+    script = re.sub(r"for .*\n.*consul\.hcl.*\ndone\n", lambda _: manual_script("etcd"), script)
+    assert "consul" not in script
+    with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, require_part("Debian 12")) as hosts:
+        for name in hosts.full_names:
+            install_etcd(hosts, name)
+        assert "(primary: pg2" in hosts.shell(script, package.parent)
+        hosts.run_on("pg1", "sh /etc/quorate/etcd-user.sh && etcdctl user add root:secret && etcdctl auth enable")
+        hosts.run_on("pg1", "ETCDCTL_USER=root:secret sh /etc/quorate/etcd-user.sh")
+        hosts.run_on("pg1", '! etcdctl --user "quorate:$(cat /etc/quorate/etcd.password)" put other/key 1')
+        hosts.retry_on("pg1", "quorate doctor")
+        hosts.sql("pg2", "CREATE TABLE orders AS SELECT 42")
+        hosts.hosts["pg2"].crash()
+        hosts.retry_on("edge1", "quorate status | grep 'primary: pg1'")
+        assert hosts.sql("pg1", "TABLE orders") == "42"
 
 
 @pytest.mark.walk

@@ -102,7 +102,7 @@ def _make_images(docker: DockerHost, archive: Path) -> None:
     docker.shell(shlex.join(("tar", *(f"--exclude={pattern}" for pattern in EXCLUDED_PATHS), "-C", str(tree), "-cf", str(archive), ".")))
     with tarfile.open(archive, "a", dereference=True) as tar:
         tar.add(require_part("wheels"), "wheels")
-        for name in SERVERS:
+        for name in (*SERVERS, "etcd"):
             tar.add(require_part(name), f"usr/local/bin/{name.lower()}")
         tar.add("/usr/share/prometheus/alertmanager")  # Debian's Alertmanager keeps its templates there
         programs = {"redis-server": require_part("Redis"), "curl": Path(docker.shell("command -v curl"))}

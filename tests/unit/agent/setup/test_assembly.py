@@ -9,6 +9,7 @@ import pytest
 
 from agent.setup import assembly
 from agent.setup.assembly import InitOptions, overlay
+from agent.setup.coordinator import CoordinatorOptions
 from agent.setup.draft import Draft
 from agent.toolkit.errors import ConfigurationError, UsageError
 
@@ -33,7 +34,9 @@ def test_init_options_add_members_witnesses_consul_and_a_vip_to_the_imported_fil
     group = complete_draft(init_options, tmp_path).groups()["shop"]
     assert [*group["members"]] == ["pg1", "pg2"]
     assert group["witnesses"] == ["w1", "w2"]
-    init_options = InitOptions("pg1", sources=(patroni,), consul=("http://192.0.2.9:8500",), vip="192.0.2.100/24")
+    init_options = InitOptions(
+        "pg1", sources=(patroni,), coordinator=CoordinatorOptions(consul_urls=("http://192.0.2.9:8500",)), vip="192.0.2.100/24"
+    )
     draft = complete_draft(init_options, tmp_path)
     assert draft.keys["coordination"] == {"consul": {"url": "http://192.0.2.9:8500"}}
     assert draft.groups()["shop"]["follows_leader"] == [{"vip": {"address": "192.0.2.100/24"}}]

@@ -67,6 +67,8 @@ def test_git_would_commit_no_secret(arguments: str, answers: str) -> None:
         (HOSTS, "quorate.yaml"),
         (f"{HOSTS} --consul-config consul.hcl", "consul.hcl"),
         (f"{HOSTS} --consul-policy policy.hcl", "policy.hcl"),
+        (f"{HOSTS} --etcd-config etcd", "etcd/pg2.env"),
+        (f"{HOSTS} --etcd-policy user.sh", "user.sh"),
     ],
 )
 def test_users_file_is_not_replaced_and_nothing_is_written(arguments: str, name: str) -> None:

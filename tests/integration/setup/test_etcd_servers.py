@@ -1,0 +1,61 @@
+"""Real etcd servers start from the files of `quorate init`, and the written configuration can use them with the written user."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from pathlib import Path
+
+import pytest
+
+from agent.cli.main import run
+from tests.lab.network import ROOT, Network, unsupported_reason
+from tests.plugins.left_out import left_out, require_part
+from tests.polling import WAIT_LIMIT_S, eventually
+from tests.unit.agent.setup.test_patroni import patroni_file
+
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
+
+HOSTS = {"pg1": 11, "pg2": 12, "w": 13}
+WRITE_A_KEY = """
+import asyncio, sys
+from pathlib import Path
+from agent.configuration.loader import load
+from agent.coordination.etcd.client import EtcdConfig
+from agent.coordination.etcd.coordinator import EtcdCoordinator
+from agent.toolkit.clock import SystemClock
+
+async def main():
+    etcd = load(Path(sys.argv[1]), {}).coordination.etcd
+    coordinator = EtcdCoordinator(EtcdConfig(etcd.urls, etcd.prefix, etcd.user, password_file=etcd.password_file), SystemClock())
+    await coordinator.identity()
+    await coordinator.close()
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("release", ["etcd", "etcd 3.5", "etcd 3.6"])
+def test_servers_form_a_cluster_in_which_the_user_has_only_its_prefix(tmp_path: Path, release: str) -> None:
+    if (reason := unsupported_reason()) is not None:
+        left_out(reason, "run as root")
+    program = require_part(release)
+    require_part("etcd")  # for etcdctl
+    (tmp_path / "patroni.yml").write_text(patroni_file(), encoding="utf-8")
+    files = f"--from {tmp_path}/patroni.yml --output {tmp_path}/quorate.yaml --etcd-config {tmp_path} --etcd-policy {tmp_path}/user.sh"
+    assert run(["init", "--yes", "--member", "pg2=192.0.2.12", "--witness", "w=192.0.2.13", *shlex.split(files)]) == 0
+    with Network() as network:
+        for name, number in HOSTS.items():
+            script = f"mount -t tmpfs none /var/lib && set -a && . {tmp_path}/{name}.env && exec {program}"
+            network.add(name, number).start_unit("etcd", ["sh", "-c", script], tmp_path / f"{name}.log", restart=False)
+
+        def succeeds(*command: str) -> bool:
+            return network.hosts["pg1"].run(["env", "-C", str(ROOT), *command], WAIT_LIMIT_S).returncode == 0
+
+        eventually(lambda: succeeds("etcdctl", "endpoint", "health", "--cluster"), what="all three servers are healthy")
+        assert succeeds("sh", "-ec", f"sh {tmp_path}/user.sh; etcdctl user add root:secret; etcdctl auth enable")
+        assert succeeds("ETCDCTL_USER=root:secret", "sh", f"{tmp_path}/user.sh"), "the script can be repeated"
+        network.hosts["pg1"].stop_unit("etcd")
+        eventually(lambda: succeeds(sys.executable, "-c", WRITE_A_KEY, f"{tmp_path}/quorate.yaml"), what="the other servers accept a write")
+        etcdctl = ("etcdctl", "--endpoints=192.0.2.12:2379", f"--user=quorate:{(tmp_path / 'etcd.password').read_text().strip()}")
+        assert (succeeds(*etcdctl, "put", "quorate/key", "1"), succeeds(*etcdctl, "put", "quorate2/key", "1")) == (True, False)

@@ -76,7 +76,7 @@ def _read_etcd(settings: Settings, reading: ImportResult, section: str) -> None:
             reading.warn(f"{section}.use_proxies", "these addresses work only if they forward HTTP; otherwise name the servers with --etcd")
         elif len(unique) == 1:
             reading.warn(path, "quorate does not discover etcd's other servers; pass each member's file, or name all servers with --etcd")
-    if not urls or any(url.startswith("https:") for url in urls):
+    if not etcd["url"] or any(url.startswith("https:") for url in urls):
         cert = settings.text(f"{section}.cert")
         files = {"ca": settings.text(f"{section}.cacert"), "cert": cert, "key": settings.text(f"{section}.key") or cert}
         etcd |= {name: file for name, file in files.items() if file}

@@ -26,11 +26,11 @@ from tests.servers.postgres import all_bin_dirs, oldest_and_newest
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIOS = Path(__file__).parent / "scenarios"
-IN_MAKE_TEST = ("agent_and_watchdog_frozen",)
+IN_MAKE_TEST = ("agent_and_watchdog_frozen", "redis_host_dead")
 """They run on etcd, which `make test` can obtain without compiling anything."""
 IN_MAKE_TEST_ALL = (
     *("agent_and_watchdog_frozen", "redis_cut_off_wait"),
-    *("preconditions_consul_and_failsafe", "preconditions_in_doctor", "preconditions_redis_resynchronisation"),
+    *("preconditions_coordinator_and_failsafe", "preconditions_in_doctor", "preconditions_redis_resynchronisation"),
     *("coordinator_down_and_primary_cut_off", "primary_cannot_send", "disk_full_state", "restarted_in_a_pause", "singleton_cut_off"),
     *("first_day", "forced_failover", "redis_forced_failover", "coordinator_data_lost", "paused_leader_lost", "quorum_lost"),
     *("point_in_time_restore", "standbys_stuck_after_power_cut", "singleton_recovered", "watchdog_killed", "remote_standby_is_rebuilt"),
@@ -44,6 +44,7 @@ ON_ETCD = (
     *(("host_dead_with_etcd_defaults", release) for release in ("etcd", "etcd-3.5", "etcd-3.6")),
     *(("coordinator_data_lost", release) for release in ("etcd", "etcd-3.6")),
     *((name, "etcd") for name in ("redis_cut_off_wait", "coordinator_down_and_primary_cut_off", "quorum_lost", "first_day", "drills")),
+    ("preconditions_coordinator_and_failsafe", "etcd"),
 )
 WITH_SITES = (
     *("three_sites_async", "three_sites_sync", "three_sites_standby_restarted"),

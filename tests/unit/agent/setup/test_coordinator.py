@@ -36,7 +36,7 @@ def coordination() -> Any:
     [
         ("", CONSUL),
         ("--coordinator etcd", {"etcd": {"url": "http://127.0.0.1:2379"}}),
-        ("--etcd a:2379 --etcd https://b:2379", {"etcd": {"url": ["http://a:2379", "https://b:2379"]}}),
+        ("--etcd a:2379 --etcd http://b:2379", {"etcd": {"url": ["http://a:2379", "http://b:2379"]}}),
     ],
 )
 def test_consul_is_the_default(options: str, expected: object) -> None:

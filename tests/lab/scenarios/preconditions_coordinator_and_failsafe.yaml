@@ -1,7 +1,6 @@
 about: >-
-  A Consul server stays down, and then the leader gets a peer key that the others lack. The group works throughout, but every node names
-  what would defeat the next failover, until it is repaired. The first is notified once.
-coordinator: {type: consul}  # the advice is Consul's
+  One of the coordinator's servers stays down, and then the leader gets a peer key that the others lack. The group works throughout, but
+  every node names what would defeat the next failover, until it is repaired. The first is notified once.
 start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 20s, renew: 2s}}
 webhook: true
@@ -10,7 +9,11 @@ steps:
   - {at: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}
   - {wait: 0s, host: h2, shell: no_precondition_has_failed}
   - {wait: 0s, fault: coordinator_down, host: h3}
-  - {wait: 20s, host: h2, shell: 'eventually fails_precondition consul_tolerance; quorate status | grep "raft remove-peer -id="'}
+  - wait: 20s
+    host: h2
+    shell: |
+      eventually fails_precondition ${COORDINATOR%-*}_tolerance
+      quorate status | grep -E '(raft remove-peer -id=|etcdctl member remove )[0-9a-f]'
   - {wait: 0s, host: h2, shell: 'eventually prints began notified group.at_risk; ! no_precondition_has_failed'}
   - {wait: 0s, fault: coordinator_up, host: h3}
   - {wait: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}

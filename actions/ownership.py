@@ -94,3 +94,13 @@ def set_path_owner(path: Path, uid: int, gid: int = -1, mode: int | None = None)
         set_owner(fd, uid, gid, mode)
     finally:
         os.close(fd)
+
+
+def set_path_mode(path: Path, examined: os.stat_result, mode: int) -> None:
+    """Set the mode of a file or directory, which may be behind a link, unless it is no longer the one that was examined."""
+    fd = os.open(path, os.O_PATH)
+    try:
+        if os.path.samestat(os.fstat(fd), examined) and (stat.S_ISREG(examined.st_mode) or stat.S_ISDIR(examined.st_mode)):
+            Path(f"/proc/self/fd/{fd}").chmod(mode)
+    finally:
+        os.close(fd)

@@ -63,9 +63,10 @@ def write_passfile(instance: PostgresInstance) -> None:
 
 
 def renew_passfile(instance: PostgresInstance) -> None:
-    """Rewrite an existing password file if the password has changed."""
+    """Rewrite an existing password file if the password has changed, or if libpq would ignore it because of its mode."""
     with contextlib.suppress(FileNotFoundError):
-        if read_bytes(instance.passfile) != passfile_content(instance.replication):
+        is_shared = instance.passfile.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
+        if is_shared or read_bytes(instance.passfile) != passfile_content(instance.replication):
             write_passfile(instance)
 
 

@@ -23,6 +23,7 @@ from actions.postgres import local_wal
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive import NO_ARCHIVE, START_RESTORE_TIMEOUT_S, latest_timeline, restore_command_age_s, startup_title
 from actions.postgres.commands import ProgramResult, run
+from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import (
     complete_first_segment,
     is_initialised,
@@ -124,6 +125,7 @@ class Start(PostgresAction[Process]):
             await asyncio.to_thread(self._require_startable)
             await guard.step("start")
             await self.session.disconnect()
+            await correct_modes(self.instance)
             if not self._has_upstream:
                 await self._stay_on_own_timeline()
             single_user = not self._has_upstream and await self._needs_single_user_recovery()

@@ -11,6 +11,7 @@ import asyncio
 
 from actions.base import ActionError, Guard
 from actions.instance_process import Process, poll_until
+from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import is_sealed
 from actions.postgres.lifecycle import Start
 from actions.postgres.process import current_postmaster
@@ -26,6 +27,7 @@ class StartInSameRole(Start):
         if current_postmaster(data_dir) is None:
             await asyncio.to_thread(self._require_startable)
             await guard.step("start")
+            await correct_modes(self.instance)
             await self._launch()
         await poll_until(self._accepts_connections)
         postmaster = current_postmaster(data_dir)

@@ -17,6 +17,7 @@ from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
 from actions.instance_process import runs_old_binary
 from actions.postgres import rejoin
 from actions.postgres.archive import START_RESTORE_TIMEOUT_S, configured_restore_command, latest_timeline
+from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import is_initialised, newest_timeline, renew_passfile, restore_partial_segment
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
@@ -328,6 +329,7 @@ class PostgresAdapter:
         return False
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
+        await correct_modes(self._instance)
         args = self._instance, self._session, self._upstream(leader)
         if self._clone is not None and mode is RejoinMode.COPY and not await asyncio.to_thread(is_initialised, self.data_dir):
             self._rejoining = self._clone(*args[1:])

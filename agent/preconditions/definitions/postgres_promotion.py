@@ -78,7 +78,7 @@ def _has_data(context: Context) -> bool:
 @precondition(
     Scope.MEMBER,
     Severity.WARNING,
-    consequence="Postgres would not start again there, as it must after a failover or switchover",
+    consequence="Postgres would not start there by hand, and the agent changes the mode to 0700 at the next start",
     remedy="Run `chmod 700` on it",
     runs_while=_has_data,
 )

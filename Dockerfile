@@ -20,6 +20,7 @@ RUN groupadd --non-unique --gid "$USER_ID" quorate \
  && install -d -o quorate -g quorate /var/lib/quorate /var/lib/quorate-proxy /etc/quorate/secrets
 COPY --from=build /opt/quorate /opt/quorate
 ENV PATH=/opt/quorate/bin:$PATH
+ENV QUORATE_CONFIG_FALLBACK=/var/lib/quorate/loaded.yaml
 USER $USER_ID:$USER_ID
 EXPOSE 8480
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2m CMD ["quorate-container", "health"]

@@ -147,6 +147,12 @@ def load_configuration(path: Path) -> Configuration:
 
     if path == DEFAULT_FILE and not path.exists():
         raise ConfigurationError((f"{path} does not exist. Specify the configuration file with --config or QUORATE_CONFIG",))
+    if os.environ.get("QUORATE_CONFIG_FALLBACK") and path == Path(os.environ.get("QUORATE_CONFIG") or DEFAULT_FILE):
+        from agent.daemon.configuration_file import fallback_for  # noqa: PLC0415 - only in the image
+
+        if fallback := fallback_for(path, os.environ):
+            echo_stderr(f"warning: {fallback.sentence}")
+            path = fallback.path
     return load(path, os.environ)
 
 

@@ -36,6 +36,7 @@ from agent.coordination.host_identity import describe_host
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.peers.keys import PeerKeyFile
 from agent.coordination.two_sites import ActiveSiteCoordinator
+from agent.daemon.configuration_file import RELOAD_VARIABLE, fallback_for, save_copy, watch
 from agent.daemon.parts import Parts
 from agent.daemon.shutdown import Scope, shut_down
 from agent.daemon.wiring import build_remote_fencer, hooks_of, open_coordinator, peers_of, tokens_of
@@ -155,7 +156,8 @@ class App:
         for scope in Scope:
             loop.add_signal_handler(scope.value, self._request_stop, scope)
         loop.add_signal_handler(signal.SIGHUP, self._reload_requested.set)
-        text = read_text(self._path)
+        fallback = fallback_for(self._path, self._environment, self._node_option)
+        text = read_text(self._path if fallback is None else fallback.path)
         parts = await self._build(*self._load(text))
         parts.configuration_digest = digest_of(text)
         gc.freeze()  # these objects are permanent, and scanning them would block lease renewals for 100 ms
@@ -166,14 +168,15 @@ class App:
             from agent.daemon.subsystems import Subsystems  # noqa: PLC0415 - see above
 
             self._subsystems = Subsystems(parts, self._path, self._environment)
-            await self._subsystems.start()
+            await self._subsystems.start(fallback)
             on_started()
             sd_notify.notify("READY=1")
             release_free_memory()
             for group_loop in parts.groups.values():
                 group_loop.context.runtime_state.is_agent_starting = False
                 group_loop.wake()
-            code = await self._run_until_stopped(parts, self._subsystems)
+            await save_copy(text, self._environment)
+            code = await self._run_until_stopped(parts, self._subsystems, has_fallen_back=fallback is not None)
             if self._shutdown is not None:
                 await shut_down(parts.groups, self._shutdown)
             return code or (RESTART_REQUIRED if self._must_restart else 0)
@@ -393,16 +396,21 @@ class App:
             await parts.journal.end(begun.entry, JournalOutcome.DROPPED, sentence)
             parts.audit.note(EventKind.COMMAND_FAILED, begun.group, begun.epoch, sentence)
 
-    async def _run_until_stopped(self, parts: Parts, subsystems: Subsystems) -> int:
+    async def _run_until_stopped(self, parts: Parts, subsystems: Subsystems, *, has_fallen_back: bool) -> int:
         """Run until a stop is requested or a control loop fails, and return the exit code.
 
         A loop fails only because of a bug. The service manager then restarts the agent.
         """
         reload_task = asyncio.create_task(self._reload_loop(subsystems), name="reload")
+        tasks = [reload_task]
+        if self._environment.get(RELOAD_VARIABLE) == "auto":
+            watching = watch(self._path, lambda: parts.configuration_digest, self._reload_requested.set, is_rejected=has_fallen_back)
+            tasks.append(asyncio.create_task(watching, name="watch the configuration"))
         try:
             return await self._supervise(parts, reload_task)
         finally:
-            reload_task.cancel()
+            for task in tasks:
+                task.cancel()
 
     async def _supervise(self, parts: Parts, reload_task: asyncio.Task[None]) -> int:
         while not self._stopping.is_set():

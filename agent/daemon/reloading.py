@@ -14,7 +14,7 @@ import structlog
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import group_spec_of, is_in_a_group
 from agent.configuration.host_needs import missing_users_and_files
-from agent.configuration.loader import digest_of, locate_problems, parse, read_text
+from agent.configuration.loader import locate_problems, parse, read_text
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
 from agent.daemon.start_files import unusable_start_files
@@ -46,7 +46,7 @@ class ReloadedConfiguration:
     configuration: Configuration
     groups: Mapping[str, GroupSpec]
     catalogue: tuple[ScheduledCheck, ...]
-    digest: bytes
+    text: str
 
 
 def should_restart(error: ConfigurationError, groups: Mapping[str, GroupLoop], reload_errors: list[str]) -> bool:
@@ -115,7 +115,7 @@ class FileReader:
             if configuration.api.tokens_file is not None:  # an operator who reloads to revoke a token must learn that it still works
                 load_tokens(configuration.api.tokens_file)
             groups = {name: group_spec_of(configuration, name) for name in configuration.groups}
-            return ReloadedConfiguration(configuration, groups, catalogue_of(configuration, self._node, pool=self._pool), digest_of(text))
+            return ReloadedConfiguration(configuration, groups, catalogue_of(configuration, self._node, pool=self._pool), text)
 
         try:
             return await self._worker.run(load_and_validate, READ_TIMEOUT_S)

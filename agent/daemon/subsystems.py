@@ -16,9 +16,11 @@ import structlog
 from agent.configuration.address import host_and_port
 from agent.configuration.discovery import discovery_of
 from agent.configuration.group_spec import is_in_a_group
+from agent.configuration.loader import digest_of
 from agent.configuration.routing import site_of_node
 from agent.coordination.peers.signing import PeerVerifier
 from agent.coordination.proxy_pauses import ProxyPauses
+from agent.daemon.configuration_file import Fallback, save_copy
 from agent.daemon.group_operations import GroupOperations
 from agent.daemon.parts import Parts
 from agent.daemon.reload_result import ReloadResult, write_result
@@ -70,6 +72,7 @@ class Subsystems:
 
     def __init__(self, parts: Parts, configuration_path: Path, environment: Mapping[str, str]) -> None:
         self._parts = parts
+        self._environment = environment
         self._history_file = HistoryFile(parts.state_dir.path, parts.clock)
         self._scheduler = Scheduler(parts.clock, on_run=partial(count_run, parts.metrics, self._history_file.history))
         self._gates = GateKeeper(parts.node, parts.clock, parts.coordinator, self._scheduler, parts.audit)
@@ -91,8 +94,8 @@ class Subsystems:
         self._update_client: PeerClient | None = None
         """Sends the lists of VIP connections. It is not the client of failsafe mode, whose requests must not wait behind them."""
 
-    async def start(self) -> None:
-        """Start all subsystems. The HTTP server starts last."""
+    async def start(self, fallback: Fallback | None) -> None:
+        """Start all subsystems. The HTTP server starts last. `fallback` is the copy of the configuration in use, if any."""
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
         raise_open_files_limit()
@@ -137,6 +140,11 @@ class Subsystems:
         if is_in_a_group(parts.configuration, parts.node):
             self._workers = (await import_in_thread("agent.monitoring.worker.pool")).WorkerPool(parts.clock)
         await self._apply_configuration(await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=self._workers))
+        if fallback is not None:
+            for problem in fallback.problems:
+                log.error("configuration.refused", problem=problem)
+            self._reload_errors[:] = [fallback.sentence]
+            parts.metrics.reloaded(parts.clock.wall_s(), is_applied=False)
         self._scheduler.start()
         verifier = None if parts.peer_keys is None else PeerVerifier(parts.node, parts.peer_keys, parts.clock)
         receivers = {name: connections.receive for name, connections in self._vip_connections.items()}
@@ -147,7 +155,7 @@ class Subsystems:
         application = make_app(sources, parts.metrics, self._access, peers)
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
-        await write_result(parts.state_dir.path, ReloadResult(started_wall_s))
+        await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors)))
 
     async def _start_discovery(self) -> None:
         parts = self._parts
@@ -224,12 +232,13 @@ class Subsystems:
             await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors or error.problems)))
             return False
         parts.configuration = reloaded.configuration
-        parts.configuration_digest = reloaded.digest
+        parts.configuration_digest = digest_of(reloaded.text)
         self._reload_errors[:] = ()
         for name, loop in parts.groups.items():
             loop.reconfigure(reloaded.groups[name])
             await loop.context.persistent_state.note_shared_settings(loop.context.runtime_state.group.shared_settings)
         await self._apply_configuration(reloaded.catalogue)
+        await save_copy(reloaded.text, self._environment)
         log.info("configuration.reloaded", path=str(reader.path))
         await write_result(parts.state_dir.path, ReloadResult(started_wall_s))
         return False

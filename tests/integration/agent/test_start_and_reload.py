@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
+import os
 import re
 import sys
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -13,6 +17,7 @@ from agent.cli.main import run
 from agent.demo.client import fetch_status
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
+from agent.toolkit.http_session import open_session
 from tests.polling import eventually_async
 
 pytestmark = pytest.mark.slow
@@ -51,3 +56,55 @@ async def test_agent_starts_and_reloads_with_the_minimal_documented_configuratio
         assert await checks_at(new_address) == ["shop"]
     finally:
         await supervisor.close()
+
+
+@pytest.mark.extended
+async def test_agent_in_the_image_follows_its_config_map_and_outlives_an_invalid_one(tmp_path: Path) -> None:
+    address = f"127.0.0.1:{free_port()}"
+    file = tmp_path / "quorate.yaml"
+    environment = {"QUORATE_CONFIG": str(file), "QUORATE_RELOAD": "auto", "QUORATE_CONFIG_FALLBACK": str(tmp_path / "copy/loaded.yaml")}
+    versions = itertools.count()
+
+    def deliver(check: str, more: str = "") -> None:
+        """Replace the file as the kubelet does."""
+        directory = tmp_path / f"..{next(versions)}"
+        directory.mkdir()
+        head = f'state_dir: {tmp_path}/state\nnodes: {{local: {{api: "{address}"}}}}\n'
+        (directory / file.name).write_text(f'{head}checks: {{{check}: {{type: http, url: "http://{address}/livez"}}}}\n{more}')
+        (tmp_path / "..new").symlink_to(directory.name)
+        (tmp_path / "..new").replace(tmp_path / "..data")
+
+    async def wait_for(check: str, *, is_refused: bool) -> None:
+        async def is_reached() -> bool:
+            status = await fetch_status(address)
+            return status is not None and ([item.name for item in status.checks], bool(status.state_problems)) == ([check], is_refused)
+
+        await eventually_async(is_reached)
+        async with open_session() as session, session.get(f"http://{address}/metrics") as response:
+            assert f"\nquorate_config_last_reload_successful {float(not is_refused)}\n" in await response.text()
+
+    @contextlib.asynccontextmanager
+    async def running_agent() -> AsyncIterator[None]:
+        supervisor = Supervisor()
+        supervisor.start(Program("agent", [sys.executable, "-m", "agent", "agent"], tmp_path / "log", environment))
+        try:
+            yield
+        finally:
+            await supervisor.close()
+
+    deliver("first")
+    file.symlink_to("..data/quorate.yaml")
+    async with running_agent():
+        await wait_for("first", is_refused=False)
+        deliver("second")
+        await wait_for("second", is_refused=False)
+        deliver("third", "api: [")
+        await wait_for("second", is_refused=True)
+    for more in ("api: [", f"api: {{tokens_file: {tmp_path}/missing.yaml}}"):
+        deliver("third", more)
+        async with running_agent():
+            await wait_for("second", is_refused=True)
+            command = await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", "status", env=os.environ | environment)
+            assert await command.wait() == 0
+            deliver("second")
+            await wait_for("second", is_refused=False)

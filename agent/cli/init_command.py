@@ -31,6 +31,9 @@ app = typer.Typer()
 EXIT_INCOMPLETE = 1
 STACK_OPTIONS = "--monitor, --failover, --no-failover, --project-name and --env-file"
 FROM_HELP = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or an environment file. Repeatable."
+ADDRESS_HELP = "Address at which other hosts reach this one."
+DATA_DIR_HELP = "Select the local PostgreSQL by data directory."
+WITNESS_HELP = "Add a witness, which only votes. Repeatable."
 CONSUL_HELP = "URL of a Consul server or agent. Repeatable."
 CONSUL_CONFIG_HELP = "Also write a configuration for Consul servers on these hosts."
 CONSUL_POLICY_HELP = "Also write the Consul ACL policy for quorate's token."
@@ -73,17 +76,11 @@ def init(
     answers: Annotated[Path | None, typer.Option("--answers", metavar="FILE", help=ANSWERS_HELP)] = None,
     output: Annotated[Path | None, typer.Option("--output", "-o", metavar="FILE", help=OUTPUT_HELP, show_default=False)] = None,
     node: Annotated[str | None, typer.Option("--node", metavar="NAME", help="This node's name (default: the host name).")] = None,
-    address: Annotated[
-        str | None, typer.Option("--address", metavar="ADDRESS", help="Address at which other hosts reach this one.")
-    ] = None,
-    data_dir: Annotated[
-        Path | None, typer.Option("--data-dir", metavar="DIRECTORY", help="Select the local PostgreSQL by data directory.")
-    ] = None,
+    address: Annotated[str | None, typer.Option("--address", metavar="ADDRESS", help=ADDRESS_HELP)] = None,
+    data_dir: Annotated[Path | None, typer.Option("--data-dir", metavar="DIRECTORY", help=DATA_DIR_HELP)] = None,
     port: Annotated[int | None, typer.Option("--port", metavar="PORT", help="Select the local server by port.")] = None,
     members: Annotated[list[str] | None, typer.Option("--member", metavar="NAME=ADDRESS", help="Add a database host. Repeatable.")] = None,
-    witnesses: Annotated[
-        list[str] | None, typer.Option("--witness", metavar="NAME=ADDRESS", help="Add a witness, which only votes. Repeatable.")
-    ] = None,
+    witnesses: Annotated[list[str] | None, typer.Option("--witness", metavar="NAME=ADDRESS", help=WITNESS_HELP)] = None,
     coordinator: Annotated[Coordinator | None, typer.Option("--coordinator", help=COORDINATOR_HELP, show_default=False)] = None,
     consul: Annotated[list[str] | None, typer.Option("--consul", metavar="URL", envvar="CONSUL_HTTP_ADDR", help=CONSUL_HELP)] = None,
     consul_config: Annotated[Path | None, typer.Option("--consul-config", metavar="FILE", help=CONSUL_CONFIG_HELP)] = None,
@@ -115,14 +112,10 @@ def init(
     from agent.setup.import_result import to_name  # noqa: PLC0415 - slow, and not always needed
 
     has_etcd_options = any((etcd, etcd_config, etcd_policy))
-    has_consul_options = any((_is_on_command_line(context, "consul"), consul_config, consul_policy))
-    kind = _selected_coordinator(coordinator, has_consul_options=has_consul_options, has_etcd_options=has_etcd_options)
+    kind = _selected_coordinator(context, coordinator, (consul_config, consul_policy), has_etcd_options=has_etcd_options)
     host_options = (node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel)
-    has_host_options = any(host_options) or has_etcd_options
-    if failover is not None and no_failover:
-        raise UsageError("--failover cannot be combined with --no-failover")
     is_requested = any((monitor, no_failover, failover is not None, project_name, env_files))
-    if _is_for_stack(sources or [], is_requested=is_requested, has_host_options=has_host_options):
+    if _is_for_stack(sources or [], is_requested=is_requested, has_host_options=has_etcd_options or any(host_options)):
         from agent.cli.init_compose import init_stack  # noqa: PLC0415 - slow, and not always needed
         from agent.setup.compose.project import read_project  # noqa: PLC0415 - slow, and not always needed
 
@@ -197,13 +190,12 @@ def create(
         echo(line)
 
 
-def _is_on_command_line(context: typer.Context, parameter: str) -> bool:
-    source = context.get_parameter_source(parameter)
-    return source is not None and source.name == "COMMANDLINE"
-
-
-def _selected_coordinator(named: Coordinator | None, *, has_consul_options: bool, has_etcd_options: bool) -> str | None:
-    """Return the coordinator that the options name or imply, if any."""
+def _selected_coordinator(
+    context: typer.Context, named: Coordinator | None, consul_files: tuple[Path | None, ...], *, has_etcd_options: bool
+) -> str | None:
+    """Return the coordinator that the options name or imply, if any. CONSUL_HTTP_ADDR implies none."""
+    url_source = context.get_parameter_source("consul")
+    has_consul_options = any(consul_files) or (url_source is not None and url_source.name == "COMMANDLINE")
     kinds = {named, Coordinator.CONSUL if has_consul_options else None, Coordinator.ETCD if has_etcd_options else None}
     if kinds >= {*Coordinator}:
         raise UsageError("the options for Consul cannot be combined with those for etcd")

@@ -33,6 +33,8 @@ def init_stack(
     coordinator: str | None = None,
 ) -> None:
     """Write the files for the project. Raises QuorateError."""
+    if failover is not None and no_failover:
+        raise UsageError("--failover cannot be combined with --no-failover")
     output = (output or project.files.directory / "quorate" / "quorate.yaml").absolute()
     answers = {} if answers_file is None else read_answers(answers_file)
     draft = draft_checks(project)

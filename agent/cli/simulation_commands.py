@@ -39,6 +39,14 @@ class Coordinator(StrEnum):
 CoordinatorOption = Annotated[
     Coordinator | None, typer.Option("--coordinator", help="Coordinator to simulate (default: depends on the seed).", show_default=False)
 ]
+DRIFT_HELP = "Maximum clock rate error (default: the supported limit)."
+INTERLEAVINGS_HELP = "Explore all orderings of a few hosts' steps instead, up to this many states (12000 take a minute)."
+DriftOption = Annotated[
+    float | None, typer.Option("--drift", min=0.0, max=MAX_DRIFT_PERCENT, metavar="PERCENT", help=DRIFT_HELP, show_default=False)
+]
+InterleavingsOption = Annotated[
+    int | None, typer.Option("--interleavings", min=100, metavar="STATES", help=INTERLEAVINGS_HELP, show_default=False)
+]
 EngineOption = Annotated[Engine | None, typer.Option("--engine", "-e", help="Service to simulate (default: postgres).", show_default=False)]
 
 
@@ -51,33 +59,14 @@ def simulate(
     jobs: Annotated[
         int | None, typer.Option("--jobs", "-j", min=1, metavar="J", help="Processes (default: one per core).", show_default=False)
     ] = None,
-    drift: Annotated[
-        float | None,
-        typer.Option(
-            "--drift",
-            min=0.0,
-            max=MAX_DRIFT_PERCENT,
-            metavar="PERCENT",
-            help="Maximum clock rate error (default: the supported limit).",
-            show_default=False,
-        ),
-    ] = None,
+    drift: DriftOption = None,
     plan: Annotated[
         Path | None, typer.Option("--plan", metavar="FILE", help="Replay one run from a saved plan.", show_default=False)
     ] = None,
     save: Annotated[Path | None, typer.Option("--save", metavar="FILE", help="Save the plan of a failing run.", show_default=False)] = None,
     engine: EngineOption = None,
     coordinator: CoordinatorOption = None,
-    interleavings: Annotated[
-        int | None,
-        typer.Option(
-            "--interleavings",
-            min=100,
-            metavar="STATES",
-            help="Explore all orderings of a few hosts' steps instead, up to this many states (12000 take a minute).",
-            show_default=False,
-        ),
-    ] = None,
+    interleavings: InterleavingsOption = None,
     output: OutputOption = Output.TABLE,
     *,
     trace: Annotated[bool, typer.Option("--trace", "-t", help="Show one run, one line per event.")] = False,

@@ -301,12 +301,22 @@ def _members(group: GroupStatus, columns: int) -> Table:
     shown_titles = _fitting_columns(optional_columns, columns - names_width - 4 - max(map(len, roles), default=0) - MIN_MESSAGE_WIDTH)
     table = Table(f"  {titles[0]}", *titles[1:], "Role", "Health", *shown_titles, box=None, pad_edge=False)
     for index, member in enumerate(rows):
-        health = Text("healthy", "green") if member.healthy else Text(DIVERGED if _is_kept_read_only(member) else member.problem, "red")
+        health = Text("healthy", "green") if member.healthy else Text(_brief_problem(member), "red")
         role = Text(roles[index], "bold" if member.role is Role.LEADER else "")
         table.add_row(
             f"  {names[index][0]}", *names[index][1:], role, health, *(optional_columns[title][index] or NO_VALUE for title in shown_titles)
         )
     return table
+
+
+def _brief_problem(member: MemberStatus) -> str:
+    """Return the member's problem, without the long descriptions that have a line of their own."""
+    if _is_kept_read_only(member):
+        return DIVERGED
+    problem = member.problem
+    for route in member.signposts:
+        problem = problem.replace(route.describe_problem(member.name), "wrong route") if route.sentence else problem
+    return problem
 
 
 def _name_columns(members: Sequence[MemberStatus]) -> list[tuple[str, ...]]:

@@ -76,8 +76,8 @@ class ResticRepositories:
             file.write_bytes(content)
 
 
-async def quorate(group: RedisGroup, *args: str, code: int | None = 0) -> str:
-    """Run a quorate command, assert its exit code unless that is None, and return its output."""
+async def run_quorate(group: RedisGroup, *args: str) -> tuple[int | None, str, str]:
+    """Run a quorate command, and return its exit code, its output and its errors."""
     command = (sys.executable, "-m", "agent", *args, "--config", str(group.folder / "quorate.yaml"))
     process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE)
     try:
@@ -86,7 +86,13 @@ async def quorate(group: RedisGroup, *args: str, code: int | None = 0) -> str:
     except TimeoutError:
         process.kill()
         raise AssertionError(f"{args} did not end\n{group.logs()}") from None
-    assert code in (None, process.returncode), f"{output}\n{errors}\n{group.logs()}"
+    return process.returncode, output, errors
+
+
+async def quorate(group: RedisGroup, *args: str, code: int = 0) -> str:
+    """Run a quorate command, assert its exit code, and return its output."""
+    actual_code, output, errors = await run_quorate(group, *args)
+    assert actual_code == code, f"{output}\n{errors}\n{group.logs()}"
     return output if "json" in args else output + errors
 
 

@@ -25,7 +25,7 @@ from tests.servers.group import ClusterOptions, TestGroup, running_group
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer
 from tests.servers.postgres import PASSWORDS, PostgresServer
 from tests.servers.redis_group import running_redis_group
-from tests.servers.restic import quorate as redis_quorate
+from tests.servers.restic import run_quorate
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 RULE = "host all plain 192.0.2.0/24 scram-sha-256"
@@ -231,9 +231,9 @@ async def test_redis_restart_stops_before_it_discards_users_or_settings(tmp_path
             """Repeat the command while it is refused, as it is whenever a heartbeat is late."""
 
             async def attempt() -> str:
-                output = await redis_quorate(group, "restart", "cache", "--all", *options, "--output", "json", code=None)
+                actual_code, output, errors = await run_quorate(group, "restart", "cache", "--all", *options, "--output", "json")
                 outcome = json.loads(output)["outcome"]
-                assert outcome in ("refused", "failed" if code else "succeeded"), output
+                assert (outcome, actual_code) in (("refused", 1), ("failed" if code else "succeeded", code)), output + errors
                 return "" if outcome == "refused" else output
 
             return await eventually_async(attempt, 4 * WAIT_LIMIT_S, "the restart is not refused")

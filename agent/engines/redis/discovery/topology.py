@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import NamedTuple
 
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
@@ -27,7 +28,7 @@ class Address(NamedTuple):
         return f"{self.host}:{self.port}"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Layout:
     """The configured addresses of a group, by node."""
 
@@ -35,6 +36,12 @@ class Layout:
     as_primary: Mapping[str, Address]
     """Where clients reach each member while it is the primary. With a VIP, they do not hang on a member's dead host."""
     other_agents: Mapping[str, Address]
+
+    @cached_property
+    def fixed_address(self) -> Address | None:
+        """The address that is right whichever member leads, such as a VIP."""
+        first_address, *other_addresses = set(self.as_primary.values())
+        return None if other_addresses else first_address
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,9 +90,8 @@ def topology_of(view: View, layout: Layout, now: Instant) -> Topology:
         for name, member in view.members.items()
         if name in layout.servers
     }
-    first_address, *other_addresses = set(layout.as_primary.values())
-    fixed_address = None if other_addresses else first_address
-    return Topology(primary, epoch or 0, replicas, sentinels, candidates, FRESH_PERIODS * view.group.renew_s, fixed_address, heard_s)
+    down_after_s = FRESH_PERIODS * view.group.renew_s
+    return Topology(primary, epoch or 0, replicas, sentinels, candidates, down_after_s, layout.fixed_address, heard_s)
 
 
 def _is_primary(view: View, leader: str | None, now: Instant) -> bool:

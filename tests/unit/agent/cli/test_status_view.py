@@ -149,6 +149,15 @@ def test_client_routing_and_its_problems_are_shown() -> None:
     assert next("dns db" in line and "dns rw" not in line for line in output.splitlines() if line.startswith("  pg1 "))
 
 
+def test_wrong_route_is_described_once_and_not_in_the_health_column() -> None:
+    route = EndpointView("dns rw", 3, here=False, sentence="rw is 192.0.2.12")
+    leader, *standbys = document().groups[0].members
+    leader = replace(leader, signposts=(route,), healthy=False, problem=f"{route.describe_problem('pg1')}. disk is full")
+    output = text(with_group_changes(members=(leader, *standbys)), details=False)
+    assert output.count("192.0.2.12") == 1
+    assert "wrong route. disk is full" in next(line for line in output.splitlines() if line.startswith("  pg1 "))
+
+
 def test_open_remediations_are_shown_with_the_approve_command() -> None:
     runs = tuple(
         RemediationStatus(f"r{number}", "shop-hangs", "edge1", "ShopDown", state, sentence, WALL_S - 120)

@@ -141,10 +141,7 @@ class Subsystems:
             self._workers = (await import_in_thread("agent.monitoring.worker.pool")).WorkerPool(parts.clock)
         await self._apply_configuration(await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=self._workers))
         if fallback is not None:
-            for problem in fallback.problems:
-                log.error("configuration.refused", problem=problem)
-            self._reload_errors[:] = [fallback.sentence]
-            parts.metrics.reloaded(parts.clock.wall_s(), is_applied=False)
+            self._report_fallback(fallback)
         self._scheduler.start()
         verifier = None if parts.peer_keys is None else PeerVerifier(parts.node, parts.peer_keys, parts.clock)
         receivers = {name: connections.receive for name, connections in self._vip_connections.items()}
@@ -156,6 +153,13 @@ class Subsystems:
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
         await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors)))
+
+    def _report_fallback(self, fallback: Fallback) -> None:
+        """Report a start with the copy of the configuration as a failed reload."""
+        for problem in fallback.problems:
+            log.error("configuration.refused", problem=problem)
+        self._reload_errors[:] = [fallback.sentence]
+        self._parts.metrics.reloaded(self._parts.clock.wall_s(), is_applied=False)
 
     async def _start_discovery(self) -> None:
         parts = self._parts

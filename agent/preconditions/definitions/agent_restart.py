@@ -76,7 +76,7 @@ def _obstacle(configuration: Configuration, node: str) -> str:
 @precondition(
     Scope.NODE,
     Severity.CRITICAL,
-    consequence="its agent would not start again",
+    consequence="its agent would not start with it",
     remedy="Correct the file, and run `quorate config reload` there",
     needs_agent=True,
 )

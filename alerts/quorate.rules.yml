@@ -659,7 +659,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach the coordinator"
-          description: "The agent cannot read from or write to the coordinator (usually Consul)."
+          description: "The agent cannot read from or write to the coordinator."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecoordinationdown
       - alert: QuorateCommandsFail
         expr: sum by (instance, action) (increase(quorate_action_duration_seconds_count{outcome!="done"}[15m])) > 5

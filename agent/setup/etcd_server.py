@@ -39,7 +39,7 @@ def server_variables(name: str, servers: Mapping[str, str]) -> dict[str, str]:
         "ETCD_LISTEN_CLIENT_URLS": ",".join(dict.fromkeys((url, LOCAL_URL))),
         "ETCD_DATA_DIR": f"{STATE_DIR}/quorate",
         "ETCD_AUTO_COMPACTION_MODE": "periodic",
-        "ETCD_AUTO_COMPACTION_RETENTION": "1h",
+        "ETCD_AUTO_COMPACTION_RETENTION": "10m",
         "ETCD_PRE_VOTE": "true",
     }
 

@@ -17,7 +17,7 @@ METRIC_PREFIXES = (
     "etcd_debugging_mvcc_keys_total",
 )
 ALMOST_FULL = 0.8
-"""The share of the quota at which the database is reported. Without compaction, the rest lasts about a day."""
+"""The share of the quota at which the database is reported."""
 LARGE_HISTORY = 0.25
 """The share of the quota that old revisions may take before they are reported."""
 REVISIONS_PER_KEY = 10

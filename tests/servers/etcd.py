@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -13,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+import trustme
 
 from tests.lab.servers.consul.consul import free_loopback_addresses
 from tests.plugins.left_out import require_part
@@ -31,6 +31,16 @@ class EtcdTls:
     ca: Path
     cert: Path
     key: Path
+
+
+def issue_certificates(directory: Path, addresses: Sequence[str]) -> EtcdTls:
+    """Also write the client certificates named.pem, which has a common name, and unnamed.pem."""
+    ca = trustme.CA()
+    ca.cert_pem.write_to_path(directory / "ca.pem")
+    ca.issue_cert(*addresses).private_key_and_cert_chain_pem.write_to_path(directory / "server.pem")
+    ca.issue_cert("pg1.example.test", common_name="quorate").private_key_and_cert_chain_pem.write_to_path(directory / "named.pem")
+    ca.issue_cert("pg1.example.test").private_key_and_cert_chain_pem.write_to_path(directory / "unnamed.pem")
+    return EtcdTls(directory / "ca.pem", directory / "server.pem", directory / "server.pem")
 
 
 class EtcdServer:
@@ -69,10 +79,6 @@ class EtcdServer:
         assert self._process is not None
         freeze(self._process.pid)
 
-    def thaw(self) -> None:
-        assert self._process is not None
-        self._process.send_signal(signal.SIGCONT)
-
 
 class EtcdCluster:
     """Running servers, and `etcdctl` as their administrator."""
@@ -82,11 +88,11 @@ class EtcdCluster:
         self.urls = tuple(server.url for server in servers)
         self._options = [] if tls is None else [f"--cacert={tls.ca}", f"--cert={tls.cert}", f"--key={tls.key}"]
 
-    def etcdctl(self, *arguments: str, urls: Sequence[str] = (), check: bool = True) -> subprocess.CompletedProcess[str]:
+    def etcdctl(self, *arguments: str, urls: Sequence[str] = (), stdin: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
         endpoints = f"--endpoints={','.join(urls or self.urls)}"
         command = ("etcdctl", endpoints, "--dial-timeout=10s", "--command-timeout=20s", *self._options, *arguments)
         result = subprocess.run(
-            command, capture_output=True, text=True, env={"PATH": os.environ["PATH"]}, timeout=WAIT_LIMIT_S, check=False
+            command, input=stdin, capture_output=True, text=True, env={"PATH": os.environ["PATH"]}, timeout=WAIT_LIMIT_S, check=False
         )
         assert result.returncode == 0 or not check, result.stderr
         return result
@@ -98,6 +104,10 @@ class EtcdCluster:
 
     def status(self, server: EtcdServer) -> dict:
         return json.loads(self.etcdctl("endpoint", "status", "-w", "json", urls=[server.url]).stdout)[0]["Status"]
+
+    def kill(self) -> None:
+        for server in self.servers:
+            server.kill()
 
     def leader(self) -> EtcdServer:
         return next(server for server in self.servers if (status := self.status(server))["leader"] == status["header"]["member_id"])

@@ -34,6 +34,8 @@ class ClusterOptions:
     """Additional configuration keys of the group."""
     postgres: Mapping[str, object] = field(default_factory=dict)
     """Additional keys of its `postgres` section."""
+    coordination: Mapping[str, object] = field(default_factory=dict)
+    """The coordinator, instead of the local file. The agents then have a peer key too."""
     notifications: Mapping[str, object] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict)
     """Environment variables for the agents."""
@@ -65,6 +67,10 @@ class Cluster(demo_cluster.Cluster):
             tree["nodes"][name]["address"] = address
         tree["groups"][GROUP] |= {"lease": dict(self.options.lease), **self.options.group}
         tree["groups"][GROUP]["postgres"] |= self.options.postgres
+        if self.options.coordination:
+            (secrets / "peer").touch(0o600)
+            (secrets / "peer").write_text("00112233445566778899aabbccddeeff")
+            tree |= {"coordination": dict(self.options.coordination), "api": {"peer_key_file": str(secrets / "peer")}}
         return tree | ({"notifications": dict(self.options.notifications)} if self.options.notifications else {})
 
 

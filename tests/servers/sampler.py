@@ -27,6 +27,8 @@ class WritableSpans:
 
     spans: list[list[float]] = field(default_factory=list)
     running: bool = False
+    rejections: int = 0
+    """The writes that the member refused because it was read-only."""
 
     def record_write(self, at_s: float) -> None:
         if self.running:
@@ -70,6 +72,7 @@ class Sampler:
                         await connection.execute("UPDATE quorate_sampler SET n = n + 1")
                     self.members[name].record_write(self._clock.now().boot_ns / NANOSECONDS)
                 except psycopg.errors.ReadOnlySqlTransaction:
+                    self.members[name].rejections += 1
                     self.members[name].record_failure()  # keep the session: it becomes writable on promotion, and reconnecting is expensive
                 except (psycopg.Error, TimeoutError, OSError):
                     self.members[name].record_failure()

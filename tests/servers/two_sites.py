@@ -1,4 +1,4 @@
-"""The demo's group in two sites on loopback, each with its own Consul: pg1 and pg2 are in east, which is active first, and pg3 in west."""
+"""The demo's group in two sites, each with its own coordinator: pg1 and pg2 are in east, which is active first, and pg3 in west."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import aiohttp
@@ -19,6 +20,7 @@ from agent.reporting.status import GroupStatus
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.servers.etcd import EtcdCluster, etcd_cluster
 from tests.servers.group import TestGroup
 from tests.servers.sampler import Sampler
 
@@ -28,7 +30,7 @@ SITES = {"east": ("pg1", "pg2"), "west": ("pg3",)}
 @dataclass
 class TwoSites:
     cluster: Cluster
-    consuls: dict[str, ConsulCluster]
+    coordinators: dict[str, ConsulCluster | EtcdCluster]
 
     async def until(self, node: str, condition: Callable[[GroupStatus], object]) -> GroupStatus:
         """Wait until the group, as this node reports it, meets the condition."""
@@ -57,7 +59,7 @@ class TwoSites:
             for program in ("agent", "watchdog"):
                 await self.cluster.supervisor.stop(f"{program} {node}", signal.SIGKILL)
             self.cluster.kill_service(node)
-        self.consuls[site].kill()
+        self.coordinators[site].kill()
 
 
 @asynccontextmanager
@@ -66,13 +68,15 @@ async def two_sites(
     edit: Callable[[dict], object] = lambda _: None,
     adjust: Callable[[Cluster], object] = lambda _: None,
     set_up: Callable[[TwoSites, str], Awaitable[object]] | None = None,
+    kind: str = "consul",
 ) -> AsyncIterator[TwoSites]:
     """Yields the group when all its members stream. `edit` changes the configuration first, and `adjust` the stopped servers.
 
     `set_up` is called with the primary's name, for a group that is not healthy without it.
     """
     with ExitStack() as stack:
-        consuls = {site: stack.enter_context(loopback_cluster(require_part("Consul"), servers=1)) for site in SITES}
+        start = etcd_cluster if kind == "etcd" else partial(loopback_cluster, require_part("Consul"))
+        coordinators = {site: stack.enter_context(start(servers=1)) for site in SITES}
         cluster = Cluster(postgres_bin, lambda _: None)
         try:
             await cluster.prepare()
@@ -80,7 +84,7 @@ async def two_sites(
             key.touch(0o600)
             key.write_text("00112233445566778899aabbccddeeff")
             tree = yaml.safe_load(cluster.config_file.read_text())
-            tree["coordination"] = {"consul": {"sites": {site: {"url": list(consul.urls)} for site, consul in consuls.items()}}}
+            tree["coordination"] = {kind: {"sites": {site: {"url": list(servers.urls)} for site, servers in coordinators.items()}}}
             tree["api"] = {"peer_key_file": str(key)}
             for site, nodes in SITES.items():
                 for node in nodes:
@@ -91,7 +95,7 @@ async def two_sites(
             adjust(cluster)
             cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False))
             cluster.start()
-            sites = TwoSites(cluster, consuls)
+            sites = TwoSites(cluster, coordinators)
             if set_up is not None:
                 await set_up(sites, await TestGroup(cluster, "", Sampler({})).new_leader(WAIT_LIMIT_S))
             await client.wait_for_group(cluster.api, WAIT_LIMIT_S)

@@ -22,6 +22,7 @@ from agent.coordination.etcd import requests
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s
+from agent.toolkit.masking import remember
 from agent.toolkit.secrets import current_secret
 from agent.toolkit.tls import Tls
 from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
@@ -110,6 +111,7 @@ class EtcdClient(ClusterClient):
         except CoordinationRefused:
             self._login_due_at = self._clock.now().after(LOGIN_RETRY_S)
             raise
+        remember(("etcd token", self._config.urls, id(self)), (self._token,))
 
     async def watch(self, url: str, prefix: str, on_event: Callable[[], None], timeout_s: float) -> None:
         """Call `on_event` once the watch is established, and after each change under the prefix.

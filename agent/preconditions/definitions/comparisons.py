@@ -10,7 +10,7 @@ from agent.decision.settings import DIGEST_PREFIX
 from agent.decision.severity import Severity
 from agent.decision.sites import view_for_display
 from agent.decision.view import Inventory, LogicalSlots, MemberView, RedisAccess, View
-from agent.preconditions.definition import Context, Observation, Precondition, Scope, Test, failed, precondition
+from agent.preconditions.definition import Context, Observation, Precondition, Scope, Test, failed, precondition, unknown
 from agent.reporting.group_status import leadership
 from agent.reporting.inventories import different_modules, different_users, differing_settings, inventories, restart_reason
 from agent.toolkit.text import size_text
@@ -94,8 +94,9 @@ def logical_slots(context: Context) -> Iterator[Observation]:
     """Each [logical slot](postgres.md#logical-replication) has a copy on every candidate, and its consumer cannot get ahead of them."""
     primary, members = _roles(context)
     _, inventory, others = _compared(context)
-    assert primary is not None
-    assert context.view is not None
+    if primary is None or context.view is None:
+        yield unknown("", "the group has just lost its leader")
+        return
     state = primary.logical_slots or LogicalSlots()
     record = context.view.lease.record
     sync_set = None if record is None else record.sync_set

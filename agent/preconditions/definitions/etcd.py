@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import AsyncIterator, Iterator
+from urllib.parse import urlsplit
 
 from agent.coordination.etcd.coordinator import EtcdCoordinator
 from agent.decision.severity import Severity
@@ -13,7 +15,7 @@ from agent.toolkit.etcd_api import ServerMetrics
 from agent.toolkit.text import size_text
 
 MAX_UNCOMPACTED_REVISIONS = 100_000
-"""One group writes this many in several hours, by which time the recommended compaction has run."""
+"""One group writes this many in six hours, and thirty groups in about ten minutes, by which time the recommended compaction has run."""
 
 
 @precondition(
@@ -27,10 +29,15 @@ MAX_UNCOMPACTED_REVISIONS = 100_000
     confirm_s=25.0,  # a server may be restarted
 )
 async def etcd_tolerance(context: Context) -> AsyncIterator[Observation]:
-    """Etcd keeps its quorum, and stays reachable, if any one host is lost."""
+    """The etcd cluster keeps its quorum, and stays reachable, if any one host is lost."""
     etcd = coordinator.running_coordinator(context, EtcdCoordinator)
     async for observation in coordinator.tolerance_failures(context, etcd, "etcdctl member remove "):
         yield observation
+    hosts = {urlsplit(url).hostname for url in coordinator.connection_of(context).urls}
+    with contextlib.suppress(CoordinationError):  # reported above
+        if len(hosts) > 1 and len(await etcd.servers()) == 1:
+            sentence = f"{context.node} has URLs of {len(hosts)} etcd hosts, but the one that it uses is a cluster of its own"
+            yield failed("separate", sentence, remedy="Make the servers one cluster; Debian's package starts each by itself")
 
 
 def _is_leader_or_cannot_write(context: Context) -> bool:
@@ -49,7 +56,7 @@ def _is_leader_or_cannot_write(context: Context) -> bool:
     confirm_s=0.0,
 )
 async def etcd_alarms(context: Context) -> AsyncIterator[Observation]:
-    """Etcd has no alarm, such as NOSPACE."""
+    """The etcd cluster has no alarm, such as NOSPACE."""
     try:
         alarms = await coordinator.running_coordinator(context, EtcdCoordinator).alarms()
     except CoordinationError as error:
@@ -64,13 +71,13 @@ async def etcd_alarms(context: Context) -> AsyncIterator[Observation]:
     Scope.MEMBER,
     Severity.WARNING,
     consequence="etcd will reach its quota and stop accepting writes",
-    remedy="Set auto-compaction-retention to 1h on every etcd server (docs/etcd.md#compaction)",
+    remedy="Set auto-compaction-retention to 10m on every etcd server (docs/etcd.md#compaction)",
     needs_agent=True,
     runs_while=lambda context: context.is_leader,
     confirm_s=0.0,
 )
 async def etcd_compaction(context: Context) -> AsyncIterator[Observation]:
-    """Etcd [discards old revisions](etcd.md#compaction), and its database is below 80 % of the quota."""
+    """The etcd cluster [discards old revisions](etcd.md#compaction), and its database is below 80 % of the quota."""
     try:
         metrics = await coordinator.running_coordinator(context, EtcdCoordinator).metrics()
     except CoordinationError as error:
@@ -113,7 +120,7 @@ def etcd_certificate(context: Context) -> Iterator[Observation]:
     in_doctor=Severity.CRITICAL,
 )
 async def etcd_responds(context: Context) -> AsyncIterator[Observation]:
-    """Etcd can be examined."""
+    """The etcd cluster can be examined."""
     for observation in await coordinator.unreachable_clusters(context, EtcdCoordinator):
         yield observation
 
@@ -126,7 +133,7 @@ async def etcd_responds(context: Context) -> AsyncIterator[Observation]:
     in_doctor=Severity.CRITICAL,
 )
 async def etcd_servers(context: Context) -> AsyncIterator[Observation]:
-    """Etcd has at least three servers."""
+    """The etcd cluster has at least three servers."""
     for observation in await coordinator.small_clusters(context, EtcdCoordinator):
         yield observation
 
@@ -139,7 +146,7 @@ async def etcd_servers(context: Context) -> AsyncIterator[Observation]:
     applies=lambda context: (etcd := context.configuration.coordination.etcd) and etcd.cert is None,
 )
 async def etcd_authentication(context: Context) -> AsyncIterator[Observation]:
-    """Etcd requires a password, unless the agents have a client certificate."""
+    """The etcd cluster requires a password, unless the agents have a client certificate."""
     for observation in await coordinator.open_clusters(context, EtcdCoordinator, "password"):
         yield observation
 

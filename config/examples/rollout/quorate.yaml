@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../../schema.json
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}   # with several proxy hosts, use Consul
+  local: {path: /var/lib/quorate/coordination.sqlite}   # with several proxy hosts, use Consul or etcd
 nodes:
   edge1: {api: "127.0.0.1:8480"}
 checks:                                                 # directly at each side, not through the proxy

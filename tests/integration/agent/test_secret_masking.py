@@ -94,6 +94,8 @@ async def repeating_server(received: list[str]) -> AsyncIterator[str]:
         body = await request.text()
         headers = " ".join(request.headers.values())
         logins = " ".join(base64.b64decode(login).decode() for login in re.findall(r"Basic (\S+)", headers))
+        if request.path == "/v3/kv/txn":
+            return web.Response(status=400, text="user name is empty")  # so that the client of etcd logs in
         received.append(body if "notices" in body else "")
         return web.Response(
             status=500, text=" ".join(re.findall(rf"{MARKER}\w+", unquote_plus(f"{request.raw_path} {headers} {logins} {body}")))
@@ -147,6 +149,7 @@ def group_sections(plant: Planter, url: str, redis_port: int) -> tuple[Tree, Tre
         {"dns": dns | {"provider": "powerdns", "name": "db2", "url": url, "api_key_file": plant.file()}},
         {"dns": dns | {"provider": "rfc2136", "name": "db3", "server": f"127.0.0.1:{free_port()}", "tsig_file": tsig}},
         *({"consul_service": {"name": name, **entry}} for name, entry in plant.both("cache", "token", {"url": url}).items()),
+        {"kubernetes_service": {"name": "cache", "namespace": "shop", "url": url, "token_file": plant.file()}},
         {"pgbouncer": pgbouncer | {"password_file": plant.file()}},
         {"hook": {"on_elected": ["/bin/echo", "${SHOP_PASSWORD}"]}},
     ]
@@ -170,8 +173,14 @@ def group_sections(plant: Planter, url: str, redis_port: int) -> tuple[Tree, Tre
     return keys, sections
 
 
-def consul_configuration(plant: Planter, url: str, redis_port: int, directory: Path, token: Tree) -> Tree:
-    """Return the configuration of an agent whose Consul fails, with the keys that the Redis group cannot have."""
+def coordinators(plant: Planter, url: str) -> Tree:
+    """Return a `coordination` section for each key that holds a secret."""
+    connections = plant.both("consul", "token", {"url": url}) | plant.both("etcd", "password", {"url": url, "user": "quorate"})
+    return {name: {name.removesuffix("-file"): connection} for name, connection in connections.items()}
+
+
+def coordinator_configuration(plant: Planter, url: str, redis_port: int, directory: Path, coordination: Tree) -> Tree:
+    """Return the configuration of an agent whose coordinator fails, with the keys that the Redis group cannot have."""
     sentinel = {"sentinels": [f"127.0.0.1:{redis_port}"], "master": "m", "redis": {"password": plant.secret()}}
     postgres = {
         "data_dir": str(directory / "data"),
@@ -180,11 +189,13 @@ def consul_configuration(plant: Planter, url: str, redis_port: int, directory: P
     }
     traefik = {"path": str(directory / "shop.yaml"), "service": "shop", "services": {"a": "a", "b": "b"}, "api": url, **plant.headers()}
     route = {"path": str(directory / "db.yaml"), "service": "db", "api": url, **plant.headers()}
+    cloud = {"provider": "hetzner", "servers": {"b": 1}, "url": url, "token_file": plant.file()}
+    vip = {"address": "192.0.2.100/32", "interface": "eth0", "mode": "cloud", "cloud": cloud}
     counts = {"prometheus": url, "requests": 'r{side="{side}"}[{window}]', "errors": 'e{side="{side}"}[{window}]', **plant.headers()}
     sentinels = plant.both("cache", "password", sentinel)
     return {
         "state_dir": str(directory / "state"),
-        "coordination": {"consul": {"url": url, **token}},
+        "coordination": coordination,
         "api": {"peer_key_file": plant.file(), "tokens_file": plant.file("tokens: [{name: a, roles: [read], token: @}]")},
         "nodes": {"a": {"address": "127.0.0.1", "api": f"127.0.0.1:{free_port()}"}, "b": {"api": f"127.0.0.1:{free_port()}"}},
         "checks": {"port": {"type": "tcp", "address": f"127.0.0.1:{redis_port}"}},
@@ -193,7 +204,12 @@ def consul_configuration(plant: Planter, url: str, redis_port: int, directory: P
                 name: {"engine": "sentinel", "members": {"a": {"port": free_port()}}, "sentinel": entry}
                 for name, entry in sentinels.items()
             },
-            "main": {"engine": "postgres", "members": {"b": {}}, "postgres": postgres, "follows_leader": [{"traefik_file": route}]},
+            "main": {
+                "engine": "postgres",
+                "members": {"b": {}},
+                "postgres": postgres,
+                "follows_leader": [{"traefik_file": route}, {"vip": vip}],
+            },
         },
         "traffic": {
             "shop": {
@@ -265,7 +281,7 @@ def test_every_secret_key_gets_a_marker(tmp_path: Path) -> None:
     keys, sections = group_sections(plant, url, 1)
     del sections["checks"]["plugin"]
     RedisGroup(tmp_path / "redis-server", tmp_path, {}, keys, sections)
-    trees = (consul_configuration(plant, url, 1, tmp_path, token) for token in plant.both("consul", "token", {}).values())
+    trees = (coordinator_configuration(plant, url, 1, tmp_path, section) for section in coordinators(plant, url).values())
     texts = ((tmp_path / "quorate.yaml").read_text(encoding="utf-8"), *map(yaml.safe_dump, trees))
     configurations = [parse(text, "file", {"SHOP_PASSWORD": "x"}) for text in texts]
     instances = [instance_of(group, node) for entry in configurations for group in entry.groups.values() for node in group.members]
@@ -293,8 +309,8 @@ async def test_no_secret_reaches_an_output_or_a_stored_file(tmp_path: Path, monk
         keys, sections = group_sections(plant, url, redis.port)
         group = await stack.enter_async_context(running_redis_group(require_part("Redis"), folder, keys=keys, sections=sections))
         agents = {folder / "quorate.yaml": group.api["r1"]}
-        for name, token in plant.both("consul", "token", {}).items():
-            tree = consul_configuration(plant, url, redis.port, folder / name, token)
+        for name, section in coordinators(plant, url).items():
+            tree = coordinator_configuration(plant, url, redis.port, folder / name, section)
             (file := plant.directory / f"{name}.yaml").write_text(yaml.safe_dump(tree), encoding="utf-8")
             command = [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", "a"]
             group.supervisor.start(Program(name, command, folder / f"{name}.log"))
@@ -326,5 +342,5 @@ async def test_no_secret_reaches_an_output_or_a_stored_file(tmp_path: Path, monk
     assert leaks == {}
     for name in ("query", "variable", "argument", "plugin", "redis", "redis-file", "traefik", "traefik-file", "consul", "consul-file"):
         assert "********" in outputs[f"quorate.yaml /api/v1/checks/{name}"], name
-    for name in ("consul.log", "consul-file.log", "agent.r1.log", "coordination.sqlite", "notifications"):
+    for name in ("consul.log", "consul-file.log", "etcd.log", "etcd-file.log", "agent.r1.log", "coordination.sqlite", "notifications"):
         assert "********" in outputs[name] + outputs.get(f"{name}-wal", ""), name

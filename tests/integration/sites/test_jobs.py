@@ -55,7 +55,7 @@ async def api_get(sites: TwoSites, node: str, path: str) -> Any:
 
 async def stored_backups(sites: TwoSites, site: str) -> Any:
     """Return the summary of backup jobs that is stored in this site's Consul."""
-    return await get_json(f"{sites.consuls[site].urls[0]}/v1/kv/quorate/_jobs/summaries/{GROUP}/backup?raw")
+    return await get_json(f"{sites.coordinators[site].urls[0]}/v1/kv/quorate/_jobs/summaries/{GROUP}/backup?raw")
 
 
 async def wait_for_backup_in(sites: TwoSites, site: str) -> str:

@@ -1,4 +1,4 @@
-"""Tests of a group in two sites, with real agents, Postgres and two Consuls. The lab covers faults of the network between sites."""
+"""Tests of a group in two sites, with real agents, Postgres and two coordinators. The lab covers faults of the network between sites."""
 
 from __future__ import annotations
 
@@ -30,8 +30,9 @@ async def move_leader(sites: TwoSites, node: str, *args: str) -> str:
     return await eventually_async(leader, 2 * WAIT_LIMIT_S)
 
 
-async def test_a_group_moves_to_the_other_site_and_back(postgres_bin: Path) -> None:
-    async with two_sites(postgres_bin) as sites:
+@pytest.mark.parametrize("kind", ["consul", "etcd"])
+async def test_a_group_moves_to_the_other_site_and_back(postgres_bin: Path, kind: str) -> None:
+    async with two_sites(postgres_bin, kind=kind) as sites:
         cluster = sites.cluster
         for rows, site in enumerate(("west", "east"), start=1):
             leader = await client.wait_for_group(cluster.api, WAIT_LIMIT_S) if site == "west" else "pg3"
@@ -49,11 +50,12 @@ async def test_a_group_moves_to_the_other_site_and_back(postgres_bin: Path) -> N
 
 
 async def _has_switchovers(sites: TwoSites, count: int) -> bool:
-    """Return whether the history has at least `count` switchovers. Each one is recorded in a different Consul."""
+    """Return whether the history has at least `count` switchovers. Each one is recorded in a different coordinator."""
     return (await sites.quorate("pg3", "history", "main", "--output", "json"))[1].count('"reason": "switchover"') >= count
 
 
-async def test_the_standby_site_is_recovered_when_the_active_one_is_lost(postgres_bin: Path) -> None:
+@pytest.mark.parametrize("kind", ["consul", "etcd"])
+async def test_the_standby_site_is_recovered_when_the_active_one_is_lost(postgres_bin: Path, kind: str) -> None:
     def add_pager(tree: dict) -> None:
         tree["notifications"] = {"pager": {"webhook": {"url": pager.url}, "events": ["group.no_writes"]}}
 
@@ -61,7 +63,7 @@ async def test_the_standby_site_is_recovered_when_the_active_one_is_lost(postgre
         return [(notice["stage"], notice["level"], notice["command"]) for notice in pager.notices() if notice["event"] == "group.site_lost"]
 
     command = "quorate recover --site west --assume-down east"
-    async with receiving() as pager, two_sites(postgres_bin, add_pager) as sites:
+    async with receiving() as pager, two_sites(postgres_bin, add_pager, kind=kind) as sites:
         servers = sites.cluster.servers
         servers[await client.wait_for_group(sites.cluster.api, WAIT_LIMIT_S)].psql("INSERT INTO quorate_demo VALUES (1)")
         await eventually_async(lambda: servers["pg3"].psql(ROW_COUNT_SQL) == "1")

@@ -54,3 +54,14 @@ def test_an_error_in_the_coordinator_is_reported_once(invalid_keys: str) -> None
     with pytest.raises(ConfigurationError) as caught:
         parse(FILE.replace("OWN", "").replace("ca_file: /ca", invalid_keys), "f", {})
     assert [problem.split(": ")[1].rpartition(".")[0] for problem in caught.value.problems] == ["coordination.consul"]
+
+
+def test_etcd_check_inherits_the_url_and_tls_of_etcd_and_consuls_entries_inherit_nothing() -> None:
+    text = FILE.replace("  consul: {url", "  etcd: {url").replace("token_file: /t, ca_file", "user: u, password_file: /p, ca")
+    text = text.replace("checks: {", "checks: {e: {type: etcd}, ").replace(", OWN", "")
+    tree: Any = effective_configuration(parse(text, "f", {}))
+    assert {key: tree["checks"]["e"][key] for key in ("url", *TLS)} == {"url": "https://a:8501", **TLS}
+    others = [tree["checks"]["c"], *(options for entry in tree["groups"]["g"]["follows_leader"] for options in entry.values())]
+    assert [(entry["url"] in ("http://127.0.0.1:8500", ["http://127.0.0.1:8500"]), "cert" in entry) for entry in others] == [
+        (True, False)
+    ] * 4

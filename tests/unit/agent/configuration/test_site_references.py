@@ -56,8 +56,14 @@ SENTINEL = {
         (TWO_SITES, {"      west: {url": "      #"}, ["4: coordination.consul.sites: expected at least 2"]),
     ],
 )
-def test_site_errors_are_reported_with_line_and_key(problems, text: str, changes: dict[str, str], expected: list[str]) -> None:
-    errors = problems(edited(text, changes))
+@pytest.mark.parametrize("kind", ["consul", "etcd"])
+def test_site_errors_are_reported_with_line_and_key(problems, text: str, changes: dict[str, str], expected: list[str], kind: str) -> None:
+    text = edited(text, changes)
+    if kind == "etcd":
+        text = text.replace("consul:", "etcd:").replace("token_file: /t", "prefix: p").replace("token: hidden", "prefix: q")
+        expected = [line.replace("consul", "etcd") for line in expected]
+    errors = problems(text)
+    assert kind == "consul" or "consul" not in " ".join(errors).lower().replace("consul or etcd", "")
     assert len(errors) == len(expected), errors
     assert [line[: len(prefix)] for line, prefix in zip(errors, expected, strict=True)] == expected
 

@@ -14,7 +14,8 @@ from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import LabFailed
 from tests.lab.steps import CLIENT, Fault, Role, Step
 
-COMMAND_TIMEOUT_S = 60.0
+COMMAND_TIMEOUT_S = 120.0
+"""Longer than the 60 s after which a command such as `switchover` gives up by itself."""
 LOOPS_PER_CORE = 2
 SNAPSHOT = "coordinator.snapshot"
 

@@ -6,6 +6,7 @@ import json
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 
 import pytest
 from pytest_docker.plugin import get_docker_services
@@ -15,6 +16,7 @@ from tests.lab.installation.containers.host import DockerHost, docker_host, retr
 from tests.lab.installation.containers.rollout import make_rollout_images
 from tests.lab.installation.debian.manual import manual_script
 from tests.plugins.left_out import require_part
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 
@@ -79,6 +81,13 @@ def test_compose_stack_fails_over_without_losing_a_write(docker: DockerHost, com
     retry_until_output(docker, "docker inspect -f '{{.State.Health.Status}}' quorate-quorate2-1 | grep -x healthy")
 
 
+def last_change_of_leader(docker: DockerHost, before: str, after: str) -> str:
+    """Return the reason for the last change of leader in the history, or "" unless it was between the members with these addresses."""
+    output = docker.shell(f"docker compose exec -T quorate{after[-1]} quorate history pg-main --output json")
+    last = [entry for entry in json.loads(output)["history"]["pg-main"] if entry["reason"] != "back"][-1]
+    return last["reason"] if (last["previous_leader"], last["leader"]) == (f"pg{before[-1]}", f"pg{after[-1]}") else ""
+
+
 def test_stack_survives_the_loss_of_each_container(docker: DockerHost, compose: Client) -> None:
     leader = compose.write()
     start_time = compose.query("SELECT pg_postmaster_start_time()")
@@ -100,8 +109,7 @@ def test_stack_survives_the_loss_of_each_container(docker: DockerHost, compose: 
         docker.shell(f"docker compose stop {service}{leader[-1]}")
         before = leader
         leader = compose.write(not_on=leader)
-        last_entry = f"docker compose exec -T quorate{leader[-1]} quorate history pg-main | tail -n 1"
-        retry_until_output(docker, f"{last_entry} | grep -E 'on pg{before[-1]}|pg{before[-1]} released'")
+        assert eventually(partial(last_change_of_leader, docker, before, leader)) == "switchover"
         docker.shell("docker compose up -d")
         compose.wait_until_healthy("quorate-quorate1-1")
 

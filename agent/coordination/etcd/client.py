@@ -111,7 +111,7 @@ class EtcdClient(ClusterClient):
         except CoordinationRefused:
             self._login_due_at = self._clock.now().after(LOGIN_RETRY_S)
             raise
-        remember(("etcd token", self._config.urls, id(self)), (self._token,))
+        remember(("etcd token", id(self)), (self._token,))
 
     async def watch(self, url: str, prefix: str, on_event: Callable[[], None], timeout_s: float) -> None:
         """Call `on_event` once the watch is established, and after each change under the prefix.

@@ -28,6 +28,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended]
 BASE = "services: {app: {image: 'shop:${TAG:-dev}', expose: [8000], volumes: ['./data:/data']}}"
 PRODUCTION = "services: {app: {restart: always, ports: ['443:8000']}, cache: {image: 'redis:7'}}"
 DEVELOPMENT = "services: {app: {command: debug}}"
+DATABASE = "services: {db: {image: 'postgres:17', environment: {POSTGRES_PASSWORD: x}, volumes: ['pg:/pg']}}\nvolumes: {pg: {}}"
 FILES = {"compose.yaml": BASE, "prod.yaml": PRODUCTION, "prod.env": "TAG=2"}
 
 
@@ -139,8 +140,7 @@ def test_stack_that_was_started_without_options_needs_none(containers: list, cap
 
 
 def test_group_inherits_from_the_file_that_has_the_database(capsys: pytest.CaptureFixture[str]) -> None:
-    database = "services: {db: {image: 'postgres:17', environment: {POSTGRES_PASSWORD: x}, volumes: ['pg:/pg']}}\nvolumes: {pg: {}}"
-    write({"compose.yaml": BASE, "db.yaml": database, "prod.yaml": "services: {db: {restart: always, ports: ['5432:5432']}}"})
+    write({"compose.yaml": BASE, "db.yaml": DATABASE, "prod.yaml": "services: {db: {restart: always, ports: ['5432:5432']}}"})
     write({".env": "COMPOSE_FILE=compose.yaml:db.yaml:prod.yaml"})
     before = resolved("")["services"]
     project = read_project([Path("compose.yaml")])
@@ -151,3 +151,19 @@ def test_group_inherits_from_the_file_that_has_the_database(capsys: pytest.Captu
     write({"prod.yaml": "services: {db: {image: 'postgres:16'}}"})
     project = read_project([Path("compose.yaml")])
     assert uninherited_keys(project, project.services["db"]) == ["image"]
+
+
+def test_group_on_etcd_has_three_servers_at_the_configured_urls(capsys: pytest.CaptureFixture[str]) -> None:
+    write({"compose.yaml": DATABASE})
+    assert run(["init", "--from", "compose.yaml", "--coordinator", "etcd"]) == 64, "there is no group"
+    write_adoption(
+        Path("quorate/quorate.yaml"), Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2", coordinator="etcd")
+    )
+    assert run(["init", "--from", "compose.yaml", "--coordinator", "consul"]) == 64, "the group has another coordinator"
+    services = resolved(*init("--from compose.yaml", capsys))["services"]
+    servers = [services[name] for name in sorted(services["db-1-quorate"]["depends_on"]) if name != "db-1"]
+    urls = [f"http://{server['networks']['quorate']['ipv4_address']}:2379" for server in servers]
+    assert urls == [f"http://192.0.2.{number}:2379" for number in (21, 22, 23)]
+    assert [server["environment"]["ETCD_ADVERTISE_CLIENT_URLS"] for server in servers] == urls
+    assert yaml.safe_load(Path("quorate/quorate.yaml").read_text(encoding="utf-8"))["coordination"] == {"etcd": {"url": urls}}
+    assert not [name for name in (*services, *map(str, Path("quorate").iterdir())) if "consul" in name]

@@ -15,6 +15,7 @@ import structlog
 
 from agent.configuration.address import host_and_port
 from agent.configuration.discovery import discovery_of
+from agent.configuration.engine_section import service_of
 from agent.configuration.group_spec import is_in_a_group
 from agent.configuration.loader import digest_of
 from agent.configuration.routing import site_of_node
@@ -27,7 +28,7 @@ from agent.daemon.reload_result import ReloadResult, write_result
 from agent.daemon.reloading import FileReader, should_restart
 from agent.daemon.status_service import StatusService
 from agent.daemon.wiring import peers_of
-from agent.decision.view import EndpointView
+from agent.decision.view import EndpointView, ServiceState
 from agent.engines.contract import SupportsHealthChecks
 from agent.jobs.host import Host
 from agent.jobs.service import Jobs
@@ -74,7 +75,8 @@ class Subsystems:
         self._parts = parts
         self._environment = environment
         self._history_file = HistoryFile(parts.state_dir.path, parts.clock)
-        self._scheduler = Scheduler(parts.clock, on_run=partial(count_run, parts.metrics, self._history_file.history))
+        on_run = partial(count_run, parts.metrics, self._history_file.history)
+        self._scheduler = Scheduler(parts.clock, on_run=on_run, is_idle=self._is_check_idle)
         self._gates = GateKeeper(parts.node, parts.clock, parts.coordinator, self._scheduler, parts.audit)
         shared_args = (parts.node, parts.clock, parts.coordinator, self._gates, parts.audit)
         self._silences = Silences(parts.clock, parts.coordinator, parts.audit)
@@ -153,6 +155,16 @@ class Subsystems:
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
         await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors)))
+
+    def _is_check_idle(self, check: str) -> bool:
+        """Return whether the check is in the `health` only of services that run on the leader alone, and are not active here."""
+        parts = self._parts
+        idle = []
+        for name, loop in parts.groups.items():
+            group = parts.configuration.groups[name]
+            if group.engine == "service" and parts.node in group.members and check in (service := service_of(group, parts.node)).health:
+                idle.append(service.runs == "leader" and loop.context.runtime_state.service.state is not ServiceState.PRIMARY)
+        return bool(idle) and all(idle)
 
     def _report_fallback(self, fallback: Fallback) -> None:
         """Report a start with the copy of the configuration as a failed reload."""

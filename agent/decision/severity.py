@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 SKIPPED = "required_check_unhealthy"
-"""The cause of a check that did not run because of its `requires`. The required check reports the problem."""
+"""The cause of a check whose result is no problem of its own: one that it `requires` is unhealthy, or its service runs on another node."""
 
 
 class Severity(StrEnum):

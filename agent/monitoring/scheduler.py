@@ -26,6 +26,7 @@ from agent.toolkit.instant import Instant
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import AnyCheck, Facts, Result, Status
+from checks.findings import Cause
 from checks.measuring import NOTHING_MEASURED, Measured
 
 MAX_LOGGED_BUGS = 10
@@ -141,7 +142,11 @@ class _Entry:
 class Scheduler:
     """Runs the checks and keeps their states."""
 
-    def __init__(self, clock: Clock, *, parallel: int = PARALLEL, on_run: Listener | None = None) -> None:
+    def __init__(
+        self, clock: Clock, *, parallel: int = PARALLEL, on_run: Listener | None = None, is_idle: Callable[[str], bool] = lambda _: False
+    ) -> None:
+        """`is_idle` returns whether the named check is that of a service which is not meant to run on this node now."""
+        self._is_idle = is_idle
         self._clock = clock
         self._slots = asyncio.Semaphore(parallel)
         self._on_run = on_run
@@ -237,8 +242,11 @@ class Scheduler:
             outcome = await self._probe(entry) if skipped is None else Outcome(skipped)
             if outcome.bug is not None:
                 _log_once(entry, outcome.bug)
-            self._record_result(entry, outcome.result, outcome.measured)
-            return outcome.result
+            result = outcome.result
+            if Cause.CONNECTION_REFUSED in result.causes and self._is_idle(entry.state.name):
+                result = Result(Status.UNKNOWN, "skipped because the service runs only on the leader", causes=(SKIPPED,))
+            self._record_result(entry, result, outcome.measured)
+            return result
         finally:
             entry.run = None
 

@@ -79,9 +79,12 @@ async def test_agent_in_the_image_follows_its_config_map_and_outlives_an_invalid
             status = await fetch_status(address)
             return status is not None and ([item.name for item in status.checks], bool(status.state_problems)) == ([check], is_refused)
 
+        async def is_in_metrics() -> bool:
+            async with open_session() as session, session.get(f"http://{address}/metrics") as response:
+                return f"\nquorate_config_last_reload_successful {float(not is_refused)}\n" in await response.text()
+
         await eventually_async(is_reached)
-        async with open_session() as session, session.get(f"http://{address}/metrics") as response:
-            assert f"\nquorate_config_last_reload_successful {float(not is_refused)}\n" in await response.text()
+        await eventually_async(is_in_metrics)
 
     @contextlib.asynccontextmanager
     async def running_agent() -> AsyncIterator[None]:

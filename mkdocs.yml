@@ -37,6 +37,8 @@ nav:
       - docs/etcd.md
       - docs/compose.md
       - docs/containers.md
+      - docs/kubernetes.md
+      - docs/active-pod.md
       - docs/migration.md
       - docs/upgrade.md
   - Administration:

@@ -1,4 +1,4 @@
-# Three Consul servers dedicated to postgres.yaml. They have no ACLs; the NetworkPolicy blocks all other clients.
+# Three Consul servers dedicated to postgres.yaml and application.yaml. They have no ACLs; the NetworkPolicy blocks all other clients.
 apiVersion: v1
 kind: Service
 metadata: {name: consul}
@@ -15,7 +15,7 @@ spec:
   podSelector: {matchLabels: {app: consul}}
   ingress:
     - from: [{podSelector: {matchLabels: {app: consul}}}]
-    - from: [{podSelector: {matchLabels: {app: pg}}}]
+    - from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [pg, app]}]}}]
       ports: [{port: 8500}]
 ---
 apiVersion: policy/v1

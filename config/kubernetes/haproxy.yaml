@@ -1,7 +1,7 @@
-# The Service `pg-main`, which routes to the primary of postgres.yaml. Clients with a multi-host connection string do not need it.
+# Optional: the Service `pg-proxy`, which routes to the primary of postgres.yaml through HAProxy, without the Kubernetes API.
 apiVersion: v1
 kind: ConfigMap
-metadata: {name: pg-main}
+metadata: {name: pg-proxy}
 data:
   haproxy.cfg: |
     global
@@ -39,32 +39,32 @@ data:
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: pg-main}
+metadata: {name: pg-proxy}
 spec:
-  selector: {app: pg-main}
+  selector: {app: pg-proxy}
   ports: [{name: postgres, port: 5432}]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: {name: pg-main}
+metadata: {name: pg-proxy}
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
-  selector: {matchLabels: {app: pg-main}}
+  selector: {matchLabels: {app: pg-proxy}}
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: pg-main}
+metadata: {name: pg-proxy}
 spec:
   replicas: 2
-  selector: {matchLabels: {app: pg-main}}
+  selector: {matchLabels: {app: pg-proxy}}
   template:
-    metadata: {labels: {app: pg-main}}
+    metadata: {labels: {app: pg-proxy}}
     spec:
       automountServiceAccountToken: false
       securityContext: {runAsNonRoot: true, runAsUser: 99, runAsGroup: 99, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
-        - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: pg-main}}}
+        - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: pg-proxy}}}
       containers:
         - name: haproxy
           image: haproxy:3.0
@@ -78,4 +78,4 @@ spec:
           resources: {requests: {cpu: 50m, memory: 64Mi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: config, mountPath: /etc/haproxy}]
-      volumes: [{name: config, configMap: {name: pg-main}}]
+      volumes: [{name: config, configMap: {name: pg-proxy}}]

@@ -1,13 +1,13 @@
-# Three Postgres servers with sidecars, for Kubernetes 1.29 or later. Requires the Secret `quorate` and Consul; see docs/containers.md.
+# Three Postgres servers with sidecars, for Kubernetes 1.29 or later. Requires the Secret `quorate` and a coordinator; see docs/kubernetes.md.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: quorate}
 data:
   quorate.yaml: |
     state_dir: /var/lib/postgresql/data/quorate
-    coordination:
-      consul:                                   # consul.yaml; or your own, with token_file and ca
-        url: ["http://consul-0.consul:8500", "http://consul-1.consul:8500", "http://consul-2.consul:8500"]
+    coordination:                               # consul.yaml or etcd.yaml; or your own servers, with their credentials and ca
+      consul: {url: ["http://consul-0.consul:8500", "http://consul-1.consul:8500", "http://consul-2.consul:8500"]}
+      #etcd: {url: ["http://etcd-0.etcd:2379", "http://etcd-1.etcd:2379", "http://etcd-2.etcd:2379"]}
     api:
       tokens_file: /etc/quorate/secrets/tokens.yaml
       peer_key_file: /etc/quorate/secrets/peer.key
@@ -27,6 +27,7 @@ data:
         members: {pg-0: {}, pg-1: {}, pg-2: {}}
         durability: sync
         fence: [seal, watchdog]                 # no kernel fence, because pods have no fixed addresses
+        follows_leader: [{kubernetes_service: {name: pg-main}}]
         postgres:
           data_dir: /var/lib/postgresql/data/main
           bin_dir: /opt/quorate/database        # these programs run in the database's container
@@ -44,6 +45,28 @@ spec:
   publishNotReadyAddresses: true                # members have to find one another to become ready
   selector: {app: pg}
   ports: [{name: postgres, port: 5432}, {name: quorate, port: 8480}]
+---
+# Clients connect here. The leader sets the selector to its own pod. If this file had one, each `kubectl apply` would restore it.
+apiVersion: v1
+kind: Service
+metadata: {name: pg-main}
+spec:
+  ports: [{name: postgres, port: 5432}]
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: pg}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: pg}
+rules: [{apiGroups: [""], resources: [services], resourceNames: [pg-main], verbs: [get, patch]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: pg}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: pg}
+subjects: [{kind: ServiceAccount, name: pg}]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -65,7 +88,7 @@ spec:
     metadata: {labels: {app: pg}}
     spec:
       shareProcessNamespace: true               # the watchdog must see Postgres in order to kill it
-      automountServiceAccountToken: false
+      serviceAccountName: pg
       enableServiceLinks: false
       terminationGracePeriodSeconds: 90
       securityContext:
@@ -73,7 +96,7 @@ spec:
         runAsUser: 999
         runAsGroup: 999
         fsGroup: 999
-        fsGroupChangePolicy: OnRootMismatch     # otherwise each mount makes the data group-writable, which Postgres rejects
+        fsGroupChangePolicy: OnRootMismatch     # otherwise each mount changes the mode of every file
         seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
@@ -91,13 +114,15 @@ spec:
           args: [sidecar, pg-main]
           env:
             - {name: QUORATE_CONFIG, value: /etc/quorate/config/quorate.yaml}
+            - {name: QUORATE_CONFIG_FALLBACK, value: /var/lib/postgresql/data/quorate/loaded.yaml}
             - {name: QUORATE_TOKEN_FILE, value: /etc/quorate/secrets/operator.token}
           ports: [{name: quorate, containerPort: 8480}]
           readinessProbe:                       # a rolling update continues only when this member is serving again
             exec: {command: [quorate-container, health, /groups/pg-main/leader, /groups/pg-main/replica]}
-            periodSeconds: 5
+            periodSeconds: 2
+            failureThreshold: 15                # a standby stays ready during a failover, so it gets clients as soon as it is promoted
             timeoutSeconds: 5
-          livenessProbe:
+          livenessProbe:                        # no startupProbe: it would hold back the database container, which the agent needs
             httpGet: {path: /livez, port: 8480}
             initialDelaySeconds: 330            # the first member of a new group waits 300 s for the others at most
             timeoutSeconds: 5

@@ -1,6 +1,6 @@
 """Tests that a real API server accepts every object in config/kubernetes and the pods that they create.
 
-tests/lab/installation/test_containers.py runs the pods.
+tests/lab/kubernetes runs the pods.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def dry_run(kubernetes: KubernetesServer, manifest: dict[str, Any]) -> str:
 def test_api_server_accepts_the_manifests_and_their_pods(kubernetes: KubernetesServer) -> None:
     strict = {"name": "strict", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
     kubernetes.ask("POST", "/api/v1/namespaces", {"metadata": strict})
-    files = yaml.safe_load((MANIFESTS / "kustomization.yaml").read_text())["resources"]
+    files = yaml.safe_load((MANIFESTS / "kustomization.yaml").read_text().replace("#- ", "- "))["resources"]
     assert {*files, "kustomization.yaml"} == {file.name for file in MANIFESTS.glob("*.yaml")}
     for manifest in manifests(*(file for file in files if file != "account.yaml")):  # the test server has already installed that one
         assert dry_run(kubernetes, manifest) == ""

@@ -1,4 +1,4 @@
-"""Tests docs/containers.md: the image builds, and both compose.yaml and the pods of config/kubernetes start and fail over."""
+"""Tests docs/containers.md: the image builds, and compose.yaml starts and fails over."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from functools import partial
 import pytest
 from pytest_docker.plugin import get_docker_services
 
-from tests.lab.installation.containers import pods
 from tests.lab.installation.containers.host import DockerHost, docker_host, retry_until_output
 from tests.lab.installation.containers.rollout import make_rollout_images
 from tests.lab.installation.debian.manual import manual_script
@@ -119,30 +118,6 @@ def test_stack_survives_the_loss_of_each_container(docker: DockerHost, compose: 
     )
     docker.shell("docker compose down; docker compose up -d")
     compose.write()
-
-
-@pytest.fixture
-def cluster(docker: DockerHost) -> Iterator[Client]:
-    directory = docker.config_dir / "pods"
-    (directory / "secrets").mkdir(parents=True)
-    docker.shell(f"docker compose build; docker run --rm --user 0 -v {directory}/secrets:/secrets quorate:local secrets /secrets")
-    (directory / "pods.json").write_text(json.dumps(pods.compose_file(directory)))
-    password = (directory / "secrets" / "admin.password").read_text().strip()
-    for _ in compose_stack(docker, str(directory / "pods.json"), "pods"):
-        yield Client(docker, f"docker exec pods-consul-0-1 timeout 20 psql postgresql://postgres:{password}@pg-main")
-
-
-def test_the_pods_fail_over_and_lose_nothing(docker: DockerHost, cluster: Client) -> None:
-    first = cluster.write()
-    cluster.wait_until_healthy("pods-pg-1-quorate-1")
-    docker.shell("docker kill pods-pg-0-1")
-    cluster.write(not_on=first)
-    # Occupy the old address, so that the pod gets a new one.
-    docker.shell(f"docker run -d --rm --name stranger --network pods_default --ip {first} servers sleep 1h")
-    docker.shell(f"docker compose -f {docker.config_dir}/pods/pods.json up -d")
-    cluster.wait_until_healthy("pods-pg-0-quorate-1")
-    retry_until_output(docker, "docker inspect -f '{{.State.Health.Status}}' pods-pg-0-quorate-1 | grep -x healthy")
-    docker.shell("docker kill stranger")
 
 
 def test_the_rollout_example_deploys_a_good_version_and_rolls_a_bad_one_back(docker: DockerHost) -> None:

@@ -1,0 +1,94 @@
+"""No acknowledged row is lost in the events of a cluster's life, on either coordinator. With `-s`, pytest shows each downtime."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from tests.lab.kubernetes.cluster import running_cluster
+from tests.lab.kubernetes.group import Group, install, wait_until_whole
+from tests.lab.kubernetes.writer import writing
+from tests.polling import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200)]
+
+
+@pytest.fixture(scope="module", params=["consul", "etcd"])
+def coordinator(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def group(coordinator: str) -> Iterator[Group]:
+    with running_cluster() as cluster:
+        install(cluster, f"{coordinator}.yaml", "postgres.yaml", "haproxy.yaml")
+        yield Group(cluster, "pg", "pg-main")
+
+
+@contextmanager
+def clients(group: Group) -> Iterator[None]:
+    """Write through the Service and through HAProxy, from a node without the primary, until the group is whole again."""
+    wait_until_whole(group)
+    group.cluster.reach_services_through(group.cluster.node_of(group.with_role("replica")[0]))
+    with writing(group, "pg-main"), writing(group, "pg-proxy"):
+        yield
+        print(f"\nload average {os.getloadavg()[0]:.0f}")  # noqa: T201 - part of the measurement
+        wait_until_whole(group)
+
+
+def identities(group: Group, app: str) -> set[str]:
+    return {pod["metadata"]["uid"] for pod in group.cluster.pods(app).values()}
+
+
+def test_a_rolling_update(group: Group) -> None:
+    with clients(group):
+        epoch = group.epoch()
+        before = identities(group, "pg")
+        group.cluster.kubectl("rollout restart statefulset pg")
+        group.cluster.kubectl("rollout status statefulset pg --timeout=500s")
+    assert identities(group, "pg") & before == set()
+    assert set(group.reasons_after(epoch)) == {"switchover"}
+
+
+def test_a_drain_of_the_primarys_node(group: Group) -> None:
+    with clients(group):
+        epoch = group.epoch()
+        node = group.cluster.node_of(group.leader())
+        try:
+            group.cluster.kubectl(f"drain {node.name} --ignore-daemonsets --delete-emptydir-data --timeout=300s")
+            assert group.cluster.node_of(group.leader()) is not node
+        finally:
+            group.cluster.kubectl(f"uncordon {node.name}")
+    assert group.reasons_after(epoch) == ["switchover"]
+
+
+def test_a_power_cut_of_the_primarys_node(group: Group) -> None:
+    with clients(group):
+        epoch = group.epoch()
+        node = group.cluster.node_of(group.leader())
+        node.power_off()
+        try:
+            with writing(group, "pg-main"):  # a failover does not wait for the node, or for Kubernetes to replace the pod
+                pass
+        finally:
+            node.power_on()
+    assert group.reasons_after(epoch) == ["expired"]
+
+
+def test_a_restart_of_the_coordinators_pods(group: Group, coordinator: str) -> None:
+    with clients(group):
+        epoch = group.epoch()
+        before = identities(group, coordinator)
+        group.cluster.kubectl(f"delete pods -l app={coordinator}")
+        eventually(lambda: len(identities(group, coordinator) - before) == 3)
+    assert group.epoch() == epoch
+
+
+def test_a_restart_of_all_pods(group: Group) -> None:
+    with clients(group):
+        before = identities(group, "pg")
+        group.cluster.kubectl("delete pods --all")
+        eventually(lambda: len(identities(group, "pg") - before) == 3)

@@ -135,7 +135,9 @@ def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) 
     no_quorum_text = (
         f"no failover quorum (votes needed from nodes other than the leader: {record.votes_needed}, available: {len(reachable_voters)})"
     )
-    veto_text = "; ".join(f"{veto.node} still accepts writes without a lease, as seen by {', '.join(veto.seen_by)}" for veto in ctx.vetoes)
+    may_have_lease = ctx.is_coordinator_unreachable or ctx.is_promised_to_holder  # the holder, by renewals that this node does not see
+    vetoes = [veto for veto in ctx.vetoes if not (may_have_lease and veto.node == record.holder)]
+    veto_text = "; ".join(f"{veto.node} still accepts writes without a lease, as seen by {', '.join(veto.seen_by)}" for veto in vetoes)
     site_text = "" if ctx.group.active_site is None else f" of site {ctx.group.active_site}"
     untrusted_text = "the coordinator's data went back in time, as after a restore"
     if ctx.view.standby_site is not None and ctx.recovery is not None:  # sites.view_for_decision distrusts the record meanwhile
@@ -147,7 +149,7 @@ def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) 
         (is_waiting_for_other_site(ctx), Reason(Blocker.AWAITING_SITE, Situation.AWAITING_SITE.sentence)),
         (not candidates, _no_candidate_text(ranking)),
         (len(reachable_voters) < record.votes_needed, Reason(Blocker.TOO_FEW_VOTERS, no_quorum_text)),
-        (bool(ctx.vetoes) and not ctx.is_coordinator_restored, Reason(Blocker.VETO, f"risk of split brain: {veto_text}")),
+        (bool(vetoes) and not ctx.is_coordinator_restored, Reason(Blocker.VETO, f"risk of split brain: {veto_text}")),
     )
     yield from (reason for applies, reason in rows if applies)
     if record.debts:

@@ -40,6 +40,8 @@ DNS_TIMEOUT_S = 0.3
 MAX_ERROR_LENGTH = 200
 PROBE_INTERVAL_S = 0.5
 """The timeout of a probe of an unresponsive address, and the interval between probes."""
+TLS_RETRY_S = 2.0
+"""How long a failed handshake stands. Repeating it for every request would take the CPU time that failsafe mode needs."""
 TRANSPORT_ERRORS = (aiohttp.ClientError, OSError, TimeoutError, ValueError)
 
 T = TypeVar("T")
@@ -124,6 +126,11 @@ class ClusterClient(ABC):
         self._reads = self._connect()
         self._writes = self._connect()
         self._probes: dict[str, asyncio.Task[None]] = {}
+        self._suspended: dict[str, tuple[str, Instant]] = {}
+
+    def suspend(self, url: str, error: str, for_s: float) -> None:
+        """Send nothing to the address for this time. Each attempt fails with `error` instead."""
+        self._suspended[url] = error, self._clock.now().after(for_s)
 
     @abstractmethod
     def _headers(self, request: Request[T]) -> dict[str, str]:
@@ -167,6 +174,8 @@ class ClusterClient(ABC):
 
         A request that must not be repeated gets all of the remaining time once it is connected.
         """
+        if url in self._suspended and remaining_s(self._suspended[url][1], self._clock.now()) > 0:
+            raise NotExecuted(self._suspended[url][0])
         left_s = remaining_s(deadline, self._clock.now())
         attempt_timeout_s = (
             left_s / attempts_left
@@ -181,8 +190,12 @@ class ClusterClient(ABC):
         except TRANSPORT_ERRORS as error:
             sent = attempt is not None and attempt.connected
             waited_s = left_s if sent and request.repeat is RetryPolicy.NEVER else attempt_timeout_s
-            self._mark_unresponsive(url)
-            raise self._transport_error(url, error, waited_s, sent=sent) from error
+            failure = self._transport_error(url, error, waited_s, sent=sent)
+            if isinstance(error, aiohttp.ClientSSLError) or "ALERT" in (getattr(error.__cause__, "reason", None) or ""):
+                self.suspend(url, str(failure), TLS_RETRY_S)
+            else:
+                self._mark_unresponsive(url)
+            raise failure from error
         self.addresses.unresponsive.discard(url)
         self._raise_for_error(url, response)
         try:
@@ -212,8 +225,9 @@ class ClusterClient(ABC):
         try:
             while url in self.addresses.unresponsive:
                 with contextlib.suppress(*TRANSPORT_ERRORS, CoordinationError):
-                    async with asyncio.timeout(PROBE_INTERVAL_S) as limit:
-                        await self._exchange(self._reads, url, self.probe, _Attempt(RetryPolicy.SAFE, limit, 0.0))
+                    with contextlib.suppress(aiohttp.ClientSSLError):  # that is a response too
+                        async with asyncio.timeout(PROBE_INTERVAL_S) as limit:
+                            await self._exchange(self._reads, url, self.probe, _Attempt(RetryPolicy.SAFE, limit, 0.0))
                     break
                 await asyncio.sleep(PROBE_INTERVAL_S)
             self.addresses.unresponsive.discard(url)

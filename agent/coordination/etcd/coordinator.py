@@ -17,6 +17,7 @@ from agent.coordination.cluster.request import Request
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.etcd import requests
 from agent.coordination.etcd.client import EtcdClient, EtcdConfig
+from agent.coordination.etcd.foreign_servers import ForeignServers
 from agent.coordination.etcd.keys import Keys, expected_state
 from agent.coordination.etcd.watches import Watches
 from agent.coordination.transaction_limits import validate_session_name, validate_transaction
@@ -46,27 +47,42 @@ class EtcdCoordinator:
         self._keys = Keys(config.prefix)
         self._client = EtcdClient(config, clock)
         self._watches = Watches(self._client)
-        self._inspector: EtcdClient | None = None
+        self._identity = ""
+        self._inspector = EtcdClient(config, clock)
+        self._foreign_servers = ForeignServers(config, clock, self._avoid)
 
     @property
     def description(self) -> str:
         return f"etcd at {', '.join(self._config.urls)}, key prefix {self._keys.root} (tolerates the loss of a minority of its servers)"
 
     async def identity(self) -> str:
-        async def read() -> bytes | None:
+        """This is asked at the start and after a session was lost, which is when a foreign server may have come into use."""
+
+        async def stored_value() -> bytes | None:
             entry = (await self.read(IDENTITY_KEY, DEFAULT_TIMEOUT_S)).entries.get(IDENTITY_KEY)
             return None if entry is None else entry.value
 
-        return await stored_identity(self, read, f"etcd-{self._clock.nonce()}{self._clock.nonce()}")
+        async def read() -> bytes | None:
+            if (value := await stored_value()) is not None:
+                return value
+            await self._foreign_servers.wait_for_comparison()  # only in an empty store, so that no renewal waits for it
+            return await stored_value()
+
+        self._foreign_servers.start()
+        self._identity = await stored_identity(self, read, f"etcd-{self._clock.nonce()}{self._clock.nonce()}")
+        return self._identity
 
     # ------------------------------------------------------------------ sessions
 
     async def open_session(self, name: str) -> str:
         validate_session_name(name)
         session = self._clock.nonce() + self._clock.nonce()
-        request = requests.transaction((requests.put(self._keys.sessions + session, name), requests.get_prefix(self._keys.sessions)))
-        pairs = (await self._client.send(request, DEFAULT_TIMEOUT_S)).pairs
-        by_age = sorted((pair.revision, key) for key, pair in pairs.items() if pair.value == name.encode())
+        same_store = [requests.has_value(self._keys.root + IDENTITY_KEY, self._identity)] if self._identity else []
+        parts = (requests.put(self._keys.sessions + session, name), requests.get_prefix(self._keys.sessions))
+        result = await self._client.send(requests.transaction(parts, only_if=same_store), DEFAULT_TIMEOUT_S)
+        if not result.succeeded:
+            raise CoordinationRefused("etcd: the store has changed since its identity was read")
+        by_age = sorted((pair.revision, key) for key, pair in result.pairs.items() if pair.value == name.encode())
         with contextlib.suppress(CoordinationError):  # the next session of this name closes them
             for _, key in by_age[:-MAX_SESSIONS_PER_NAME][:2]:  # more than were opened, but few, because the caller is waiting
                 await self.close_session(key.removeprefix(self._keys.sessions))
@@ -125,15 +141,22 @@ class EtcdCoordinator:
     async def close(self) -> None:
         await self._watches.close()
         await self._client.close()
-        if self._inspector is not None:
-            await self._inspector.close()
+        await self._inspector.close()
+        await self._foreign_servers.close()
 
     # ------------------------------------------------------------------ the cluster
 
     async def _inspect(self, request: Request[T]) -> T:
         """Send a request on separate connections, so that a slow or refused one does not change the address that the lease uses."""
-        self._inspector = self._inspector or EtcdClient(self._config, self._clock)
         return await self._inspector.send(request, DEFAULT_TIMEOUT_S)
+
+    def _avoid(self, url: str, error: str, for_s: float) -> None:
+        self._client.suspend(url, error, for_s)
+        self._inspector.suspend(url, error, for_s)
+
+    async def foreign_urls(self) -> tuple[str, ...]:
+        """Return the URLs that lead to another cluster than most of them do, and avoid them for a while."""
+        return await self._foreign_servers.find()
 
     async def servers(self) -> tuple[str, ...]:
         return tuple(member.host for member in await self._inspect(requests.voting_members()))

@@ -153,6 +153,11 @@ def voting_members() -> Request[tuple[Member, ...]]:
     return _post("/v3/cluster/member/list", {}, parse_members)
 
 
+def cluster_id() -> Request[str]:
+    """Build a request for the ID of the cluster to which a server belongs."""
+    return _post("/v3/cluster/member/list", {}, lambda body: str(body["header"]["cluster_id"]))
+
+
 def alarms() -> Request[frozenset[str]]:
     """Build a request for the types of the active alarms, such as NOSPACE."""
     return _post("/v3/maintenance/alarm", {"action": "GET"}, lambda body: frozenset(str(item["alarm"]) for item in body.get("alarms", ())))

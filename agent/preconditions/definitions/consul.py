@@ -48,7 +48,7 @@ def consul_certificate(context: Context) -> Iterator[Observation]:
     Scope.DOCTOR,
     Severity.INFO,
     consequence="its problems are unknown",
-    remedy="Run this on a node",
+    remedy="Correct the cause, or run this on a node if only the nodes can reach it",
     topic="consul_unreachable",
     in_doctor=Severity.CRITICAL,
 )

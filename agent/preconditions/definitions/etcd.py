@@ -18,6 +18,11 @@ MAX_UNCOMPACTED_REVISIONS = 100_000
 """One group writes this many in six hours, and thirty groups in about ten minutes, by which time the recommended compaction has run."""
 
 
+def _foreign_server(url: str) -> Observation:
+    remedy = "Stop that server, and add it to the cluster again (docs/etcd.md#replace-a-server)"
+    return failed(url, f"etcd at {url} belongs to another cluster than the other URLs", remedy=remedy)
+
+
 @precondition(
     Scope.MEMBER,
     Severity.CRITICAL,
@@ -31,6 +36,8 @@ MAX_UNCOMPACTED_REVISIONS = 100_000
 async def etcd_tolerance(context: Context) -> AsyncIterator[Observation]:
     """The etcd cluster keeps its quorum, and stays reachable, if any one host is lost."""
     etcd = coordinator.running_coordinator(context, EtcdCoordinator)
+    for url in await etcd.foreign_urls():
+        yield _foreign_server(url)
     async for observation in coordinator.tolerance_failures(context, etcd, "etcdctl member remove "):
         yield observation
     hosts = {urlsplit(url).hostname for url in coordinator.connection_of(context).urls}
@@ -116,7 +123,7 @@ def etcd_certificate(context: Context) -> Iterator[Observation]:
     Scope.DOCTOR,
     Severity.INFO,
     consequence="its problems are unknown",
-    remedy="Run this on a node",
+    remedy="Correct the cause, or run this on a node if only the nodes can reach it",
     in_doctor=Severity.CRITICAL,
 )
 async def etcd_responds(context: Context) -> AsyncIterator[Observation]:
@@ -129,12 +136,14 @@ async def etcd_responds(context: Context) -> AsyncIterator[Observation]:
     Scope.DOCTOR,
     Severity.INFO,
     consequence="no failover is possible while one is down",
-    remedy="Run three servers, on separate hosts",
+    remedy="Run three servers on separate hosts, and promote any learner",
     in_doctor=Severity.CRITICAL,
 )
 async def etcd_servers(context: Context) -> AsyncIterator[Observation]:
     """The etcd cluster has at least three servers."""
-    for observation in await coordinator.small_clusters(context, EtcdCoordinator):
+    answers = await coordinator.ask(context, EtcdCoordinator, EtcdCoordinator.foreign_urls)
+    foreign = [_foreign_server(url) for _, urls in answers if not isinstance(urls, CoordinationError) for url in urls]
+    for observation in foreign or await coordinator.small_clusters(context, EtcdCoordinator):
         yield observation
 
 

@@ -62,7 +62,7 @@ def _has_routes(context: Context) -> bool:
     Scope.MEMBER,
     Severity.CRITICAL,
     consequence="clients would not be sent to it as the leader",
-    remedy="Correct its credentials or permissions, or let it reach the server",
+    remedy="Correct the cause, which is usually its credentials, its permissions or the network",
     applies=_has_routes,
     rules_out_successor=True,
     every_s=10.0,

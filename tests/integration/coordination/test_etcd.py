@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import ssl
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -15,12 +16,13 @@ from aiohttp.test_utils import RawTestServer
 
 from agent.coordination.coordinator import Committed, Refused
 from agent.coordination.etcd import client as etcd_client
+from agent.coordination.etcd import foreign_servers
 from agent.coordination.etcd.client import EtcdConfig
 from agent.coordination.etcd.coordinator import MAX_SESSIONS_PER_NAME, EtcdCoordinator
 from agent.coordination.permissions import check_permissions
 from agent.decision import lease
 from agent.decision.transaction import Entry, Operation, Verb
-from agent.toolkit.clock import SystemClock
+from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.tls import Tls
 from tests.contract.client import make_record
@@ -28,6 +30,7 @@ from tests.contract.coordinator_calls import KEY, TIMEOUT_S, begin_wait, commit,
 from tests.lab.servers.consul.consul import free_loopback_addresses
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.etcd import VERSIONS, EtcdCluster, etcd_cluster, issue_certificates
+from tests.unit.agent.node_harness import ShiftedClock
 
 Connect = Callable[..., EtcdCoordinator]
 LONG_WAIT_S = 10 * WAIT_LIMIT_S
@@ -37,8 +40,8 @@ LONG_WAIT_S = 10 * WAIT_LIMIT_S
 async def connect() -> AsyncIterator[Connect]:
     async with AsyncExitStack() as stack:
 
-        def make(*urls: str, **options: object) -> EtcdCoordinator:
-            coordinator = EtcdCoordinator(EtcdConfig(urls, **options), SystemClock())
+        def make(*urls: str, clock: Clock | None = None, **options: object) -> EtcdCoordinator:
+            coordinator = EtcdCoordinator(EtcdConfig(urls, **options), clock or SystemClock())
             stack.push_async_callback(coordinator.close)
             return coordinator
 
@@ -153,6 +156,16 @@ async def test_lease_key_that_was_deleted_by_hand_can_be_created_by_another_sess
     assert await read_entry(coordinator, KEY) == Entry(b"2", index, session)
 
 
+async def test_session_is_opened_only_in_the_store_that_was_identified(etcd, connect: Connect) -> None:
+    coordinator = connect(*etcd.urls)
+    await coordinator.identity()
+    etcd.etcdctl("put", "quorate/_identity", "another")
+    with pytest.raises(CoordinationRefused):
+        await coordinator.open_session("a")
+    assert await coordinator.identity() == "another"
+    assert await coordinator.session_is_alive(await coordinator.open_session("a"))
+
+
 async def test_only_the_newest_sessions_of_a_name_are_kept(etcd, connect: Connect) -> None:
     coordinator = connect(*etcd.urls)
     other = await coordinator.open_session("other")
@@ -245,6 +258,25 @@ async def test_writes_and_watches_move_to_another_server_when_the_leader_is_lost
         assert await eventually_async(dead_hosts) == [lost.address]
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_server_that_has_become_a_cluster_of_its_own_is_named_and_avoided(connect: Connect, version: str, monkeypatch) -> None:
+    monkeypatch.setattr(foreign_servers, "MAX_WAIT_S", WAIT_LIMIT_S)
+    with etcd_cluster(version, servers=2) as etcd, etcd_cluster(version, servers=1) as wiped:
+        etcd.add_user("quorate", "secret", "quorate")
+        etcd.enable_authentication()
+        login = {"user": "quorate", "password": "secret"}
+        identity = await connect(*etcd.urls, **login).identity()
+        coordinator = connect(*wiped.urls, *etcd.urls, **login)
+        assert await coordinator.identity() == identity
+        assert await coordinator.foreign_urls() == wiped.urls
+        assert set(await coordinator.servers()) == {server.address for server in etcd.servers}
+        etcd.kill()
+        with pytest.raises(CoordinationError):
+            await put(coordinator, KEY)
+        assert wiped.etcdctl("get", "--prefix", "quorate/").stdout == ""
+
+
 # ---------------------------------------------------------------------------------------------------- users and TLS
 
 
@@ -334,3 +366,22 @@ async def test_disabled_gateway_is_named(connect: Connect, version: str) -> None
         pytest.raises(CoordinationRefused, match="enable-grpc-gateway: true"),
     ):
         await put(connect(*etcd.urls), KEY)
+
+
+async def test_refused_certificate_is_not_fetched_again_for_every_request(connect: Connect, tmp_path: Path) -> None:
+    """The handshakes would take the CPU time that failsafe mode needs just then."""
+    addresses = free_loopback_addresses(1)
+    tls = issue_certificates(tmp_path, ("192.0.2.1",))
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(tls.cert)
+    handshakes = []
+    context.sni_callback = lambda *_: handshakes.append(1)
+    async with await asyncio.start_server(lambda _, writer: writer.close(), addresses[0], 2379, ssl=context):
+        clock = ShiftedClock()
+        coordinator = connect(f"https://{addresses[0]}:2379", tls=Tls(tls.ca), clock=clock)
+        for expected in (1, 2):
+            for _ in range(5):
+                with pytest.raises(CoordinationError, match="set tls_server_name"):
+                    await put(coordinator, KEY)
+            assert len(handshakes) == expected
+            clock.shift_s += 5

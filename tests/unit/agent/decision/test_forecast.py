@@ -119,6 +119,13 @@ def test_blocker_that_only_delays_leaves_failover_possible(given: Mapping[str, A
     assert failover_forecast(context(given)).is_possible is not stops
 
 
+@pytest.mark.parametrize("cause", [Blocker.BLIND, Blocker.PROMISE])
+def test_leader_that_may_be_in_failsafe_mode_is_not_reported_as_a_former_primary(cause: Blocker) -> None:
+    """The advice for a veto is to stop that primary, which is the only one."""
+    blockers = {reason.blocker for reason in failover_forecast(context(BLOCKED[Blocker.VETO] | BLOCKED[cause])).reasons}
+    assert blockers & {cause, Blocker.VETO} == {cause}
+
+
 @pytest.mark.parametrize(("holder", "reason"), [({"heard": "60s ago"}, "unreachable"), ({"state": "starting"}, "starting")])
 def test_holder_of_an_expired_lease_is_not_reported_as_the_leader(holder: Mapping[str, Any], reason: str) -> None:
     """All hosts were rebooted, and the record still names the former leader."""

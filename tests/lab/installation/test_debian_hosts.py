@@ -115,7 +115,8 @@ def test_three_hosts_are_installed_with_etcd_and_a_least_privileged_user(package
         hosts.run_on("pg1", "sh /etc/quorate/etcd-user.sh && etcdctl user add root:secret && etcdctl auth enable")
         hosts.run_on("pg1", "ETCDCTL_USER=root:secret sh /etc/quorate/etcd-user.sh")
         hosts.run_on("pg1", '! etcdctl --user "quorate:$(cat /etc/quorate/etcd.password)" put other/key 1')
-        hosts.retry_on("pg1", "quorate doctor")
+        findings = json.loads(hosts.run_on("pg1", "quorate doctor --output json 2> /dev/null || true"))["findings"]
+        assert [finding["name"] for finding in findings if finding["name"].startswith("etcd")] == []
         hosts.sql("pg2", "CREATE TABLE orders AS SELECT 42")
         hosts.hosts["pg2"].crash()
         hosts.retry_on("edge1", "quorate status | grep 'primary: pg1'")

@@ -1,4 +1,4 @@
-# An application that runs in one of three pods, behind the Service `app-active`. Replace the image, the command and the port.
+# An application that runs in one of three pods, behind the Service `app-active`. Replace the image, the command, the port and the check.
 # Requires the Secret `quorate` and a coordinator; see docs/active-pod.md.
 apiVersion: v1
 kind: ConfigMap
@@ -17,6 +17,8 @@ data:
       app-0: {address: app-0.app, api: "app-0.app:8480", listen: "0.0.0.0:8480"}
       app-1: {address: app-1.app, api: "app-1.app:8480", listen: "0.0.0.0:8480"}
       app-2: {address: app-2.app, api: "app-2.app:8480", listen: "0.0.0.0:8480"}
+    checks:
+      app: {type: http, url: "http://127.0.0.1:8080/", every: 1s}
     groups:
       app:
         engine: service
@@ -28,6 +30,7 @@ data:
           program: [/opt/quorate/bin/quorate-container, activate]   # the application runs for as long as this does
           directory: /run/quorate/active
           port: 8080
+          health: [app]
 ---
 apiVersion: v1
 kind: Service

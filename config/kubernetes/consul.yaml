@@ -64,6 +64,8 @@ spec:
             - -hcl=server_rejoin_age_max = "87600h"   # by default, a server that was down for more than a week refuses to start
           readinessProbe:
             httpGet: {path: "/v1/catalog/nodes?consistent", port: 8500}   # through the leader
+          # A drain evicts this pod and the primary's together. The switchover has to finish before Consul loses its leader.
+          lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
           resources: {requests: {cpu: 100m, memory: 128Mi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: data, mountPath: /consul/data}]

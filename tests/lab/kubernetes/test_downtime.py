@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import http.client
+import json
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 
 from tests.lab.kubernetes.cluster import running_cluster
 from tests.lab.kubernetes.group import Group, install, wait_until_whole
 from tests.lab.kubernetes.writer import writing
-from tests.polling import eventually
+from tests.polling import WAIT_LIMIT_S, eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200)]
 
@@ -43,6 +45,23 @@ def identities(group: Group, app: str) -> set[str]:
     return {pod["metadata"]["uid"] for pod in group.cluster.pods(app).values()}
 
 
+def leads(coordinator: str, address: str) -> bool:
+    port, method, path = (8500, "GET", "/v1/status/leader") if coordinator == "consul" else (2379, "POST", "/v3/maintenance/status")
+    with closing(http.client.HTTPConnection(address, port, timeout=WAIT_LIMIT_S)) as connection:
+        connection.request(method, path, "{}")
+        reply = json.load(connection.getresponse())
+    return reply == f"{address}:8300" if coordinator == "consul" else reply.get("leader") == reply["header"]["member_id"]
+
+
+def move_primary_beside_leader_of(coordinator: str, group: Group) -> None:
+    cluster = group.cluster
+    wait_until_whole(group)
+    (server,) = eventually(lambda: [name for name, pod in cluster.pods(coordinator).items() if leads(coordinator, pod["status"]["podIP"])])
+    (member,) = (name for name in cluster.pods("pg") if cluster.node_of(name) is cluster.node_of(server))
+    if member != group.leader():
+        cluster.kubectl(f"exec {member} -c quorate -- quorate switchover pg-main --to {member} --yes")
+
+
 def test_a_rolling_update(group: Group) -> None:
     with clients(group):
         epoch = group.epoch()
@@ -53,7 +72,8 @@ def test_a_rolling_update(group: Group) -> None:
     assert set(group.reasons_after(epoch)) == {"switchover"}
 
 
-def test_a_drain_of_the_primarys_node(group: Group) -> None:
+def test_a_drain_of_the_node_with_both_leaders(group: Group, coordinator: str) -> None:
+    move_primary_beside_leader_of(coordinator, group)
     with clients(group):
         epoch = group.epoch()
         node = group.cluster.node_of(group.leader())
@@ -62,7 +82,8 @@ def test_a_drain_of_the_primarys_node(group: Group) -> None:
             assert group.cluster.node_of(group.leader()) is not node
         finally:
             group.cluster.kubectl(f"uncordon {node.name}")
-    assert group.reasons_after(epoch) == ["switchover"]
+    # etcd's pods have no preStop delay, because its image has no `sleep`. docs/kubernetes.md states this limit.
+    assert group.reasons_after(epoch) in ([["switchover"]] if coordinator == "consul" else [["switchover"], ["expired"]])
 
 
 def test_a_power_cut_of_the_primarys_node(group: Group) -> None:

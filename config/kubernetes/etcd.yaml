@@ -63,11 +63,13 @@ spec:
             - --advertise-client-urls=http://$(POD).etcd:2379
             - --initial-advertise-peer-urls=http://$(POD).etcd:2380
             - --initial-cluster=etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
-            - --auto-compaction-retention=1h    # by default etcd keeps every revision, until its quota stops all writes
+            - --auto-compaction-retention=10m   # by default etcd keeps every revision, until its quota stops all writes
           env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
           readinessProbe:
             httpGet: {path: /health, port: 2379}   # through the leader
             periodSeconds: 5
+          # In a drain, a primary on this node then releases its lease before etcd's election. This action needs Kubernetes 1.30.
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
           resources: {requests: {cpu: 100m, memory: 128Mi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: data, mountPath: /var/lib/etcd}]

@@ -228,7 +228,7 @@ def _consul_server(layout: Layout, name: str) -> Definition:
 
 def _etcd_server(adoption: Adoption, name: str) -> Definition:
     return {
-        "image": "${QUORATE_ETCD_IMAGE:-quay.io/coreos/etcd:v3.6.4}",
+        "image": "${QUORATE_ETCD_IMAGE:?set it in .env to the image in the release notes of etcd}",
         "entrypoint": ["etcd"],
         "user": "0",  # the image has no directory of another user, from which a new volume could take its owner
         "cap_drop": ["ALL"],

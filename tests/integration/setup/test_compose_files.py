@@ -154,7 +154,7 @@ def test_group_inherits_from_the_file_that_has_the_database(capsys: pytest.Captu
 
 
 def test_group_on_etcd_has_three_servers_at_the_configured_urls(capsys: pytest.CaptureFixture[str]) -> None:
-    write({"compose.yaml": DATABASE})
+    write({"compose.yaml": DATABASE, ".env": "QUORATE_ETCD_IMAGE=etcd:local"})
     assert run(["init", "--from", "compose.yaml", "--coordinator", "etcd"]) == 64, "there is no group"
     write_adoption(
         Path("quorate/quorate.yaml"), Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2", coordinator="etcd")

@@ -82,8 +82,7 @@ def test_a_drain_of_the_node_with_both_leaders(group: Group, coordinator: str) -
             assert group.cluster.node_of(group.leader()) is not node
         finally:
             group.cluster.kubectl(f"uncordon {node.name}")
-    # etcd's pods have no preStop delay, because its image has no `sleep`. docs/kubernetes.md states this limit.
-    assert group.reasons_after(epoch) in ([["switchover"]] if coordinator == "consul" else [["switchover"], ["expired"]])
+    assert group.reasons_after(epoch) == ["switchover"]
 
 
 def test_a_power_cut_of_the_primarys_node(group: Group) -> None:

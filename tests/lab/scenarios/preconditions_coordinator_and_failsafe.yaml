@@ -12,7 +12,7 @@ steps:
   - wait: 20s
     host: h2
     shell: |
-      eventually fails_precondition ${COORDINATOR%-*}_tolerance
+      eventually fails_precondition $${COORDINATOR%-*}_tolerance
       quorate status | grep -E '(raft remove-peer -id=|etcdctl member remove )[0-9a-f]'
   - {wait: 0s, host: h2, shell: 'eventually prints began notified group.at_risk; ! no_precondition_has_failed'}
   - {wait: 0s, fault: coordinator_up, host: h3}

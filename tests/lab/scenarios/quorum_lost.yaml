@@ -22,7 +22,7 @@ steps:
   - {at: 40s, host: h2, shell: "prints '11|f' sql 'SELECT count(*), pg_is_in_recovery() FROM orders'"}
   - {at: 40s, host: [h1, h3], shell: "use_only_server 192.0.2.12"}
   - {at: 40s, fault: kill_agent, host: [h1, h3]}
-  - {at: 40s, host: h2, shell: "eventually rebuild main; eventually fails_precondition ${COORDINATOR%-*}_tolerance"}  # one server
+  - {at: 40s, host: h2, shell: "eventually rebuild main; eventually fails_precondition $${COORDINATOR%-*}_tolerance"}  # one server
   - {after: whole, host: [h1, h2, h3], shell: "eventually prints 11 sql 'SELECT count(*) FROM orders'"}
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}

@@ -1,6 +1,6 @@
 """Builds the images of the manifests without a registry or Docker, and keeps them in a containerd root in the cache.
 
-The quorate image comes from the Dockerfile's own steps, run in a chroot. Debian's programs stand in for the public images, under their
+The quorate image comes from the Dockerfile's own steps, run in a chroot. Debian's programs replace the public images, under their
 names, so the manifests are applied unchanged. A layer is rebuilt only when its inputs change. After a change to the source, that is the
 last one, which has quorate without its libraries.
 """

@@ -35,11 +35,11 @@ def _refusal(operation: Operation, entry: Entry | None, live_sessions: Container
     holder = None if entry is None else entry.session
     match operation.verb:
         case Verb.CHECK_INDEX if entry is None or index != operation.index:
-            return "the index does not match"
+            return f"it has index {index}, not {operation.index}"
         case Verb.DELETE_CAS if entry is not None and index != operation.index:
-            return "the index does not match"
+            return f"it has index {index}, not {operation.index}"
         case Verb.CAS if index != operation.index:
-            return "the index does not match"
+            return f"it has index {index}, not {operation.index}"
         case Verb.CHECK_NOT_EXISTS if entry is not None:
             return "it exists"
         case Verb.CHECK_SESSION | Verb.UNLOCK if entry is None or holder != operation.session:

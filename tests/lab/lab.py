@@ -169,7 +169,7 @@ class Lab:
                 host.start_quorate()
         self.progress(self.coordinator.part)
         takes_writes = self.observer.coordinator_takes_writes
-        self._wait(lambda: takes_writes and takes_writes[-1][1], WAIT_LIMIT_S, "the coordinator takes writes")
+        self._wait(lambda: takes_writes and takes_writes[-1][1], WAIT_LIMIT_S, "the coordinator accepts writes")
         if self.scenario.start.coordinator_leader is not None:
             self.make_coordinator_leader(self.scenario.start.coordinator_leader)
         if self.scenario.start.quorate:

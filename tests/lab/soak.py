@@ -198,7 +198,7 @@ class Soak:
             time.sleep(POLL_INTERVAL_S)
         coordinator_outage_s = measures.longest_false_s(lab.observer.coordinator_takes_writes, healed_ns, now_ns())
         if coordinator_outage_s > MAX_COORDINATOR_OUTAGE_S:
-            raise LabFailed(f"the coordinator took no writes for {coordinator_outage_s:.0f} s after healing: this machine is too busy")
+            raise LabFailed(f"the coordinator was unavailable for {coordinator_outage_s:.0f} s after healing: this machine is too busy")
         raise _NotRecovered(f"the group is not whole {timeout_s:g} s after all was healed")
 
     def _check_round(self, soak_round: Round, began_ns: int, samples_offset: int) -> None:

@@ -133,7 +133,7 @@ class EtcdCoordinator:
                 await wait_for_future(watch.next_event, max(0.0, remaining_s(deadline, self._clock.now())))
             next_event = watch.next_event
             left_s = remaining_s(deadline, self._clock.now())
-            snapshot = await self.read(key_prefix, MIN_READ_TIMEOUT_S if left_s < MIN_READ_TIMEOUT_S else min(left_s, DEFAULT_TIMEOUT_S))
+            snapshot = await self.read(key_prefix, min(max(left_s, MIN_READ_TIMEOUT_S), DEFAULT_TIMEOUT_S))
             watch.note_read(snapshot.index, next_event)
             if snapshot.index != index or remaining_s(deadline, self._clock.now()) <= 0:
                 return snapshot

@@ -66,7 +66,7 @@ def common_refusal(ctx: Context, node: str) -> Refusal | None:
         cause = f"{ctx.view.node} cannot reach the coordinator of site {ctx.group.active_site}"
         return Refusal(cause, "Restore the connection, or use another host")
     if ctx.is_coordinator_unreachable:
-        advice = "Restore the connection. If it is permanently lost, configure a new, empty one on every host and restart the agents"
+        advice = "Restore the connection. If the coordinator is lost for good, configure an empty one on every host and restart the agents"
         return Refusal(f"{ctx.view.node} cannot reach the coordinator", advice)
     if ctx.record is None and entry is not None and is_of_a_newer_version(entry.value):
         return Refusal("a newer version of quorate wrote the lease", f"Upgrade the agent on {ctx.view.node}")

@@ -3,29 +3,20 @@
 from __future__ import annotations
 
 import json
-import re
 import subprocess
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from config.debian.pages import completion
-from tests.install import debian
+from tests.lab.installation.debian.group import HEALTHY, POSTMASTER, THREE_HOSTS, history, leader, three_hosts
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
+from tests.lab.installation.debian.load import WriteLoad, write_load
 from tests.lab.installation.debian.manual import manual_script
-from tests.lab.measurement import measures
-from tests.lab.measurement.polling_connection import now_ns
-from tests.lab.network import ROOT
 from tests.plugins.left_out import require_part
-from tests.polling import eventually
 
 MAX_SCRIPT_LINES = 25
 LOCAL = "coordination: {local: {path: /var/lib/quorate/_coordination/coordination.sqlite}}"
-HEALTHY = "quorate status --check"
-POSTMASTER = "head -n 3 /var/lib/postgresql/*/main/postmaster.pid"
 CLUSTER_STATE = "/usr/lib/postgresql/*/bin/pg_controldata /var/lib/postgresql/*/{} | sed -n 's/^Database cluster state: *//p'"
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
@@ -47,71 +38,10 @@ def test_bash_completion_offers_commands_and_options(typed: str, offered: str) -
     assert (result.stdout.strip(), result.stderr) == (offered, "")
 
 
-def history(hosts: DebianHosts, host: str) -> list[tuple[str, str]]:
-    entries = json.loads(hosts.run_on(host, "quorate history --output json"))["history"]["pg-main"]
-    return [(entry["reason"], entry["leader"]) for entry in entries]
-
-
-def leader(hosts: DebianHosts, host: str) -> str:
-    return json.loads(hosts.run_on(host, "quorate status --output json"))["groups"][0]["leader"]
-
-
-class WriteLoad:
-    """A client on a further host that writes to the VIP 50 times a second."""
-
-    def __init__(self, directory: Path) -> None:
-        self._ledger = directory / "ledger"
-
-    def acknowledged(self) -> list[measures.AcknowledgedRow]:
-        return measures.read_ledger(self._ledger.read_text()) if self._ledger.exists() else []
-
-    @contextmanager
-    def during(self, description: str) -> Iterator[None]:
-        """Print the longest write downtime that occurs during the `with` block, without asserting a limit."""
-        began_ns = self._next_write_ns()
-        yield
-        gaps_s = measures.gaps_s(self.acknowledged(), began_ns, self._next_write_ns(), 0.0)
-        print(f"{description}: longest write downtime {max(gaps_s):.2f} s")  # noqa: T201
-
-    def _next_write_ns(self) -> int:
-        after_ns = now_ns()
-        eventually(lambda: any(row.at_ns > after_ns for row in self.acknowledged()[-1:]), 60, "a write is acknowledged")
-        return self.acknowledged()[-1].at_ns
-
-
-@contextmanager
-def write_load(hosts: DebianHosts, directory: Path) -> Iterator[WriteLoad]:
-    hosts.sql(leader(hosts, "pg1"), "CREATE USER shop; CREATE TABLE lab_ledger (id bigint); GRANT ALL ON lab_ledger TO shop")
-    for name in ("pg1", "pg2"):
-        hosts.run_on(name, "sed -i '1i host all shop 192.0.2.0/24 trust' /etc/postgresql/*/main/pg_hba.conf")
-        hosts.sql(name, "SELECT pg_reload_conf()")
-    plan = directory / "plan.json"
-    plan.write_text(json.dumps({"folder": str(directory), "targets": ["host=192.0.2.100 user=shop dbname=postgres sslmode=disable"]}))
-    command = ["env", "-C", str(ROOT), sys.executable, "-m", "tests.lab.measurement.postgres_client", str(plan)]
-    with hosts.network.add("client", 50).popen(command, stdin=subprocess.PIPE):
-        yield WriteLoad(directory)
-
-
-def install_etcd(hosts: DebianHosts, name: str) -> None:
-    """Install the programs and the unit of Debian's package, and start a cluster of one as that package does."""
-    unit = debian.find_file("etcd-server", "lib/systemd/system/etcd.service") or debian.find_file("etcd-server", "usr/lib/*/*/etcd.service")
-    hosts.shell(f"scp {unit} {name}:/lib/systemd/system/etcd.service")
-    for program in ("etcd", "etcdctl"):
-        hosts.shell(f"scp {require_part('etcd').with_name(program)} {name}:/usr/bin/{program}")
-    hosts.run_on(name, "chmod +x /usr/bin/etcd* && useradd --system --create-home --home /var/lib/etcd etcd && systemctl enable --now etcd")
-
-
 @pytest.mark.walk
 @pytest.mark.usefixtures("namespaces")
 def test_three_hosts_are_installed_with_etcd_and_a_least_privileged_user(package: Path) -> None:
-    options = "--etcd-config /etc/quorate/etcd --etcd-policy /etc/quorate/etcd-user.sh"
-    script = re.sub(r"--consul-config \S+", options, manual_script("Three hosts"))
-    script = re.sub(r"for .*\n.*consul\.hcl.*\ndone\n", lambda _: manual_script("etcd"), script)
-    assert "consul" not in script
-    with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, require_part("Debian 12")) as hosts:
-        for name in hosts.full_names:
-            install_etcd(hosts, name)
-        assert "(primary: pg2" in hosts.shell(script, package.parent)
+    with three_hosts(package, require_part("Debian 12"), "etcd") as hosts:
         hosts.run_on("pg1", "sh /etc/quorate/etcd-user.sh && etcdctl user add root:secret && etcdctl auth enable")
         hosts.run_on("pg1", "ETCDCTL_USER=root:secret sh /etc/quorate/etcd-user.sh")
         hosts.run_on("pg1", '! etcdctl --user "quorate:$(cat /etc/quorate/etcd.password)" put other/key 1')
@@ -127,7 +57,7 @@ def test_three_hosts_are_installed_with_etcd_and_a_least_privileged_user(package
 def test_three_hosts_are_installed_upgraded_and_rebooted(debian_tree: Path, package: Path, tmp_path: Path) -> None:
     script = manual_script("Three hosts")
     assert len(script.splitlines()) <= MAX_SCRIPT_LINES
-    with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, debian_tree, {"pg2": "PG2.example.test"}) as hosts:
+    with debian_hosts(THREE_HOSTS, debian_tree, {"pg2": "PG2.example.test"}) as hosts:
         hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
         assert "(primary: pg2" in hosts.shell(script, package.parent)
         hosts.run_on("pg1", "/opt/quorate/bin/python3 -c 'import dns.asyncquery, boto3, hcloud, apprise'")  # each extra is complete
@@ -145,8 +75,7 @@ def test_three_hosts_are_installed_upgraded_and_rebooted(debian_tree: Path, pack
             hosts.retry_on("edge1", f"quorate status --details | grep -w async && {HEALTHY}")
             reboot_in_turn(hosts, load, "async")
             assert_stopping_the_target_switches_over(hosts, load)
-        present_ids = frozenset(map(int, hosts.sql(leader(hosts, "edge1"), "TABLE lab_ledger").split()))
-        assert measures.lost_rows(load.acknowledged(), present_ids) == []
+        load.assert_no_row_is_lost()
         assert "quorate: quorate-agent " in hosts.run_on("pg2", "dpkg -r quorate 2>&1 || true")
 
 

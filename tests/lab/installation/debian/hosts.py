@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 import shlex
 import subprocess
+import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -53,6 +54,9 @@ class DebianHosts:
     def hosts(self) -> Mapping[str, Host]:
         return self.network.hosts
 
+    def running(self) -> list[str]:
+        return [name for name in self.full_names if self.hosts[name].is_up]
+
     def try_shell(self, script: str, directory: Path = Path("/"), timeout_s: float = 400) -> subprocess.CompletedProcess[str]:
         """Run an operator's script. Its standard error is part of `stdout`."""
         return subprocess.run(
@@ -87,6 +91,14 @@ class DebianHosts:
     def journals(self, lines: int = 25) -> str:
         command = f"journalctl -o short-precise -n {lines} -u 'quorate*'"
         return "\n".join(self.try_shell(shlex.join(("ssh", name, command)), timeout_s=20).stdout for name in self.full_names)
+
+    def save_logs(self) -> Path:
+        """Copy each running host's journal and database logs to a new directory, which outlasts the hosts."""
+        directory = Path(tempfile.mkdtemp(prefix="quorate-hosts-"))
+        command = "journalctl -o short-precise; tail -n 300 /var/lib/postgresql/*/*.log /var/log/postgresql/*.log /var/log/redis/*.log"
+        for name in self.running():
+            (directory / name).write_text(self.try_shell(shlex.join(("ssh", name, command)), timeout_s=20).stdout, encoding="utf-8")
+        return directory
 
     def reboot(self, name: str) -> None:
         self.power_off(name)
@@ -156,6 +168,10 @@ def debian_hosts(numbers: Mapping[str, int], tree: Path, full_names: Mapping[str
                 hosts.start_systemd(name)
             for name in numbers:
                 hosts.wait_for_boot(name)
-            yield hosts
+            try:
+                yield hosts
+            except BaseException as error:
+                error.add_note(f"The hosts' logs are in {hosts.save_logs()}")
+                raise
     finally:
         cgroups.remove(os.getpid())

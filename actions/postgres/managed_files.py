@@ -15,8 +15,10 @@ from pathlib import Path
 
 from actions.base import ActionError
 from actions.ownership import replace_file
-from actions.postgres.files import read_bytes, setting_line, write_durably
+from actions.postgres.files import read_bytes, setting_line, start_options, write_durably
 from actions.postgres.instance import PostgresInstance
+from actions.postgres.process import current_postmaster
+from actions.postgres.settings import NO_TARGET
 
 HEADER = "# Written by quorate from postgres.parameters in quorate.yaml, which replaces any change to this file.\n"
 BEGIN = "# quorate: begin of postgres.pg_hba in quorate.yaml, which replaces any change to these lines\n"
@@ -65,11 +67,16 @@ class ParameterFiles:
 
     def write(self, text: str) -> None:
         """Replace the included file, and include it at the end of postgresql.conf if it is not included yet."""
-        if _read(self._beside_data("started")) is None:
+        if _read(self._beside_data("started")) is None and self._has_served():
             self.record_start()
         write_durably(self.included, text.encode(), owner_of=self.main_file)
         if not self._is_included():
             rewrite(self.main_file, f"{_read(self.main_file)}\n{setting_line('include_if_exists', self.included.name)}\n")
+
+    def _has_served(self) -> bool:
+        """Return whether the server runs, or an agent has started it. A new data directory has no parameters to fall back to."""
+        data_dir = self.instance.data_dir
+        return current_postmaster(data_dir) is not None or start_options(data_dir).issuperset(NO_TARGET)
 
     def record_start(self) -> None:
         """Keep the current parameters as those to fall back to."""

@@ -237,9 +237,11 @@ class ManagedSettings:
             return
         is_running = await _is_running(session)
         if not keeps_parameters and not await asyncio.to_thread(self._files.is_in_place, wanted.text):
-            await validate_parameters(self._instance, wanted)
             before = await asyncio.to_thread(self._files.current)
             undo.push_async_callback(_restore, session, lambda: self._files.write(before))
+            if before and await rejection_of(self._instance, {}):  # or an invalid parameter could never be corrected
+                await asyncio.to_thread(self._files.write, "")
+            await validate_parameters(self._instance, wanted)
             await asyncio.to_thread(self._files.write, wanted.text)
             if is_running:
                 await _load_parameters(session, wanted)

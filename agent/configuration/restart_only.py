@@ -23,14 +23,15 @@ GROUP_SETTINGS: Mapping[str, Callable[[Group], object]] = {
 
 
 class RestartNeeded(ConfigurationError):
-    """The file is valid, but the keys in `changed_keys` cannot be reloaded.
+    """The file's `configuration` is valid, but the keys in `changed_keys` cannot be reloaded.
 
     `moves_state` means that the keys locate the lease or the node's state. Agents that use different locations can elect two leaders, so an
-    operator must restart them together.
+    operator must restart them together. Other URLs do not count, because they may lead to the same cluster.
     """
 
-    def __init__(self, changed_keys: str, *, moves_state: bool) -> None:
+    def __init__(self, configuration: Configuration, changed_keys: str, *, moves_state: bool) -> None:
         super().__init__((f"changing {changed_keys} requires a restart of the agent; the configuration was not reloaded",))
+        self.configuration = configuration
         self.changed_keys = changed_keys
         self.moves_state = moves_state
 
@@ -52,9 +53,14 @@ def refuse_restart_only(old: Configuration, new: Configuration) -> None:
     changed += ["the instance settings of a group"] if _instances(old, new, common_groups) != _instances(new, old, common_groups) else []
     if changed:
         more = f" and {len(changed) - MAX_LISTED_KEYS} more" if len(changed) > MAX_LISTED_KEYS else ""
-        raise RestartNeeded(
-            f"{', '.join(changed[:MAX_LISTED_KEYS])}{more}", moves_state=changed[0].startswith(("state_dir", "coordination"))
-        )
+        raise RestartNeeded(new, f"{', '.join(changed[:MAX_LISTED_KEYS])}{more}", moves_state=_state_location(old) != _state_location(new))
+
+
+def _state_location(configuration: Configuration) -> object:
+    cluster = configuration.coordination.cluster
+    if cluster is None:
+        return configuration.state_dir, configuration.coordination
+    return configuration.state_dir, cluster.kind, {site: cluster.in_site(site).prefix for site in cluster.sites or (None,)}
 
 
 def _changed_keys(before: object, after: object, path: str) -> Iterator[str]:

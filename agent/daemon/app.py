@@ -463,9 +463,10 @@ class App:
             while True:
                 await self._reload_requested.wait()
                 self._reload_requested.clear()
-                if await subsystems.reload(reader, self._stopping):
-                    self._must_restart = True
+                if await subsystems.reload(reader):
+                    self._must_restart = not self._stopping.is_set()
                     self._stopping.set()
+                    return
         finally:
             reader.close()
 

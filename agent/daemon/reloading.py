@@ -35,8 +35,6 @@ log = structlog.get_logger()
 READ_TIMEOUT_S = 60.0
 MAX_SHOWN_PROBLEMS = 3
 """How many problems of a rejected file `quorate status` shows. The log has all of them."""
-MIN_TTL_FOR_RESTART_S = 4.0
-"""The minimum lease ttl with which a leader may restart its agent. A restart takes about a second, or three on a busy host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,29 +47,11 @@ class ReloadedConfiguration:
     text: str
 
 
-def should_restart(error: ConfigurationError, groups: Mapping[str, GroupLoop], reload_errors: list[str]) -> bool:
-    """Return whether the agent should restart itself, keeping its leases, to apply the changed configuration file.
-
-    If it should not, the problems are logged and also stored in `reload_errors`, because an operator who reloads a systemd unit does not
-    see the log. The status shows `reload_errors` until a later reload succeeds.
-    """
-    leases = {name: loop.context.runtime_state.held_lease for name, loop in groups.items()}
-    short_ttl_groups = [
-        name for name, held_lease in leases.items() if held_lease is not None and held_lease.record.terms.ttl_s < MIN_TTL_FOR_RESTART_S
-    ]
-    if isinstance(error, RestartNeeded) and not error.moves_state and not short_ttl_groups:
-        log.info("configuration.restarts", sentence=f"restarting the agent to apply changes to {error.changed_keys}")
-        return True
-    problems = list(error.problems)
-    if isinstance(error, RestartNeeded) and short_ttl_groups and not error.moves_state:
-        reason = f"this node is the leader of {', '.join(short_ttl_groups)}, whose lease would expire during a restart of the agent"
-        problems = [f"{reason}. Run `quorate switchover`, then reload again", *problems]
-    for problem in problems:
+def report_refusal(error: ConfigurationError) -> list[str]:
+    """Log why a reload was refused, and return the same for the status, because an operator who reloads a unit does not see the log."""
+    for problem in error.problems:
         log.error("configuration.refused", problem=problem)
-    reload_errors[:] = [
-        f"reload failed, so the previous configuration remains in effect: {problem}" for problem in problems[:MAX_SHOWN_PROBLEMS]
-    ]
-    return False
+    return [f"reload failed, so the previous configuration remains in effect: {problem}" for problem in error.problems[:MAX_SHOWN_PROBLEMS]]
 
 
 def _needs_plugin_validation(running: Configuration, reloaded: Configuration, node: str) -> bool:

@@ -18,14 +18,18 @@ from agent.configuration.discovery import discovery_of
 from agent.configuration.engine_section import service_of
 from agent.configuration.group_spec import is_in_a_group
 from agent.configuration.loader import digest_of
+from agent.configuration.model import Configuration
+from agent.configuration.restart_only import RestartNeeded
 from agent.configuration.routing import site_of_node
 from agent.coordination.peers.signing import PeerVerifier
 from agent.coordination.proxy_pauses import ProxyPauses
 from agent.daemon.configuration_file import Fallback, save_copy
 from agent.daemon.group_operations import GroupOperations
+from agent.daemon.leaving import leave
 from agent.daemon.parts import Parts
 from agent.daemon.reload_result import ReloadResult, write_result
-from agent.daemon.reloading import FileReader, should_restart
+from agent.daemon.reloading import FileReader, report_refusal
+from agent.daemon.restarting import prepare_restart
 from agent.daemon.status_service import StatusService
 from agent.daemon.wiring import peers_of
 from agent.decision.view import EndpointView, ServiceState
@@ -88,6 +92,8 @@ class Subsystems:
         self._access = Access(parts.tokens, private=parts.configuration.api.private)
         self._reload_errors: list[str] = []
         """Why the last reload failed."""
+        self._leaving: Mapping[str, Configuration] = {}
+        """The groups to leave when the agent stops, each with the configuration that lacks it."""
         self._workers: WorkerPool | None = None
         """The pool that runs the checks. None on a node that is in no group, where checks run in the agent itself."""
         self._serving: RunningServer | None = None
@@ -234,19 +240,40 @@ class Subsystems:
         """Return a reader for `reload`. The caller must close it."""
         return FileReader(path, environment, self._parts.node, self._workers)
 
-    async def reload(self, reader: FileReader, stopping: asyncio.Event) -> bool:
-        """Apply the changed file, and return whether the agent must restart to do so. An invalid file changes nothing."""
+    async def reload(self, reader: FileReader) -> bool:
+        """Apply the changed file, and return whether the agent must restart to do so. A file that is refused changes nothing."""
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
         try:
-            reloaded = await reader.read(parts.configuration)
-            await reader.apply_settings(parts.groups, parts.configuration, reloaded.configuration)
+            await self._apply_file(reader)
+        except RestartNeeded as change:
+            return await self._prepare_restart(change, started_wall_s)
         except ConfigurationError as error:
-            parts.metrics.reloaded(parts.clock.wall_s(), is_applied=False)
-            if not stopping.is_set() and should_restart(error, parts.groups, self._reload_errors):
-                return True
-            await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors or error.problems)))
+            await self._refuse_reload(error, started_wall_s)
+        else:
+            await write_result(parts.state_dir.path, ReloadResult(started_wall_s))
+        return False
+
+    async def _prepare_restart(self, change: RestartNeeded, started_wall_s: float) -> bool:
+        try:
+            leaving = await prepare_restart(self._parts, change)
+        except ConfigurationError as error:
+            await self._refuse_reload(error, started_wall_s)
             return False
+        self._leaving = dict.fromkeys(leaving, change.configuration)
+        log.info("configuration.restarts", sentence=f"restarting the agent to apply changes to {change.changed_keys}")
+        return True
+
+    async def _refuse_reload(self, error: ConfigurationError, started_wall_s: float) -> None:
+        parts = self._parts
+        parts.metrics.reloaded(parts.clock.wall_s(), is_applied=False)
+        self._reload_errors[:] = report_refusal(error)
+        await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors)))
+
+    async def _apply_file(self, reader: FileReader) -> None:
+        parts = self._parts
+        reloaded = await reader.read(parts.configuration)
+        await reader.apply_settings(parts.groups, parts.configuration, reloaded.configuration)
         parts.configuration = reloaded.configuration
         parts.configuration_digest = digest_of(reloaded.text)
         self._reload_errors[:] = ()
@@ -256,8 +283,6 @@ class Subsystems:
         await self._apply_configuration(reloaded.catalogue)
         await save_copy(reloaded.text, self._environment)
         log.info("configuration.reloaded", path=str(reader.path))
-        await write_result(parts.state_dir.path, ReloadResult(started_wall_s))
-        return False
 
     async def stop(self) -> None:
         """Stop all subsystems, the HTTP server first. This also works after a start that failed halfway."""
@@ -273,6 +298,7 @@ class Subsystems:
             await self._update_client.close()
         if self._workers is not None:
             await self._workers.close()
+        await asyncio.gather(*(leave(self._parts, name, reloaded) for name, reloaded in self._leaving.items()))
 
 
 async def _send_update(client: PeerClient, group: str, member: str, update: ConnectionUpdate, timeout_s: float) -> UpdateReply:

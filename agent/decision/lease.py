@@ -117,11 +117,16 @@ def order_key(group: str, slot: str) -> str:
 
 
 def history_key(group: str, epoch: int) -> str:
-    """Return the key of one epoch's history entry, which tells operators how the epoch began and ended.
+    """Return the key of one epoch's history entry, which tells operators how the epoch began and ended."""
+    return f"{history_prefix(group)}{epoch:010d}"
+
+
+def history_prefix(group: str) -> str:
+    """Return the prefix of the group's history.
 
     It is outside the group's prefix, which agents read constantly. It cannot clash with a group, because no group name begins with `_`.
     """
-    return f"_history/{group}/{epoch:010d}"
+    return f"_history/{group}/"
 
 
 # ---------------------------------------------------------------------------------------------------- the leader's side

@@ -88,6 +88,7 @@ class Refusal(Enum):
     NOT_PROVEN = "cannot verify that the service is stopped or read-only"
     NOT_ARMED = "no deadline is armed for this epoch"
     ARMED = "this group's previous target, or another group with the same target, is still armed or being fenced"
+    NOT_PAUSED = "the group is armed or being fenced, and not paused"
     UNKNOWN_GROUP = "this group is not registered"
     CANNOT_KILL = "the watchdog cannot kill the service's processes; run it as the service's user, or grant it CAP_KILL and CAP_SYS_PTRACE"
     TOO_MANY = "too many groups are registered"

@@ -147,6 +147,15 @@ class Guard:
         watch.is_provisional = True
         return Done()
 
+    def unregister(self, group: str) -> Reply:
+        """Stop guarding a group that is paused or has no deadline. Repeating the request is harmless."""
+        watch = self._watches.get(group)
+        if watch is None:
+            return Done()
+        if not rules.is_idle(watch.state) and (watch.state.latched or not watch.state.suspended):
+            return _refused(Refusal.NOT_PAUSED)
+        return self._unregister(group)
+
     def _unregister(self, group: str) -> Reply:
         """Stop guarding the group."""
         try:

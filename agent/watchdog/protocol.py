@@ -95,6 +95,12 @@ class Release(NamedTuple):
     group: str
 
 
+class Unregister(NamedTuple):
+    """Stop guarding the service, because its group is no longer configured. It is refused while a deadline runs."""
+
+    group: str
+
+
 class Status(NamedTuple):
     """Request the state of all groups, for display."""
 
@@ -107,7 +113,7 @@ class UseDevice(NamedTuple):
     """The time without a keepalive after which the device should reset the host. The device may choose another timeout."""
 
 
-Request = Hello | Register | HandOver | Adopt | FenceNow | Suspend | Release | Status | UseDevice
+Request = Hello | Register | HandOver | Adopt | FenceNow | Suspend | Release | Unregister | Status | UseDevice
 
 # ------------------------------------------------------------------ replies
 
@@ -188,6 +194,7 @@ _REQUESTS: dict[str, type[Request]] = {
     "fence_now": FenceNow,
     "suspend": Suspend,
     "release": Release,
+    "unregister": Unregister,
     "status": Status,
     "use_device": UseDevice,
 }

@@ -36,6 +36,7 @@ from agent.watchdog.protocol import (
     Reply,
     Request,
     Suspend,
+    Unregister,
     UseDevice,
 )
 from agent.watchdog.state_directory import StateDirectory, StateDirectoryError
@@ -204,6 +205,8 @@ class Watchdog:
             return self._guard.suspend(request)
         if isinstance(request, Release):
             return self._guard.release(request)
+        if isinstance(request, Unregister):
+            return self._guard.unregister(request.group)
         return self._guard.report()._replace(device=self._feeder.report)
 
     def _use_device(self, request: UseDevice) -> Reply:

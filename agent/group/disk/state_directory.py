@@ -204,6 +204,18 @@ class StateDirectory:
             return False
         return True
 
+    async def remove(self, group: str) -> None:
+        """Remove the state of a group that this node has left. Raises `StorageError`."""
+
+        def unlink(_: Ticket) -> None:
+            for file in (self.path / "groups").glob(f"{group}.*"):  # a group's name has no dot
+                file.unlink()
+
+        try:
+            await self._worker.run(unlink, SAVE_TIMEOUT_S)
+        except (JobTimeout, OSError) as error:
+            raise StorageError(f"cannot remove {self._file(group)}: {error}") from None
+
     async def _write(self, file: Path, content: bytes, durable: bool, before_write: Callable[[], None] = lambda: None) -> None:
         timeout_s = SAVE_TIMEOUT_S if durable else HIGH_WATER_TIMEOUT_S
 

@@ -252,6 +252,10 @@ class WatchdogClient:
         """Disarm the deadline of a service that is not writable, which the watchdog verifies. It then holds the service read-only."""
         await self._request(protocol.Release(group), protocol.Done, TIMEOUT_S)
 
+    async def unregister(self, group: str) -> None:
+        """Stop guarding a service that is paused or has no deadline. A watchdog of release 0.3.0 refuses the request."""
+        await self._request(protocol.Unregister(group), protocol.Done, TIMEOUT_S)
+
     async def close(self) -> None:
         """Close the connection. The watchdog keeps running, and its deadlines stay armed."""
         await cancel_and_wait(self._recheck_task)

@@ -2,17 +2,16 @@ from __future__ import annotations
 
 import os
 import threading
-from dataclasses import dataclass
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import cast
 
 import pytest
 
 from agent.configuration.loader import load
-from agent.configuration.restart_only import RestartNeeded
 from agent.daemon import reloading
-from agent.daemon.reloading import FileReader, should_restart
+from agent.daemon.reloading import FileReader
+from agent.daemon.restarting import groups_with_a_short_lease
 from agent.group.loop import GroupLoop
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.configuration.conftest import BASE
@@ -47,43 +46,13 @@ async def test_reload_refuses_an_invalid_file_and_a_change_that_needs_a_restart(
     reader.close()
 
 
-@dataclass
-class FakeLoop:
-    """A group's loop that has only a lease."""
-
-    ttl_s: float | None
-
-    @property
-    def context(self) -> Any:
-        terms = SimpleNamespace(ttl_s=self.ttl_s)
-        held_lease = None if self.ttl_s is None else SimpleNamespace(record=SimpleNamespace(terms=terms))
-        return SimpleNamespace(runtime_state=SimpleNamespace(held_lease=held_lease))
-
-
 @pytest.mark.parametrize(
-    ("before", "after", "ttl_s", "restarts"),
-    [
-        ("8482", "8483", None, True),
-        ("8482", "8483", 5.0, True),
-        ("8482", "8483", 2.0, False),
-        ("coordination.sqlite", "other.sqlite", None, False),
-    ],
+    ("ttl_s", "is_paused", "is_short"), [(None, False, False), (5.0, False, False), (2.0, False, True), (2.0, True, False)]
 )
-async def test_agent_restarts_for_a_new_configuration_only_if_that_is_safe(
-    file: Path, before: str, after: str, ttl_s: float | None, restarts: bool
-) -> None:
-    """It does not restart if its lease would expire first, or if it would then use another coordinator than the other nodes."""
-    running = load(file, {})
-    reader = FileReader(file, {}, "pg1")
-    assert before in BASE
-    file.write_text(BASE.replace(before, after), encoding="utf-8")
-    with pytest.raises(RestartNeeded) as raised:
-        await reader.read(running)
-    reader.close()
-    refused: list[str] = []
-    assert should_restart(raised.value, {"pg-main": cast("GroupLoop", FakeLoop(ttl_s))}, refused) is restarts
-    assert bool(refused) is not restarts
-    assert ttl_s != 2.0 or "`quorate switchover`, then reload again" in refused[0]
+def test_agent_does_not_restart_if_its_lease_would_expire_first(ttl_s: float | None, is_paused: bool, is_short: bool) -> None:
+    lease = None if ttl_s is None else SimpleNamespace(record=SimpleNamespace(terms=SimpleNamespace(ttl_s=ttl_s)), stays_paused=is_paused)
+    loop = SimpleNamespace(context=SimpleNamespace(runtime_state=SimpleNamespace(held_lease=lease)))
+    assert groups_with_a_short_lease({"pg-main": cast("GroupLoop", loop)}) == ["pg-main"] * is_short
 
 
 async def test_reading_from_a_hung_disk_times_out(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:

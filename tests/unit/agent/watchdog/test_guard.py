@@ -335,6 +335,23 @@ def test_directory_of_an_armed_group_cannot_be_registered_for_another(
     assert isinstance(enforcer.report_group("g"), Refused)
 
 
+def test_group_is_unregistered_only_in_a_pause_and_its_primary_can_then_be_adopted(
+    enforcer: Guard, store: FakeStore, data_dir: Path, start_process: StartProcess
+) -> None:
+    enforcer.register(registration(data_dir))
+    arm(enforcer, 5)
+    pid = start_process(data_dir)
+    mark_in_production(data_dir, pid)
+    assert enforcer.unregister("g") == Refused("not_paused", Refusal.NOT_PAUSED.value)
+    enforcer.suspend(Suspend("g", 1))
+    assert [enforcer.unregister("g"), enforcer.unregister("g")] == [Done(), Done()]
+    enforce_until(enforcer, lambda: store.pauses == {})
+    assert (store.groups, service_pids(str(data_dir), UID)) == ({}, (pid,))
+    at = host.read_clocks()
+    first_deadline = {"epoch": 1, "boot_ns": at.boot_ns + 5 * 10**9, "raw_ns": at.raw_ns + 5 * 10**9, "nonce": "n"}
+    assert enforcer.register(registration(data_dir, "renamed")._replace(**first_deadline)) == Done()
+
+
 def test_registration_that_cannot_be_saved_is_refused(enforcer: Guard, store: FakeStore, data_dir: Path) -> None:
     store.is_full = True
     assert enforcer.register(registration(data_dir)) == Refused("not_kept", Refusal.NOT_KEPT.value)

@@ -67,7 +67,7 @@ from agent.routing.vip_builder import build_vips
 from agent.routing.vips import Vips
 from agent.toolkit import sd_notify
 from agent.toolkit.background_import import import_in_thread
-from agent.toolkit.capabilities import clear_ambient
+from agent.toolkit.capabilities import ALL_CAPABILITIES, clear_ambient, inherited_by_children
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError, WatchdogError
 from agent.toolkit.files import StorageError
@@ -120,7 +120,8 @@ def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[
         code = asyncio.run(App(configuration_path, node).run(on_started))
     if code == RESTART_REQUIRED:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another SIGHUP must not kill the new process before it installs its handler
-        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - re-executes the agent with the same arguments
+        with inherited_by_children(ALL_CAPABILITIES):  # without root, only ambient capabilities survive an exec
+            os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - re-executes the agent with the same arguments
     return code
 
 

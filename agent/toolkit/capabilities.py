@@ -2,7 +2,7 @@
 
 A systemd unit grants them as ambient capabilities (`AmbientCapabilities=`), which every child inherits. Postgres, or an attacker inside it,
 could then block ports and assign addresses. Clearing the ambient set leaves the process its own capabilities. The set is per thread, so it
-is cleared before a second thread exists, and restored briefly by the thread that starts the watchdog.
+is cleared before a second thread exists, and restored briefly to start the watchdog or to re-execute the agent.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ CAP_SETUID = 7
 CAP_NET_RAW = 13
 CHECK_CAPABILITIES = (CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_KILL, CAP_SETGID, CAP_SETUID, CAP_NET_RAW)
 """The capabilities that a root agent's check worker keeps: to access files, run and kill commands of other users, and ping."""
+ALL_CAPABILITIES = tuple(range(64))
 _CAPABILITY_VERSION_3 = 0x20080522
 
 

@@ -38,6 +38,7 @@ from actions.postgres.files import (
     write_passfile,
     write_role_settings,
 )
+from actions.postgres.installation import other_cluster_problem
 from actions.postgres.instance import STARTED_AS, PostgresInstance, Upstream, stream_name
 from actions.postgres.managed_files import ParameterFiles
 from actions.postgres.offline import OfflineFacts, is_shut_down, read_offline, read_setting, settings_to_raise
@@ -123,6 +124,8 @@ class Start(PostgresAction[Process]):
         data_dir = self.instance.data_dir
         if current_postmaster(data_dir) is None:
             await asyncio.to_thread(self._require_startable)
+            if problem := await other_cluster_problem(self.instance):  # that one is not sealed, and no watchdog guards it
+                raise ActionError(f"cannot start Postgres: {problem}. Correct config_file")
             await guard.step("start")
             await self.session.disconnect()
             await correct_modes(self.instance)

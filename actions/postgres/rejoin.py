@@ -248,6 +248,7 @@ class Copy(_Rejoin):
         if mount := await asyncio.to_thread(missing_mount, instance.data_dir):
             raise ActionError(f"{mount} is in /etc/fstab but is not mounted, so no base backup is written to {instance.data_dir}. Mount it")
         await asyncio.to_thread(refuse_nested_cluster, instance.data_dir)
+        await asyncio.to_thread(_make_parents, instance.data_dir, instance.owner_uid)
         for program in ("pg_rewind", "pg_basebackup"):
             await kill_leftovers(program, instance.data_dir)
             await kill_leftovers(program, staging_directory(instance.data_dir))
@@ -464,6 +465,13 @@ def backup_volume(data_dir: Path) -> Path:
 
 def _escape_mapping(path: str) -> str:
     return path.replace("=", "\\=")
+
+
+def _make_parents(data_dir: Path, owner_uid: int) -> None:
+    for directory in reversed(data_dir.parents):
+        if not directory.exists():
+            directory.mkdir(mode=0o755)
+            set_path_owner(directory, owner_uid)
 
 
 def make_staging(data_dir: Path, owner_uid: int, new_directories: Sequence[Path] = ()) -> Path:

@@ -23,6 +23,7 @@ from actions.postgres.backup_files import BackupFiles
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
 from actions.postgres.pgbackrest import OTHER_CLUSTER, EarlierBackup, Repository, Stanza
+from actions.postgres.pgbackrest_support import support_problem
 from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.stanza_owner import (
     OWNER_FILE,
@@ -202,6 +203,8 @@ class PostgresBackups(BackupTool):
         ]
 
     async def prepare(self) -> bool:
+        if problem := await support_problem(self._stanza):
+            raise ActionError(f"{problem}; install a newer one")
         if (await self._server()).is_standby:
             for repository in await self._stanza.repositories():
                 if not repository.has_stanza:
@@ -297,7 +300,8 @@ class PostgresBackups(BackupTool):
         last_archived = server.last_archived if server is not None and is_same_cluster and not server.is_standby else ""
         status, missing = await asyncio.to_thread(_status, repository, incomplete, archived, history, last_archived)
         if server is not None and not is_same_cluster:
-            return replace(status, problem=OTHER_CLUSTER, is_broken=True)
+            problem = await support_problem(self._stanza)
+            return replace(status, problem=f"{problem}; install a newer one" if problem else OTHER_CLUSTER, is_broken=True)
         if server is None:  # without the group's history, no timeline is known to be foreign
             return replace(status, warning=files_warning)
         if (owner := await other_owner(self._stanza, repository, self._claim)) is not None:

@@ -16,7 +16,7 @@ from agent.engines.contract import SettingsRefused
 from agent.engines.postgres.commit_settings import CommitSettings
 from agent.engines.postgres.managed_settings import validate_parameters, wanted_settings
 from agent.engines.postgres.reader import target_of
-from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
+from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected, with_owner
 from agent.engines.postgres.settings import commit_policy
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
 from agent.preconditions.local_postgres import local_postgres
@@ -99,8 +99,9 @@ async def replication_settings(context: Context) -> AsyncIterator[Observation]:
 @_error(consequence="the agent would not apply the parameters", remedy="Correct the value")
 async def valid_parameters(context: Context) -> AsyncIterator[Observation]:
     """Postgres accepts `postgres.parameters`."""
+    instance = with_owner(local_postgres(context))
     try:
-        await validate_parameters(local_postgres(context), wanted_settings(context.configuration, context.group_name, context.node))
+        await validate_parameters(instance, wanted_settings(context.configuration, context.group_name, context.node))
     except SettingsRefused as error:
         for problem in error.problems:
             yield failed(dotted_path(problem.path), f"{dotted_path(problem.path[2:])}: {problem.sentence}")

@@ -45,5 +45,5 @@ def consul_configuration(addresses: Mapping[str, str]) -> str:
         names=", ".join(servers),
         count=len(servers),
         addresses=", ".join(f'"{address}"' for address in servers.values()),
-        pattern="|".join(address.replace(".", "[.]") for address in servers.values()),
+        pattern="|".join(servers.values()),  # unescaped, so that a search for an address finds it; no other address can match
     )

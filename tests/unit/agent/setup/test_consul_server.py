@@ -20,7 +20,11 @@ def test_consul_server_count_is_odd_and_at_most_five(hosts: int, servers: int) -
     joined = re.search(r"^retry_join\s*= (.*)$", text, re.MULTILINE)
     assert joined is not None
     assert json.loads(joined[1]) == [*HOSTS.values()][:servers]
-    assert '{{ GetAllInterfaces | include \\"address\\" \\"^(192[.]0[.]2[.]1|' in text
+
+
+def test_replacing_an_address_in_the_text_gives_the_file_for_the_new_host() -> None:
+    replaced = consul_configuration(first_hosts(3)).replace("192.0.2.2", "192.0.2.22")
+    assert replaced == consul_configuration(first_hosts(3) | {"pg2": "192.0.2.22"})
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,7 @@
 """The peer keys with which agents authenticate each other (`api.peer_key_file`). One key per line; the first signs, all are accepted.
 
-To rotate the key without interruption, write the new one to the file on each node in turn. A running agent uses it immediately and accepts
-the old one for KEY_GRACE_S, but a restarted agent knows only the file. If the rotation takes longer, keep the old key on line 2 until
-all nodes have the new one. Keys never appear in a message, a log or a repr.
+A key that is removed from the file is accepted for KEY_GRACE_S longer, so that the only key can be replaced on one node after another. A
+restarted agent knows only the file. Keys never appear in a message, a log or a repr.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ MIN_KEY_LENGTH = 32
 
 
 KEY_GRACE_S = 3600.0
-"""How long a key is still accepted after its removal from the file was noticed. A restart forgets it immediately."""
+"""How long a key is still accepted after the change of the file that removed it."""
 
 
 class AcceptedKeys(Protocol):
@@ -70,6 +69,7 @@ class PeerKeyFile:
 
     def __init__(self, file: Path, clock: Clock) -> None:
         self._file = ReloadingFile((file,), partial(load_peer_keys, file), PeerKeys(((clock.nonce() + clock.nonce()).encode(),)))
+        self._path = file
         self._clock = clock
         self._current = self._file.get().keys
         self._removed_at: dict[bytes, Instant] = {}
@@ -79,7 +79,8 @@ class PeerKeyFile:
         """Return the keys in the file, followed by those that were removed from it within KEY_GRACE_S."""
         now = self._clock.now()
         current = self._file.get().keys
-        self._removed_at |= dict.fromkeys(self._current, now)
+        if current != self._current:
+            self._removed_at |= dict.fromkeys(self._current, now.after(-self._age_s()))
         self._current = current
         self._removed_at = {
             key: removed_at for key, removed_at in self._removed_at.items() if observer_elapsed_s(removed_at, now) < KEY_GRACE_S
@@ -89,3 +90,11 @@ class PeerKeyFile:
     @property
     def signing_key(self) -> bytes:
         return self.keys[0]
+
+    def _age_s(self) -> float:
+        """Return the time since the file or its link changed. The file is read only for a request, which may come months later."""
+        try:
+            changed_wall_s = max(self._path.stat().st_ctime, self._path.lstat().st_ctime)
+        except OSError:
+            return 0.0
+        return max(0.0, self._clock.wall_s() - changed_wall_s)

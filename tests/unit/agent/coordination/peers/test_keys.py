@@ -71,3 +71,16 @@ def test_new_key_is_used_immediately_and_the_old_one_is_accepted_for_a_grace_per
     assert keys.keys == (KEY_A.encode(), KEY_B.encode()), "the first key was restored"
     clock.shift_s = KEY_GRACE_S * 1.6
     assert keys.keys == (KEY_A.encode(),)
+
+
+@pytest.mark.parametrize("is_noticed_within_the_hour", [False, True])
+def test_the_grace_period_begins_when_the_file_changes_not_at_the_next_request(file: Path, *, is_noticed_within_the_hour: bool) -> None:
+    clock = ShiftedClock()
+    file.write_text(KEY_A)
+    keys = PeerKeyFile(file, clock)
+    file.write_text(KEY_B)
+    if is_noticed_within_the_hour:
+        clock.shift_s = KEY_GRACE_S * 0.9
+        assert keys.keys == (KEY_B.encode(), KEY_A.encode())
+    clock.shift_s = KEY_GRACE_S * 1.1
+    assert keys.keys == (KEY_B.encode(),)

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from agent.setup.placeholders import resolve_placeholders
 from agent.setup.settings import integer
-from agent.setup.tokens import QUOTED, unquoted
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.tokens import QUOTED, unquoted
 
 MAX_DEPTH = 20
 MAX_ITEMS = 20_000

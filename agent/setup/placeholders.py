@@ -6,9 +6,9 @@ import os
 import re
 
 from agent.configuration.document import expand
-from agent.setup.tokens import without_comment
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import clean
+from agent.toolkit.tokens import without_comment
 
 REFERENCE = re.compile(r"\$\{[A-Za-z_]\w*+(?::-[^{}]*+)?\}", re.ASCII)
 """An environment variable, as quorate.yaml and Compose write it."""

@@ -15,8 +15,8 @@ from agent.setup.import_result import ImportResult, Keys, ThisHost, host_and_por
 from agent.setup.placeholders import resolve_placeholders
 from agent.setup.postgres_safety import PAUSE_HINT, POSTGRES_PORT, put_synchronous, put_tls
 from agent.setup.settings import Settings, integer
-from agent.setup.tokens import without_comment
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.tokens import without_comment
 
 GROUP = "postgres"
 """The group's name if the source has none."""

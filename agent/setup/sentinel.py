@@ -10,9 +10,9 @@ from agent.configuration.address import is_local_only
 from agent.setup.import_result import ImportResult, Keys, ThisHost, Value, host_of
 from agent.setup.placeholders import resolve_placeholders
 from agent.setup.settings import Settings, integer
-from agent.setup.tokens import split_tokens
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.hosts import with_port
+from agent.toolkit.tokens import split_tokens
 
 SENTINEL_PORT = 26379
 STILL_APPLIES = "remains in effect, because Sentinel keeps managing failover"

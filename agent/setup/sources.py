@@ -13,9 +13,9 @@ from agent.setup import container_variables, keepalived, patroni, repmgr, sentin
 from agent.setup.import_result import ImportResult, ThisHost
 from agent.setup.placeholders import PLACEHOLDER, refuse_template
 from agent.setup.settings import Settings
-from agent.setup.tokens import without_comment
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import clean
+from agent.toolkit.tokens import without_comment
 
 KNOWN_FORMATS = "patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or a file of environment variables"
 SERVICE_VARIABLES = f"REPMGR_PARTNER_NODES, {' or '.join(container_variables.SERVICES)}"

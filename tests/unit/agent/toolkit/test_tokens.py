@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.setup.tokens import split_tokens, without_comment
+from agent.toolkit.tokens import split_tokens, without_comment
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ never on a command line. The output that is kept is bounded.
 from __future__ import annotations
 
 import os
+import pwd
 import shutil
 import subprocess
 import threading
@@ -65,7 +66,7 @@ async def run_as_owner(
     output: Tail | None = None,
 ) -> ProgramResult:
     """Run any command to completion as the server's user. Raises like `run`."""
-    environment = environment or program_environment(None)
+    environment = _owners_environment(instance.os_user, environment or program_environment(None))
     output = output or Tail(OUTPUT_LIMIT_BYTES)
     result = await run_command(command[0], command, environment, timeout_s, output, umask=0o077, **_privileges(instance.os_user))
     return ProgramResult(result.code, output.text)
@@ -83,7 +84,7 @@ def launch(instance: PostgresInstance, program: str, *arguments: str) -> subproc
             stderr=log,
             start_new_session=True,
             cwd="/",
-            env=dict(program_environment(None)),
+            env=_owners_environment(instance.os_user, program_environment(None)),
             umask=0o077,
             **_privileges(instance.os_user),
         )
@@ -115,6 +116,14 @@ def program_environment(login: Login | None) -> Mapping[str, str]:
     }
     password = {} if login is None or login.password is None else {"PGPASSWORD": login.password}
     return {**inherited, "LC_ALL": "C", **password}
+
+
+def _owners_environment(os_user: str | None, environment: Mapping[str, str]) -> dict[str, str]:
+    """Replace root's identity with that of `os_user`. libpq makes no TLS connection if it may not look into $HOME."""
+    if os_user is None or os.geteuid() != 0:
+        return dict(environment)
+    neutral = {name: value for name, value in environment.items() if not name.startswith("XDG_")}
+    return {**neutral, "HOME": pwd.getpwnam(os_user).pw_dir, "USER": os_user, "LOGNAME": os_user}
 
 
 def _privileges(os_user: str | None) -> Credentials:

@@ -1,3 +1,5 @@
+import os
+import pwd
 import stat
 from pathlib import Path
 
@@ -8,6 +10,7 @@ from actions.instance import Login
 from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, find_program, run
 from actions.postgres.instance import PostgresInstance
 from agent.toolkit.program import Tail
+from tests.plugins.left_out import does_not_apply
 from tests.polling import WAIT_LIMIT_S
 from tests.unit.actions.examples import instance
 
@@ -41,6 +44,17 @@ async def test_password_is_passed_in_the_environment_and_inherited_pg_variables_
     tool = with_program(tmp_path, 'echo "$PGPASSWORD|$PGHOST|$PGSERVICE|$LC_ALL|$*"')
     result = await run(tool, "tool", "a b", "$HOME", timeout_s=WAIT_LIMIT_S, login=Login("u", "hunter2"))
     assert result.output == "hunter2|||C|a b $HOME\n"
+
+
+async def test_program_of_another_user_gets_nothing_that_points_to_roots_home(monkeypatch: pytest.MonkeyPatch) -> None:
+    """libpq fails a TLS connection if it may not look for ~/.postgresql/postgresql.crt."""
+    if os.geteuid() != 0:
+        does_not_apply("only root can run a program as another user")
+    for name, value in {"HOME": "/root", "USER": "root", "LOGNAME": "root", "XDG_CACHE_HOME": "/root/.cache"}.items():
+        monkeypatch.setenv(name, value)
+    nobodys = instance(bin_dir=Path("/bin"), os_user="nobody")
+    result = await run(nobodys, "sh", "-c", 'echo "$HOME|$USER|$LOGNAME|$XDG_CACHE_HOME"', timeout_s=WAIT_LIMIT_S)
+    assert result.output == f"{pwd.getpwnam('nobody').pw_dir}|nobody|nobody|\n"
 
 
 async def test_missing_program_is_reported_clearly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

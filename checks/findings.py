@@ -69,9 +69,11 @@ class Cause(StrEnum):
     INODES_ALMOST_EXHAUSTED = auto()
     INODES_EXHAUSTED = auto()
     MEMORY_ALMOST_FULL = auto()
+    MULTIXACT_IDS_ALMOST_EXHAUSTED = auto()
     NOT_MOUNTED = auto()
     OUT_OF_MEMORY = auto()
     TRANSACTION_IDS_ALMOST_EXHAUSTED = auto()
+    VACUUM_HELD_BACK = auto()
     # Replication and persistence.
     ARCHIVING_FAILED = auto()
     ARCHIVING_LATE = auto()

@@ -126,6 +126,11 @@ async def upstream_connection(
         await connection.close()
 
 
+async def local_replication_connection(instance: PostgresInstance) -> Connection:
+    """Connect the admin role to a WAL sender. With a database, that needs no rule of its own in pg_hba.conf. The caller sets a deadline."""
+    return await _connect(instance.local_conninfo, instance.admin, replication="database")
+
+
 async def fetch(connection: Connection, query: LiteralString | Composed, parameters: Sequence[object] = ()) -> list[TupleRow]:
     """Run a query and return all rows, or an empty list if it has no result. It has no deadline; see `with_deadline`."""
     cursor = await connection.execute(query, parameters or None)

@@ -1,4 +1,4 @@
-"""Maintenance problems that can stop PostgreSQL later: failing WAL archiving, WAL retained by slots, and transaction ID wraparound.
+"""Maintenance problems that can stop PostgreSQL later: failing WAL archiving, WAL retained by slots, and the wraparound of IDs.
 
 These are read less often than the status that a failover needs. Needs PostgreSQL 13 or later, and a superuser or pg_monitor.
 """
@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Literal
 
 from pydantic import TypeAdapter
 
-from agent.toolkit.text import size_text
+from agent.toolkit.text import clean, size_text
 from checks.findings import Cause, Finding, degraded
 from checks.postgres.client import Connection, bounded_sql
 from checks.postgres.facts import USABLE_CONNECTIONS_SQL, query_json
@@ -20,7 +21,7 @@ ARCHIVE_LATE_S = 30.0
 MAX_RETAINED_BYTES = 128 << 20
 """How much WAL an inactive slot may retain without a warning. Its consumer may only be restarting."""
 MAX_TRANSACTION_AGE = 2_146_483_647
-"""The transaction ID age at which Postgres stops accepting writes to prevent wraparound."""
+"""The age of a transaction or multixact ID at which Postgres stops assigning new ones, to prevent wraparound."""
 MIN_TRANSACTIONS_LEFT = 500_000_000
 ALMOST_FULL_SHARE = 0.9
 
@@ -32,6 +33,28 @@ class IdleSlot:
     name: str
     held_bytes: int
     wal_status: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Holder:
+    """What holds the oldest transaction ID. VACUUM neither removes nor freezes any later row."""
+
+    kind: Literal["session", "prepared_transaction", "slot", "standby"]
+    name: str
+    age: int
+
+    @property
+    def advice(self) -> str:
+        subject, remedy = _HOLDERS[self.kind]
+        return f"{subject.format(clean(self.name, 80))} holds back VACUUM by {self.age} transactions. {remedy}"
+
+
+_HOLDERS = {
+    "session": ("session {}", "End it with pg_terminate_backend"),
+    "prepared_transaction": ("prepared transaction {}", "Run COMMIT PREPARED or ROLLBACK PREPARED"),
+    "slot": ("replication slot {}", "Check its consumer, or drop it"),
+    "standby": ("the feedback of standby {}", "Check the sessions and slots there"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,8 +70,14 @@ class MaintenanceFacts:
     connections: int
     places: int
     """The number of connections that are available to ordinary roles. `connections` is the number in use."""
+    oldest_multixact: int = 0
+    """The age of the oldest multixact ID."""
+    oldest_holder: Holder | None = None
+    freeze_max_age: int = 200_000_000
+    """autovacuum_freeze_max_age. With an older holder, autovacuum keeps repeating work that it cannot finish."""
 
 
+# Every snapshot is as old as the oldest open transaction, so among equals that is the holder. A running VACUUM holds back no other.
 MAINTENANCE_SQL = f"""
 SELECT json_build_object(
   'archive_fails', current_setting('archive_mode') <> 'off' AND EXISTS (
@@ -63,6 +92,17 @@ SELECT json_build_object(
       'wal_status', wal_status) ORDER BY slot_name), '[]'::json)
     FROM pg_replication_slots WHERE NOT active),
   'oldest_transaction', (SELECT max(age(datfrozenxid)) FROM pg_database),
+  'oldest_multixact', (SELECT max(mxid_age(datminmxid)) FROM pg_database),
+  'oldest_holder', (SELECT to_json(holder) FROM (
+      SELECT CASE WHEN backend_type = 'walsender' AND datid IS NULL THEN 'standby' ELSE 'session' END AS kind,
+        CASE WHEN backend_type = 'walsender' AND datid IS NULL THEN application_name ELSE concat(pid, ' of ' || usename) END AS name,
+        greatest(age(backend_xmin), age(backend_xid)) AS age, backend_xid IS NULL AS only_reads
+      FROM pg_stat_activity
+      WHERE pid <> pg_backend_pid() AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
+      UNION ALL SELECT 'prepared_transaction', gid, age(transaction), false FROM pg_prepared_xacts
+      UNION ALL SELECT 'slot', slot_name::text, greatest(age(xmin), age(catalog_xmin)), true FROM pg_replication_slots
+    ) AS holder WHERE age > 0 ORDER BY age DESC, only_reads LIMIT 1),
+  'freeze_max_age', current_setting('autovacuum_freeze_max_age')::int,
   'connections', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'),
   'places', {USABLE_CONNECTIONS_SQL}
 )::text
@@ -100,6 +140,15 @@ def maintenance_findings(facts: MaintenanceFacts) -> Iterator[Finding]:
     if facts.connections >= facts.places * ALMOST_FULL_SHARE:
         message = f"{facts.connections} of {facts.places} non-reserved connections are in use. Raise max_connections or use a pooler"
         yield degraded(Cause.CONNECTIONS_EXHAUSTED if facts.connections >= facts.places else Cause.CONNECTIONS_ALMOST_EXHAUSTED, message)
+    yield from _wraparound_findings(facts)
+
+
+def _wraparound_findings(facts: MaintenanceFacts) -> Iterator[Finding]:
+    if facts.oldest_holder is not None and facts.oldest_holder.age > facts.freeze_max_age:
+        yield degraded(Cause.VACUUM_HELD_BACK, facts.oldest_holder.advice)
     if (remaining := MAX_TRANSACTION_AGE - facts.oldest_transaction) < MIN_TRANSACTIONS_LEFT:
         message = f"{max(0, remaining) // 1_000_000} million transaction IDs are left before wraparound protection blocks writes"
         yield degraded(Cause.TRANSACTION_IDS_ALMOST_EXHAUSTED, f"{message}. VACUUM the oldest tables")
+    if (remaining := MAX_TRANSACTION_AGE - facts.oldest_multixact) < MIN_TRANSACTIONS_LEFT:
+        message = f"{max(0, remaining) // 1_000_000} million multixact IDs are left before writes that share a row lock fail"
+        yield degraded(Cause.MULTIXACT_IDS_ALMOST_EXHAUSTED, f"{message}. VACUUM the tables with the oldest relminmxid")

@@ -92,6 +92,7 @@ class DeepFacts(PostgresFacts):
         return {
             "connections": 1 - self.activity.connections / max(1, self.activity.max_connections),
             "transaction_ids": 1 - self.maintenance.oldest_transaction / MAX_TRANSACTION_AGE,
+            "multixact_ids": 1 - self.maintenance.oldest_multixact / MAX_TRANSACTION_AGE,
             "slot_wal": min((slot.allowance for slot in slots if slot.allowance is not None), default=None),
         }
 
@@ -256,6 +257,16 @@ MEASUREMENTS: tuple[Measurement[DeepFacts], ...] = (
         "Age of the oldest unfrozen transaction ID.",
         lambda f: f.maintenance.oldest_transaction,
         title="transaction ID age",
+    ),
+    Measurement(
+        "multixact_id_age", Unit.NONE, "Age of the oldest multixact ID.", lambda f: f.maintenance.oldest_multixact, title="multixact ID age"
+    ),
+    Measurement(
+        "xmin_age",
+        Unit.NONE,
+        "Age of the oldest transaction ID that a `session`, `prepared_transaction`, `slot` or `standby` holds.",
+        lambda f: {} if (holder := f.maintenance.oldest_holder) is None else {holder.kind: holder.age},
+        labels=("holder",),
     ),
     Measurement(
         "slot_retained",

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from actions.postgres.instance import parse_lsn, slot_name, stream_name
@@ -157,6 +159,47 @@ async def test_slot_of_an_external_server_is_kept_and_advanced_on_the_standby(pa
     await eventually_async(lambda: parse_lsn(b.server.psql("SELECT pg_last_wal_replay_lsn()")) >= advanced_lsn)
     await maintain_kept_slots(b.instance, b.session, a.upstream)
     assert parse_lsn(b.server.psql(slot_position_sql)) == advanced_lsn
+    for node in (a, b):
+        await node.session.disconnect()
+
+
+@pytest.mark.parametrize("pair", VERSIONS, indirect=True)
+async def test_standbys_copy_of_a_kept_slot_loses_its_xmin_but_not_its_wal(pair: Pair) -> None:
+    """The copy has an xmin if its consumer has streamed from this server, as from a former primary."""
+    a, b = (node.with_settings(kept_slots=("dr_site",)) for node in (pair.a, pair.b))
+    await maintain_kept_slots(a.instance, a.session, None)
+    await maintain_kept_slots(b.instance, b.session, a.upstream)
+    slot_sql = "SELECT restart_lsn, xmin, catalog_xmin, active FROM pg_replication_slots"
+    position = b.server.psql("SELECT restart_lsn FROM pg_replication_slots")
+    xid = int(b.server.psql("SELECT txid_snapshot_xmin(txid_current_snapshot())"))
+    with psycopg.connect(b.instance.local_conninfo, replication="true") as consumer:
+        consumer.pgconn.exec_(f"START_REPLICATION SLOT dr_site {position}".encode())
+        consumer.pgconn.put_copy_data(struct.pack("!cq4i", b"h", 0, xid, 0, xid, 0))
+        consumer.pgconn.flush()
+        await eventually_async(lambda: b.server.psql(slot_sql) == f"{position}|{xid}|{xid}|t")
+        consumer.close()
+    for sql in (
+        "ALTER SYSTEM SET hot_standby_feedback = on",
+        "ALTER SYSTEM SET wal_receiver_status_interval = 1",
+        "SELECT pg_reload_conf()",
+    ):
+        b.server.psql(sql)
+    await eventually_async(lambda: a.server.psql("SELECT backend_xmin FROM pg_stat_replication") == str(xid))
+    for sql in ("CREATE TABLE queue AS SELECT generate_series(1, 1000)", "DELETE FROM queue", "CHECKPOINT"):
+        a.server.psql(sql)
+
+    def vacuumed_bytes() -> int:
+        a.server.psql("VACUUM queue")
+        return int(a.server.psql("SELECT pg_relation_size('queue')"))
+
+    assert vacuumed_bytes() > 0
+    b.server.psql("CHECKPOINT")  # a new slot would begin here
+    await eventually_async(lambda: b.server.psql(slot_sql).endswith("f"))
+    leader_position = a.server.psql("SELECT restart_lsn FROM pg_replication_slots")
+    await maintain_kept_slots(b.instance, b.session, a.upstream)
+    expected = max(position, leader_position, key=parse_lsn)
+    await eventually_async(lambda: b.server.psql(slot_sql) == f"{expected}|||f")
+    await eventually_async(lambda: vacuumed_bytes() == 0)
     for node in (a, b):
         await node.session.disconnect()
 

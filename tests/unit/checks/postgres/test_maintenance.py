@@ -2,7 +2,7 @@ from dataclasses import replace
 
 import pytest
 
-from checks.postgres.maintenance import MAX_RETAINED_BYTES, IdleSlot, MaintenanceFacts, maintenance_warnings
+from checks.postgres.maintenance import MAX_RETAINED_BYTES, Holder, IdleSlot, MaintenanceFacts, maintenance_warnings
 
 HEALTHY_MAINTENANCE = MaintenanceFacts(
     archive_fails=False,
@@ -11,6 +11,9 @@ HEALTHY_MAINTENANCE = MaintenanceFacts(
     oldest_transaction=200_000_000,
     connections=3,
     places=97,
+    oldest_multixact=400_000_000,
+    oldest_holder=Holder("slot", "dr", 199_999_999),
+    freeze_max_age=200_000_000,
 )
 
 
@@ -26,6 +29,8 @@ def test_healthy_server_has_no_maintenance_warnings() -> None:
         (replace(HEALTHY_MAINTENANCE, idle_slots=(IdleSlot("dr", MAX_RETAINED_BYTES, "extended"),)), "slot dr retains 128.0 MiB"),
         (replace(HEALTHY_MAINTENANCE, idle_slots=(IdleSlot("dr", 0, "lost"),)), "slot dr has lost WAL"),
         (replace(HEALTHY_MAINTENANCE, oldest_transaction=2_100_000_000), "46 million transaction IDs"),
+        (replace(HEALTHY_MAINTENANCE, oldest_multixact=2_100_000_000), "46 million multixact IDs"),
+        (replace(HEALTHY_MAINTENANCE, oldest_holder=Holder("slot", "dr", 200_000_001)), "slot dr"),
         (replace(HEALTHY_MAINTENANCE, connections=90), "90 of 97 non-reserved connections"),
     ],
 )

@@ -157,6 +157,8 @@ class Inventory:
     """Why the member does not have the settings of quorate.yaml, as the rest of a sentence that begins with its name."""
     has_fallen_back: bool = False
     """The server did not start with those settings, and runs with its previous ones."""
+    edits_problem: str = ""
+    """Why `pending_restart` does not cover every edit of the server's own files, with a remedy."""
 
     @property
     def needs_restart(self) -> bool:
@@ -503,6 +505,8 @@ class MemberView:
     """None if its agent is too old to test them, or is still starting."""
     addresses: tuple[str, ...] = ()
     """What the name at which it is probed resolves to there (daemon/lost_names.py). No rule reads it."""
+    reads_recent_history: bool = False
+    """Whether its agent understands a `history` that is only the recent part (replication/recent_history.py)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,7 @@ from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, Position, r
 from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder
 from agent.decision.preconditions import PreconditionReport
 from agent.decision.replication.durability import SyncWait, with_signs_of_life, write_refusal
+from agent.decision.replication.recent_history import recent_history
 from agent.decision.settings import for_heartbeat
 from agent.decision.sites import is_move
 from agent.decision.transaction import Operation
@@ -464,7 +465,11 @@ class GroupRuntimeState:
 
     def build_heartbeat(self, now: Instant) -> Heartbeat:
         """Return the heartbeat that this node would publish now."""
-        return Heartbeat(self.beat, self._own_member_view(now), tuple(sorted(layer.value for layer in self.fences.available)), self.host)
+        member = self._own_member_view(now)
+        others = (self.reading or EMPTY_READING).members
+        history = recent_history(member.history, (others.get(name) for name in self.group.members if name != self.node))
+        member = member if history is member.history else replace(member, history=history)
+        return Heartbeat(self.beat, member, tuple(sorted(layer.value for layer in self.fences.available)), self.host)
 
     def _own_member_view(self, now: Instant) -> MemberView:
         """Return this node's view of itself, as the other nodes will see it."""
@@ -508,6 +513,7 @@ class GroupRuntimeState:
             state=service.state,
             position=service.position,
             history=service.history,
+            reads_recent_history=True,
             system_identifier=service.system_identifier,
             upstream=service.upstream,
             receiving=service.receiving,

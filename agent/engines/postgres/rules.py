@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from agent.decision.engine_contract import RejoinStep
 from agent.decision.lease import LeaseRecord, Promotion
+from agent.decision.replication.recent_history import is_omitted, is_same_history
 from agent.decision.view import Branch, MemberView, ServiceState, ServiceView
 
 WAL_PAGE_BYTES = 8192
@@ -50,6 +51,8 @@ class PostgresEngine:
             return RejoinStep.WAIT
         if service.position.timeline == leader.position.timeline:
             return RejoinStep.FOLLOW
+        if is_omitted(service.position.timeline, leader.history):  # pg_rewind and the leader's WAL sender have the whole history
+            return RejoinStep.FOLLOW if service.receiving and service.upstream == leader.name else RejoinStep.REWIND
         switch_lsn = next((branch.switch_lsn for branch in leader.history if branch.timeline == service.position.timeline), None)
         return RejoinStep.FOLLOW if switch_lsn is not None and service.position.lsn <= switch_lsn else RejoinStep.REWIND
 
@@ -169,4 +172,4 @@ def _is_on_conflicting_timeline(service: ServiceView, leader: MemberView) -> boo
     """
     if service.position is None or leader.position is None or not service.history or not leader.history:
         return False
-    return service.position.timeline == leader.position.timeline and service.history != leader.history
+    return service.position.timeline == leader.position.timeline and not is_same_history(service.history, leader.history)

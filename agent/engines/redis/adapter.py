@@ -43,9 +43,10 @@ from agent.engines.instances import log_of, login_of, upstream_of
 from agent.engines.redis.inventory import read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
 from agent.engines.redis.resync import ResyncForecast
-from agent.engines.redis.runtime_changes import read_changes, reapply, record_start
+from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_rewrite, record_start
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.watchdog.deadline import TargetKind
 from checks.network import ProbeFailed, Reason
 from checks.redis.commands import Server, execute_once
@@ -57,6 +58,7 @@ TIMELINE_QUERY_TIMEOUT_S = 0.5
 """How long to wait for another member's server to report the timeline of its replication ID."""
 LEADER_POLL_S = 0.5
 """How often the leader is polled during a full synchronisation."""
+FILE_POLL_S = 1.0
 DOWN_REASONS = frozenset({Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.TIMEOUT})
 """Connection failures that mean that the server will send no more data."""
 
@@ -111,6 +113,9 @@ class RedisAdapter:
         self._certificates = CertificateRenewal(instance)
         self._resync = ResyncForecast(instance, SystemClock())
         self._background_checks = BackgroundPoller((self._read_inventory,), SystemClock())
+        self._config_files: tuple[Path, ...] = (instance.config_file,)
+        self._config_signature: FileSignature | None = None
+        self._file_watch = BackgroundPoller((self._watch_files,), SystemClock(), FILE_POLL_S)
 
     @property
     def owner_uid(self) -> int:
@@ -124,6 +129,7 @@ class RedisAdapter:
             self._record_external_replica()
         if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY):
             self._background_checks.latest_problem()
+            self._file_watch.latest_problem()
             view = replace(view, inventory=self._inventory)
         elif view.state is ServiceState.DOWN:
             self._inventory = None
@@ -134,8 +140,21 @@ class RedisAdapter:
         inventory = await read_inventory(self._instance.local, self._peer_key_file)
         has_old_binary = await asyncio.to_thread(runs_old_binary, self.main_pid(), self._instance.program)
         warning = "" if inventory is None else await self._resync.warning()
+        if inventory is not None:
+            edits = await read_edits(self._instance)
+            self._config_files = edits.files
+            problem = "" if edits.is_unknown and has_old_binary else edits.problem  # it is restarted in any case
+            inventory = replace(inventory, pending_restart=edits.pending, edits_problem=problem)
         self._inventory = None if inventory is None else replace(inventory, switchover_warning=warning, has_old_binary=has_old_binary)
         await self._certificates.reload_if_changed()
+        return ""
+
+    async def _watch_files(self) -> str:
+        """Read the inventory again after an edit, because `restart --pending` may follow at once."""
+        signature = await asyncio.to_thread(signature_of, self._config_files)
+        if signature != self._config_signature:
+            self._config_signature = signature
+            self._background_checks.poll_soon()
         return ""
 
     def _record_external_replica(self) -> None:
@@ -193,6 +212,7 @@ class RedisAdapter:
         await action.apply(guard)
         if not was_running:
             await record_start(self._instance)
+            self._background_checks.poll_soon()
 
     async def runtime_changes(self) -> RuntimeChanges:
         await self._read_inventory()
@@ -287,7 +307,11 @@ class RedisAdapter:
             process = find_server(self.data_dir)
             previous_id = parse_info(await self._reader.info(TIMELINE_QUERY_TIMEOUT_S)).replication_id
             self._sync_source = None if entry is None else SyncSource(process, previous_id, action.upstream, entry)
+        has_edits = self._inventory is not None and bool(self._inventory.pending_restart)
         await action.apply(guard)
+        if not has_edits:
+            await asyncio.to_thread(record_rewrite, self._instance)
+            self._background_checks.poll_soon()
 
     async def promote(
         self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
@@ -323,6 +347,7 @@ class RedisAdapter:
 
     async def close(self) -> None:
         await self._background_checks.close()
+        await self._file_watch.close()
         await self._reader.close()
 
 

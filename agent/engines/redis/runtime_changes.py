@@ -11,6 +11,9 @@ import contextlib
 import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
 
 from actions.base import ActionError
 from actions.redis import files
@@ -20,12 +23,14 @@ from actions.redis.replication import TITLE_SETTING
 from actions.redis.session import RedisRefused, RedisSession, connected
 from agent.decision.settings import conceal
 from agent.engines.contract import RuntimeChanges
+from agent.engines.redis import file_edits
 from agent.engines.redis.inventory import COMPARED, IGNORED_RULES, read_modules
 from agent.toolkit.text import clean
 
 START_FILE = "quorate.start"
 TIMEOUT_S = 10.0
 RECORD_TIMEOUT_S = 1.0
+MAX_PENDING = 20
 USER = "user "
 MODULE = "module "
 OWN_SETTINGS = frozenset(
@@ -38,20 +43,72 @@ OWN_SETTINGS = frozenset(
 MIN_REPLICAS_SETTINGS = frozenset({"min-replicas-to-write", "min-slaves-to-write", "min-replicas-max-lag", "min-slaves-max-lag"})
 
 
+@dataclass(frozen=True, slots=True)
+class Edits:
+    """The server's files, and the items in them that wait for a restart."""
+
+    files: tuple[Path, ...]
+    pending: tuple[str, ...] = ()
+    problem: str = ""
+    """Why `pending` may not be what the operator expects."""
+    is_unknown: bool = False
+
+
 async def record_start(instance: RedisInstance) -> None:
     """Record the values with which the server has just started. After a failure, every item counts as changed."""
     with contextlib.suppress(ActionError, OSError):
         async with _session(instance, RECORD_TIMEOUT_S) as session:
             digests = {item: conceal(value) for item, value in (await _read(instance, session)).items()}
-            record = json.dumps({"process": find_server(instance.data_dir), "digests": digests})
+            record = json.dumps({"process": find_server(instance.data_dir), "digests": digests, "files": await _file_digests(instance)})
             await asyncio.to_thread(files.replace, instance.data_dir / START_FILE, record, durable=False)
+
+
+async def _file_digests(instance: RedisInstance) -> file_edits.Digests:
+    with contextlib.suppress(ActionError):
+        return await asyncio.to_thread(lambda: file_edits.digests_of(file_edits.read_lines(instance)))
+    return {}
+
+
+def record_rewrite(instance: RedisInstance) -> None:
+    """Record redis.conf again, because the agent's CONFIG REWRITE may have renamed or dropped old directives. Blocks."""
+    with contextlib.suppress(ActionError, OSError, ValueError, KeyError, TypeError):
+        record = json.loads(files.read(instance.data_dir / START_FILE))
+        name = str(instance.config_file)
+        if name in record["files"]:
+            record["files"][name] = file_edits.digests_of(file_edits.read_lines(instance))[name]
+            files.replace(instance.data_dir / START_FILE, json.dumps(record), durable=False)
+
+
+async def read_edits(instance: RedisInstance) -> Edits:
+    """Compare the server's files with those at its start."""
+    try:
+        lines = await asyncio.to_thread(lambda: list(file_edits.read_lines(instance)))
+        paths = tuple(map(Path, dict.fromkeys(line.file for line in lines)))
+        if not (at_start := await asyncio.to_thread(_record_of_start, instance, "files")):
+            return Edits(paths, problem="quorate has no record of the files with which its Redis started. Use --all once", is_unknown=True)
+        changed = sorted(entry for entry in file_edits.changed_items(at_start, lines) if entry[1] not in _own_settings(instance))
+        if not changed:
+            return Edits(paths)
+        async with _session(instance, TIMEOUT_S) as session:
+            values = await _read(instance, session)
+    except ActionError as error:
+        return Edits((instance.config_file,), problem=clean(f"{error}. Correct that, or use --all"), is_unknown=True)
+    pending = set()
+    problem = ""
+    for file, item in changed:
+        own_lines = [line for line in lines if (line.file, line.item) == (file, item)]
+        if not file_edits.is_in_effect([line for line in lines if line.item == item], values.get(item)):
+            pending.add(clean(item))
+        elif own_lines and not file_edits.is_in_effect(own_lines, values.get(item)):
+            problem = clean(f"a later line overrides the new {item} in {file}. Remove that line, which CONFIG REWRITE may have added", 400)
+    return Edits(paths, tuple(sorted(pending)[:MAX_PENDING]), problem)
 
 
 async def read_changes(instance: RedisInstance) -> RuntimeChanges:
     """Return the items that differ from those at the server's start, or all of them if the start was not recorded. Raises ActionError."""
     async with _session(instance, TIMEOUT_S) as session:
         values = await _read(instance, session)
-        digests = await asyncio.to_thread(_digests_at_start, instance)
+        digests = await asyncio.to_thread(_record_of_start, instance, "digests")
     changed = {item: value for item, value in values.items() if digests.get(item) != conceal(value)}
     return changed | dict.fromkeys(digests.keys() - values.keys())
 
@@ -106,9 +163,13 @@ def _rules(line: str) -> list[str]:
     return sorted(rule for word in line.split(" ") if (rule := word.strip("()")) not in IGNORED_RULES)
 
 
+def _own_settings(instance: RedisInstance) -> frozenset[str]:
+    return OWN_SETTINGS if instance.min_replicas is None else OWN_SETTINGS | MIN_REPLICAS_SETTINGS
+
+
 async def _read(instance: RedisInstance, session: RedisSession) -> dict[str, str]:
     settings = await _strings(session, "CONFIG", "GET", "*")
-    own = OWN_SETTINGS if instance.min_replicas is None else OWN_SETTINGS | MIN_REPLICAS_SETTINGS
+    own = _own_settings(instance)
     values = {name: value for name, value in zip(settings[::2], settings[1::2], strict=False) if name not in own}
     values |= {USER + line.split(" ")[1]: line for line in await _strings(session, "ACL", "LIST")}
     return values | {MODULE + name: "" for name, _ in await read_modules(session)}
@@ -121,11 +182,11 @@ async def _strings(session: RedisSession, *command: str) -> list[str]:
     return ["" if element is None else str(element) for element in reply]
 
 
-def _digests_at_start(instance: RedisInstance) -> Mapping[str, str]:
+def _record_of_start(instance: RedisInstance, key: str) -> Mapping[str, Any]:
     with contextlib.suppress(ActionError, ValueError, KeyError, TypeError):
         record = json.loads(files.read(instance.data_dir / START_FILE))
         if tuple(record["process"]) == find_server(instance.data_dir):
-            return dict(record["digests"])
+            return dict(record[key])
     return {}
 
 

@@ -1,0 +1,30 @@
+"""The part of a timeline history that a heartbeat carries, whose size must not grow with each promotion. Pure.
+
+The oldest timeline in that part seems to have branched from OMITTED, which matches no real history. So a member that has been away for
+longer is not known to share any history with the sender. Rules about the local data always have its whole history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from agent.decision.view import Branch, MemberView
+
+MAX_BRANCHES = 32
+OMITTED = Branch(0, 0)
+
+
+def recent_history(history: tuple[Branch, ...], readers: Iterable[MemberView | None]) -> tuple[Branch, ...]:
+    """Return what to publish for the other members. An older agent would take a part for a conflicting history, and replace its data."""
+    if len(history) <= MAX_BRANCHES + 1 or not all(reader is not None and reader.reads_recent_history for reader in readers):
+        return history
+    return (OMITTED, *history[-MAX_BRANCHES:])
+
+
+def is_same_history(whole: tuple[Branch, ...], published: tuple[Branch, ...]) -> bool:
+    return whole[1 - len(published) :] == published[1:] if published[0] == OMITTED else whole == published
+
+
+def is_omitted(timeline: int, published: tuple[Branch, ...]) -> bool:
+    """Return whether the timeline is older than those in a published part of a history."""
+    return len(published) > 1 and published[0] == OMITTED and timeline < published[1].timeline

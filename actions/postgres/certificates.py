@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from actions.postgres.instance import PostgresInstance
+from actions.postgres.process import request_reload
 from actions.postgres.session import PostgresSession
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.toolkit.threads import in_thread
@@ -37,9 +38,11 @@ class CertificateRenewal:
             return
         signature, changed_wall_s = await in_thread(lambda: (signature_of(files), _last_change_wall_s(files)), "TLS files")
         if self._seen is None:
-            await session.rows("SELECT pg_reload_conf() WHERE pg_conf_load_time() < to_timestamp(%s)", (changed_wall_s,))
-        elif signature != self._seen:
-            await session.rows("SELECT pg_reload_conf()")
+            is_due = (await session.rows("SELECT pg_conf_load_time() < to_timestamp(%s)", (changed_wall_s,)))[0][0]
+        else:
+            is_due = signature != self._seen
+        if is_due:
+            request_reload(self._instance.data_dir)
         self._seen = signature
 
 

@@ -1,16 +1,19 @@
 """The files that hold `postgres.parameters` and `postgres.pg_hba`: an included file, and a marked block of pg_hba.conf.
 
-Beside the data directory, where no base backup or rewind replaces them, are a copy of the parameters with which the server last started
-and a record of those with which it failed to. All functions block, and raise ActionError or OSError.
+Beside the data directory, where no base backup or rewind replaces them, are a copy of the parameters with which the server last started,
+a record of those with which it failed to, and a record of the parameters and rules with which clients could last log in.
+All functions block, and raise ActionError or OSError.
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
+import os
 import re
 import stat
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 
 from actions.base import ActionError
@@ -19,6 +22,7 @@ from actions.postgres.files import read_bytes, setting_line, start_options, writ
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import current_postmaster
 from actions.postgres.settings import NO_TARGET
+from agent.toolkit.files import replacing
 
 HEADER = "# Written by quorate from postgres.parameters in quorate.yaml, which replaces any change to this file.\n"
 BEGIN = "# quorate: begin of postgres.pg_hba in quorate.yaml, which replaces any change to these lines\n"
@@ -29,6 +33,23 @@ MAX_FILE_BYTES = 16 << 20
 def parameters_text(parameters: Mapping[str, str]) -> str:
     """Return the content of the included file, which is empty if there are no parameters."""
     return HEADER + "".join(f"{setting_line(name, value)}\n" for name, value in parameters.items()) if parameters else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """The text of the included file and of pg_hba.conf."""
+
+    parameters: str
+    hba_file: str
+    hba: str
+
+    @property
+    def rules(self) -> list[str]:
+        block, end, _ = self.hba.partition(BEGIN)[2].partition(END)
+        return block.splitlines() if end else []
+
+    def changed_to(self, parameters: str, rules: Sequence[str]) -> Contents:
+        return Contents(parameters, self.hba_file, with_rules(self.hba, rules))
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,20 +88,52 @@ class ParameterFiles:
 
     def write(self, text: str) -> None:
         """Replace the included file, and include it at the end of postgresql.conf if it is not included yet."""
-        if _read(self._beside_data("started")) is None and self._has_served():
+        if _read(self._beside_data("started")) is None and self.has_served():
             self.record_start()
         write_durably(self.included, text.encode(), owner_of=self.main_file)
         if not self._is_included():
             rewrite(self.main_file, f"{_read(self.main_file)}\n{setting_line('include_if_exists', self.included.name)}\n")
 
-    def _has_served(self) -> bool:
+    def has_served(self) -> bool:
         """Return whether the server runs, or an agent has started it. A new data directory has no parameters to fall back to."""
         data_dir = self.instance.data_dir
         return current_postmaster(data_dir) is not None or start_options(data_dir).issuperset(NO_TARGET)
 
+    def contents(self, hba_file: str) -> Contents:
+        return Contents(self.current() if self._is_included() else "", hba_file, read_text(Path(hba_file)))
+
+    def put(self, contents: Contents) -> None:
+        if not self.is_in_place(contents.parameters):
+            self.write(contents.parameters)
+        if read_text(Path(contents.hba_file)) != contents.hba:
+            rewrite(Path(contents.hba_file), contents.hba)
+
+    def record_working(self, contents: Contents) -> None:
+        """Keep these parameters and rules as those to go back to. The record belongs to the agent's user, because it names a file."""
+        record = replace(contents, hba=with_rules("", contents.rules))
+        if record != self.working():
+            with replacing(path := self._beside_data("working"), path.with_name(f".{path.name}"), durable=True) as file:
+                file.write(json.dumps(astuple(record)).encode())
+
+    def working(self) -> Contents | None:
+        """Return the last parameters and rules that worked, without the rest of pg_hba.conf, or None if they are unknown."""
+        with contextlib.suppress(OSError, ValueError, TypeError):
+            fd = os.open(self._beside_data("working"), os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+            with os.fdopen(fd, "rb") as file:
+                return Contents(*json.load(file)) if os.fstat(fd).st_uid == os.geteuid() else None
+        return None
+
+    def restore_rules(self) -> None:
+        """Take back rules that an interrupted reload has left. With an invalid one, the server would not start."""
+        if (working := self.working()) is not None and (contents := self.contents(working.hba_file)).rules != working.rules:
+            self.put(contents.changed_to(contents.parameters, working.rules))
+
     def record_start(self) -> None:
         """Keep the current parameters as those to fall back to."""
-        write_durably(self._beside_data("started"), self.current().encode(), owner_of=self.instance.data_dir)
+        if _read(self._beside_data("started")) != self.current():
+            write_durably(self._beside_data("started"), self.current().encode(), owner_of=self.instance.data_dir)
+        if (working := self.working()) is not None:
+            self.record_working(replace(working, parameters=self.current()))
 
     def fallback(self) -> str | None:
         """Return the parameters with which the server last started, or None if they are the current ones."""

@@ -34,6 +34,12 @@ def current_postmaster(data_dir: Path) -> Process | None:
     return identify_process(pid) if pid is not None and _belongs_to(pid, data_dir) else None
 
 
+def request_reload(data_dir: Path) -> None:
+    """Make a running server read its configuration files, which it does before it accepts another connection. This needs no session."""
+    if (postmaster := current_postmaster(data_dir)) is not None:
+        signal_process(postmaster, signal.SIGHUP)
+
+
 def is_stopping(data_dir: Path) -> bool:
     """Return whether the postmaster has been told to shut down, according to the status in its lock file."""
     return any(line.strip() == b"stopping" for line in _read_lines(data_dir / "postmaster.pid")[STATUS_LINE:])

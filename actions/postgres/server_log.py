@@ -1,4 +1,4 @@
-"""Find in the server log why PostgreSQL exited or did not start. Only English messages in the plain-text format are recognised.
+"""Find in the server log why PostgreSQL exited, or did not start or reload. Only English messages in plain text are recognised.
 
 Most FATAL lines end one client's session and reveal nothing about the server, so the last one is not necessarily the cause.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from actions.instance_process import last_lines
@@ -20,6 +20,7 @@ _SESSION_ERROR = re.compile(
     r"|connection to client lost|(role|database) \".*\" does not exist|could not (connect to the primary|receive data from WAL|start WAL)"
 )
 _STARTED = ("LOG:  starting PostgreSQL", "LOG:  database system is ready to accept")
+_TLS_KEPT = "LOG:  SSL configuration was not reloaded"
 _STARTUP_FAILED = re.compile(r"LOG:  startup process \(PID \d+\) exited with exit code")
 _KILLED = re.compile(r"LOG:  .* \(PID \d+\) was terminated by signal")
 
@@ -42,6 +43,22 @@ def start_error(instance: PostgresInstance, offset: int = 0) -> str:
     if lines and "Future log output will" in lines[-1]:  # logging_collector has the rest
         return exit_cause(instance) or lines[-1]
     return find_cause(lines) or _last_fatal(_last_run(lines)) or (lines or [""])[-1]
+
+
+def log_sizes(instance: PostgresInstance) -> dict[Path, int]:
+    """Return the size of each log that the server may be writing. Blocks."""
+    sizes = {}
+    for log in filter(None, (_collector_log(instance.data_dir), instance.log_file)):
+        with contextlib.suppress(OSError):
+            sizes[log] = log.stat().st_size
+    return sizes
+
+
+def tls_reload_error(sizes: Mapping[Path, int]) -> str:
+    """Return why the server has kept its previous TLS settings since its logs had these sizes, or "". Blocks."""
+    lines = [line for log, size in sizes.items() for line in last_lines(log, size)]
+    messages = [match[0] for line in lines if (match := _MESSAGE.search(line)) and match[0].startswith("LOG:")]
+    return mask(messages[messages.index(_TLS_KEPT) - 1].removeprefix("LOG:  ")) if _TLS_KEPT in messages else ""
 
 
 def find_cause(lines: Sequence[str]) -> str:

@@ -160,6 +160,8 @@ def reload(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None
     if result.problems:
         raise ConfigurationError(result.problems)
     echo(f"the agent on {name} has reloaded its configuration")
+    for note in result.notes:
+        echo(f"  {note}")
 
 
 @app.command()

@@ -29,6 +29,8 @@ class ReloadResult:
 
     began_wall_s: float
     problems: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    """What the node's servers use now, according to new sessions."""
 
 
 async def write_result(state_dir: Path, result: ReloadResult) -> None:

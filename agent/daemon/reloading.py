@@ -102,18 +102,20 @@ class FileReader:
         except JobTimeout:
             raise ConfigurationError((f"timed out after {READ_TIMEOUT_S:g} s reading {self.path}",)) from None
 
-    async def apply_settings(self, groups: Mapping[str, GroupLoop], running: Configuration, reloaded: Configuration) -> None:
-        """Apply the file's settings to this node's servers. If one refuses, restore the others and raise ConfigurationError."""
-        all_services: list[object] = [loop.context.service for loop in groups.values()]
-        services = [service for service in all_services if isinstance(service, SupportsSettings)]
-        for number, service in enumerate(services):
+    async def apply_settings(self, groups: Mapping[str, GroupLoop], running: Configuration, reloaded: Configuration) -> tuple[str, ...]:
+        """Apply the file's settings to this node's servers, and describe them. If one refuses, restore the others and raise an error."""
+        all_services: dict[str, object] = {name: loop.context.service for name, loop in groups.items()}
+        services = [(name, service) for name, service in all_services.items() if isinstance(service, SupportsSettings)]
+        notes: list[str] = []
+        for number, (name, service) in enumerate(services):
             try:
-                await service.apply_settings(reloaded)
+                notes += (f"{name}: {note}" for note in await service.apply_settings(reloaded))
             except SettingsRefused as error:
-                for changed in services[:number]:
+                for _, changed in services[:number]:
                     with contextlib.suppress(SettingsRefused):
                         await changed.apply_settings(running)
                 raise ConfigurationError(await asyncio.to_thread(locate_problems, self.path, self._environment, error.problems)) from None
+        return tuple(notes)
 
     def close(self) -> None:
         self._worker.stop()

@@ -245,13 +245,13 @@ class Subsystems:
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
         try:
-            await self._apply_file(reader)
+            notes = await self._apply_file(reader)
         except RestartNeeded as change:
             return await self._prepare_restart(change, started_wall_s)
         except ConfigurationError as error:
             await self._refuse_reload(error, started_wall_s)
         else:
-            await write_result(parts.state_dir.path, ReloadResult(started_wall_s))
+            await write_result(parts.state_dir.path, ReloadResult(started_wall_s, notes=notes))
         return False
 
     async def _prepare_restart(self, change: RestartNeeded, started_wall_s: float) -> bool:
@@ -270,10 +270,10 @@ class Subsystems:
         self._reload_errors[:] = report_refusal(error)
         await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors)))
 
-    async def _apply_file(self, reader: FileReader) -> None:
+    async def _apply_file(self, reader: FileReader) -> tuple[str, ...]:
         parts = self._parts
         reloaded = await reader.read(parts.configuration)
-        await reader.apply_settings(parts.groups, parts.configuration, reloaded.configuration)
+        notes = await reader.apply_settings(parts.groups, parts.configuration, reloaded.configuration)
         parts.configuration = reloaded.configuration
         parts.configuration_digest = digest_of(reloaded.text)
         self._reload_errors[:] = ()
@@ -282,7 +282,8 @@ class Subsystems:
             await loop.context.persistent_state.note_shared_settings(loop.context.runtime_state.group.shared_settings)
         await self._apply_configuration(reloaded.catalogue)
         await save_copy(reloaded.text, self._environment)
-        log.info("configuration.reloaded", path=str(reader.path))
+        log.info("configuration.reloaded", path=str(reader.path), notes=notes)
+        return notes
 
     async def stop(self) -> None:
         """Stop all subsystems, the HTTP server first. This also works after a start that failed halfway."""

@@ -6,7 +6,7 @@ leases; the Guard passed to them does.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol, runtime_checkable
@@ -16,6 +16,7 @@ from agent.configuration.document import Problem
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, Position, Promotion
+from agent.decision.preconditions import LoginFailure
 from agent.decision.view import ServiceView
 from agent.toolkit.errors import QuorateError
 from agent.watchdog.deadline import Target, TargetKind
@@ -215,12 +216,19 @@ class SettingsRefused(QuorateError):
         self.problems = problems
 
 
+LoginResults = Mapping[str, tuple[LoginFailure, ...] | None]
+"""For each other node that can be asked, which of its logins to this node's server fail, or None if it has not answered."""
+
+
 @runtime_checkable
 class SupportsSettings(Protocol):
     """A service whose settings can be in the configuration file."""
 
-    async def apply_settings(self, configuration: Configuration) -> None:
-        """Apply the settings without a restart. Raises SettingsRefused."""
+    ask_other_nodes: Callable[[], Awaitable[LoginResults]] | None
+    """Has the other nodes log in to the service now. The agent sets it shortly after its start."""
+
+    async def apply_settings(self, configuration: Configuration) -> tuple[str, ...]:
+        """Apply the settings without a restart, and describe what the service now uses. Raises SettingsRefused."""
 
     async def start_failure(self) -> str:
         """Return why the service has fallen back to its previous settings, or "" if it has not."""

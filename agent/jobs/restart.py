@@ -11,7 +11,7 @@ from actions.base import ActionError
 from agent.configuration.section import Name, Section
 from agent.decision.command import IntentOutcome
 from agent.decision.view import IntentKind, Inventory, ServiceState
-from agent.engines.contract import HasRuntimeChanges, RuntimeChanges
+from agent.engines.contract import HasRuntimeChanges, LoginResults, RuntimeChanges, SupportsSettings
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.record import KeySegment, Step
 from agent.jobs.restart_rules import unshared_changes
@@ -31,6 +31,9 @@ COMPARE_TIMEOUT_S = POLL_INTERVAL_S + 5
 """How long the members may take to report a change to their settings."""
 MAX_LISTED = 8
 CHANGES_KEY = "runtime_changes"
+LOGINS_KEY = "logins"
+LOGIN_ATTEMPTS = 3
+LOGIN_RETRY_S = 2.0
 KEEP_ADVICE = (
     "To keep them, make them on every member, also in redis.conf or the ACL file, and run the command again."
     " To discard them, add --discard-runtime-changes"
@@ -74,6 +77,7 @@ class RestartSteps(JobKind[P, R]):
             if self._group().leader != self.host.node:
                 return
             await self._require_shared_changes(context, await self._note_changes(context))
+            await self._note_logins(context)
             await context.ensure_owner()
             why = job.why or f"restart of {self.host.node}"
             context.record(replace(context.results, intent=await groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, why)))
@@ -89,9 +93,36 @@ class RestartSteps(JobKind[P, R]):
     async def restart(self, context: JobContext[R]) -> None:
         if CHANGES_KEY not in context.local:  # or the switchover has already restarted it
             await self._note_changes(context)
+        await self._note_logins(context)
         await context.ensure_owner()
         self.host.groups.restart(self.subject, context.job.who, context.job.why)
         await self._wait(context, lambda group: not group.restart_wanted)
+
+    async def _logins(self) -> LoginResults:
+        """Have the other nodes log in to this member. The result is empty for Redis, and among agents of release 0.3.0."""
+        service: object = self.host.loops[self.subject].context.service
+        return await service.ask_other_nodes() if isinstance(service, SupportsSettings) and service.ask_other_nodes is not None else {}
+
+    async def _note_logins(self, context: JobContext[R]) -> None:
+        if LOGINS_KEY not in context.local:
+            context.local[LOGINS_KEY] = await self._logins()
+
+    async def _require_logins(self, context: JobContext[R]) -> None:
+        """Fail unless another node logs in to the restarted member and runs a query, and every node that could before still can."""
+        before = cast("LoginResults", context.local.get(LOGINS_KEY, {}))
+        for attempt in range(LOGIN_ATTEMPTS):
+            await asyncio.sleep(LOGIN_RETRY_S if attempt else 0)
+            context.progress(f"waiting for the other nodes to log in to {self.host.node}")
+            results = await self._logins()
+            has_login = () in results.values()
+            failing = {node: failures[0] for node, failures in results.items() if failures and (not has_login or before.get(node) == ())}
+            if not results or (has_login and not failing):
+                return
+        problems = (f"the {failure.purpose} from {node} fails ({failure.sentence})" for node, failure in failing.items())
+        raise JobFailed(
+            f"{self.host.node} was restarted, but {next(problems, 'no other node has confirmed a login to it')}."
+            " No further member was restarted. Check its listen_addresses, firewall and pg_hba.conf"
+        )
 
     @property
     def _guarded_service(self) -> HasRuntimeChanges | None:
@@ -206,4 +237,5 @@ class Restart(RestartSteps[RestartParameters, RestartResults]):
     async def await_return(self, context: JobContext[RestartResults]) -> None:
         await self.await_streaming(context)
         await self._require_kept_changes(context)
+        await self._require_logins(context)
         context.conclude(f"the service on {self.host.node} was restarted and is streaming again")

@@ -21,11 +21,12 @@ from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Placement, Step
 from agent.jobs.restart import AGENT_WAIT_S, POLL_S, STEP_TIMEOUT_S, RestartResults, RestartSteps, SharedParameters
 from agent.reporting.group_status import has_primary, is_streaming
-from agent.reporting.inventories import restart_reason
+from agent.reporting.inventories import REPORT_PERIODS, restart_reason
 from agent.reporting.status import GroupStatus
 from agent.toolkit.waiting import shielded
 
 VERIFY_TIMEOUT_S = 45.0
+MAX_PLAN_DELAY_S = 4.0
 
 
 class RollingRestartParameters(SharedParameters):
@@ -55,6 +56,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
     step_names = ("await_candidate", "restart", "await_start", "switch_over", "pause", "restart_primary", "resume", "verify")
 
     async def plan(self, *, is_scheduled: bool) -> Plan[RollingRestartResults]:  # noqa: ARG002
+        await asyncio.sleep(min(self._edit_delay_s, MAX_PLAN_DELAY_S))
         group = self._group()
         members = self._inventories()
         if obstacle := self._obstacle(group, members):
@@ -90,6 +92,12 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
         results = RollingRestartResults(restarted=tuple(selected))
         return Plan(tuple(steps), results, undo, lines or ("no member needs a restart",), is_disruptive=True)
 
+    @property
+    def _edit_delay_s(self) -> float:
+        """How long it takes until every node knows of an edit of redis.conf, which needs no reload."""
+        group = self.host.configuration.groups[self.subject]
+        return 1 + REPORT_PERIODS * group.lease.renew if self.parameters.pending and group.engine == "redis" else 0
+
     def _obstacle(self, group: GroupStatus, members: Mapping[str, Inventory]) -> str:
         names = self.host.configuration.groups[self.subject].members
         if group.paused:
@@ -106,6 +114,8 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
                 return f"{name} has not reported its settings yet. Try again"
             if members[name].has_fallen_back:
                 return f"{name} {members[name].settings_warning}"
+            if self.parameters.pending and members[name].edits_problem:
+                return f"cannot tell whether a restart of {name} would apply every edit, because {members[name].edits_problem}"
         return ""
 
     def _unreadiness(self, group: GroupStatus) -> str:
@@ -124,6 +134,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
         await self.await_streaming(context)
         await self._require_kept_changes(context)
         await self._require_new_settings()
+        await self._require_logins(context)
 
     async def _require_new_settings(self) -> None:
         service = self.host.loops[self.subject].context.service
@@ -136,6 +147,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
     async def pause(self, context: Context) -> None:
         if not context.results.has_paused and self._group().paused:
             raise JobFailed(f"an operator has paused {self.subject}")
+        await self._note_logins(context)
         context.record(replace(context.results, has_paused=True))
         await context.save()
         await self._run_intent(context, IntentKind.PAUSE)
@@ -165,6 +177,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
         # An abort must not leave the primary stopped.
         await shielded(asyncio.ensure_future(service.restart_primary(holding_clients)))
         await self._require_new_settings()
+        await self._require_logins(context)
 
     def _may_restart_primary(self) -> bool:
         decision = self.host.loops[self.subject].decision
@@ -174,6 +187,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
         return is_under_operator_control(state) and state.is_watchdog_disarmed and not state.view.service.sealed
 
     async def verify(self, context: Context) -> None:
+        await asyncio.sleep(max(0, self._edit_delay_s - MAX_PLAN_DELAY_S))
         await self.await_candidate(context)
         for _ in range(round(VERIFY_TIMEOUT_S / POLL_S)):
             if not (remaining := "; ".join(self._remaining())):

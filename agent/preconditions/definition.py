@@ -7,14 +7,14 @@ loop, where it must neither block nor import. An ordinary one runs in a thread.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from agent.configuration.model import Configuration, Group
-from agent.decision.preconditions import PreconditionState
+from agent.decision.preconditions import LoginFailure, PreconditionState
 from agent.decision.severity import Severity
 from agent.decision.view import ServiceState, View
 from agent.toolkit.clock import Clock
@@ -152,6 +152,7 @@ def failed(
 
 
 Test = Callable[[Context], AsyncIterator[Observation] | Iterator[Observation]]
+MemberTest = Callable[[Context, str], Awaitable[tuple[LoginFailure, ...]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,6 +175,8 @@ class Precondition:
 
     Such a test is repeated before each planned change of leader.
     """
+    on_request: MemberTest | None = None
+    """Repeats the logins to one member when that asks for it (see login_requests.py)."""
     needs_agent: bool = False
     """Whether the test can run only in an agent."""
     only_in_check: bool = False

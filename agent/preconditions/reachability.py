@@ -13,11 +13,13 @@ from dataclasses import dataclass, field, replace
 
 from agent.decision.election.fitness import planned_change
 from agent.decision.election.quorum import is_fresh
+from agent.decision.preconditions import LoginFailure
 from agent.decision.severity import Severity
 from agent.decision.sites import with_all_heartbeats
 from agent.decision.view import MemberView, ServiceState, View
 from agent.preconditions.definition import Context, Observation, failed, passed, unknown
 from agent.toolkit.hosts import with_port
+from agent.toolkit.text import clean
 from checks.base import RunLog
 from checks.network import LOGIN_REJECTIONS, Failure, ProbeFailed, Progress, Reason, explain_os_error, timeout_failure
 from checks.tcp import try_connect
@@ -77,6 +79,14 @@ async def observe_members(context: Context, attempts_of: Callable[[Context], Ite
     is_own_fault = _fails_on_the_leader_too(context, observations)
     for observation in observations:
         yield replace(observation, member="") if is_own_fault else observation
+
+
+async def failures_now(context: Context, name: str, attempts_of: Callable[[Context], Iterable[Attempt]]) -> tuple[LoginFailure, ...]:
+    """Make every attempt on one member, whatever its state and the earlier results."""
+    failures = await _failures(_Attempts(await asyncio.to_thread(lambda: tuple(attempts_of(context)))), name, None)
+    return tuple(
+        LoginFailure(purpose, clean(failure.sentence), failure.reason in LOGIN_REJECTIONS) for purpose, failure in failures.items()
+    )
 
 
 def _fails_on_the_leader_too(context: Context, observations: Iterable[Observation]) -> bool:

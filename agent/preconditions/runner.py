@@ -14,8 +14,10 @@ from agent.decision.event_kind import EventKind
 from agent.decision.preconditions import PreconditionResult, PreconditionState
 from agent.decision.severity import Severity
 from agent.decision.view import View
+from agent.engines.contract import SupportsSettings
 from agent.preconditions.catalogue import applicable
 from agent.preconditions.definition import DEFAULT_INTERVAL_S, RunningAgent, Scope
+from agent.preconditions.login_requests import LoginRequests
 from agent.preconditions.results import report_of
 from agent.preconditions.testing import Tester
 from agent.toolkit.waiting import cancel_and_wait
@@ -38,6 +40,7 @@ class PreconditionRunner:
         self._changes: dict[str, tuple[str, asyncio.Task[None]]] = {}
         """For each group, the last planned change of leader, and the task that repeats the tests for it."""
         self._tested_for: dict[str, str] = {}
+        self._login_requests: dict[str, LoginRequests] = {}
 
     async def reconfigure(self, configuration: Configuration) -> None:
         """Start the tests that apply to the configuration. Those that applied before keep their results until they have run again."""
@@ -47,6 +50,7 @@ class PreconditionRunner:
         testers = [previous.get((entry.name, context.group_name)) or Tester(entry, context) for entry, context in selected]
         for tester in testers:
             tester.context.configuration = configuration
+            self._answer_login_requests(tester)
         self._testers = testers
         self._tasks = [
             asyncio.create_task(self._repeat(tester), name=f"precondition {tester.precondition.name}")
@@ -57,11 +61,21 @@ class PreconditionRunner:
             loop.on_view = partial(self._on_view, name)
         self._publish()
 
+    def _answer_login_requests(self, tester: Tester) -> None:
+        group = tester.context.group_name
+        if tester.precondition.on_request is not None and group not in self._login_requests:
+            requests = self._login_requests[group] = LoginRequests(tester.context, tester.precondition.on_request, self._publish)
+            service: object = self._parts.groups[group].context.service
+            if isinstance(service, SupportsSettings):
+                service.ask_other_nodes = requests.ask
+
     async def stop(self) -> None:
         """Stop the tests. The heartbeats keep their last results."""
         for loop in self._parts.groups.values():
             loop.on_view = None
         await cancel_and_wait(*self._tasks, *(task for _, task in self._changes.values()), timeout_s=STOP_TIMEOUT_S)
+        for requests in self._login_requests.values():
+            await requests.close()
 
     def results(self) -> tuple[PreconditionResult, ...]:
         """Return all results of this node. The comparisons are as recent as the last call of `compare`."""
@@ -98,6 +112,8 @@ class PreconditionRunner:
             self._parts.audit.note(EventKind.PRECONDITION_CHANGED, result.group or None, None, sentence, **fields)
 
     def _on_view(self, group: str, view: View) -> None:
+        if group in self._login_requests:
+            self._login_requests[group].on_view(view)
         change = planned_change(view)
         last_change, task = self._changes.get(group, ("", None))
         if change and change != last_change:
@@ -116,9 +132,8 @@ class PreconditionRunner:
     def _publish(self) -> None:
         published = [result for tester in self._testers if tester.precondition.scope.is_published for result in tester.results]
         for name, loop in self._parts.groups.items():
-            loop.set_preconditions(
-                report_of((result for result in published if result.group in ("", name)), self._tested_for.get(name, ""))
-            )
+            report = report_of((result for result in published if result.group in ("", name)), self._tested_for.get(name, ""))
+            loop.set_preconditions(self._login_requests[name].added_to(report) if name in self._login_requests else report)
 
 
 def _interval_s(tester: Tester) -> float:

@@ -65,6 +65,8 @@ class Target:
     password: SecretStr | None = None
     startup_packet: bytes = b""
     """The StartupMessage that a client sends first, without TLS."""
+    forces_utf8: bool = True
+    """Otherwise the session has the server's client_encoding, and a SQL_ASCII database (the C locale's default) returns bytes."""
 
     @property
     def is_socket(self) -> bool:
@@ -121,7 +123,7 @@ def _reached_no_server(error: Exception) -> bool:
 
 async def _connect_once(target: Target, address: str | None, progress: Progress) -> Connection:
     progress.enter(f"connecting to {address or target.host} port {target.port}")
-    extra = {"client_encoding": "UTF8"}  # otherwise a SQL_ASCII database (the C locale's default) returns bytes
+    extra = {"client_encoding": "UTF8"} if target.forces_utf8 else {}
     if address is not None:
         extra["hostaddr"] = address
     if target.password is not None:
@@ -195,6 +197,7 @@ _FAILURE_PATTERNS: tuple[tuple[str, Reason, str], ...] = (
     (r"too many clients|remaining connection slots|too many connections|max_wal_senders", Reason.FULL, "has no free connection slots"),
     (r"password authentication failed|no password supplied", Reason.LOGIN, "rejected the login: wrong or missing password"),
     (r"authentication failed|no pg_hba.conf entry|pg_hba.conf rejects", Reason.LOGIN, "rejected the login: {detail}"),
+    (r"could not (access file|load library)|access to library", Reason.LOGIN, "refuses new sessions: {detail}"),
     (r'role ".*" (does not exist|is not permitted)', Reason.LOGIN, "rejected the login: {detail}"),
     (r'database ".*" (does not exist|is not currently)', Reason.NO_DATABASE, "denied access to the database: {detail}"),
     (r'for database ".*"', Reason.LOGIN, "denied access to the database: {detail}"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
@@ -36,17 +36,19 @@ from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.replication.durability import NO_STANDBY
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView, Storage
+from agent.engines.contract import LoginResults
 from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.commit_settings import CommitPolicy, CommitSettings
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logical_slots import LogicalSlotKeeper
-from agent.engines.postgres.managed_settings import ManagedSettings, WantedSettings, wanted_settings
+from agent.engines.postgres.managed_settings import ManagedSettings
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
 from agent.engines.postgres.settings import commit_policy, instance_and_upstreams
 from agent.engines.postgres.streams import impostor_warning
 from agent.engines.postgres.upkeep import Upkeep
+from agent.engines.postgres.wanted_settings import WantedSettings, wanted_settings
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -63,6 +65,8 @@ WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_back
   AND backend_start < now() - make_interval(secs => %s) AND application_name NOT LIKE %s
 """
 MAINTENANCE_TIMEOUT_S = 10.0
+AGENT_START_POLL_S = 0.1
+AGENT_START_POLLS = 100
 COMMIT_SETTINGS_TIMEOUT_S = 0.2
 RELOAD_SETTLE_S = 0.5
 """The inventory is read this long after the last reload, so that it does not compete with a promotion, which reloads too."""
@@ -96,7 +100,9 @@ class PostgresAdapter:
         self._session = PostgresSession(instance)
         self._background_checks = BackgroundPoller((self._renew_password, self._keep_slots, self._check_archive), SystemClock())
         self._maintenance_check = BackgroundPoller((self._check_maintenance,), SystemClock())
-        self._settings = ManagedSettings(instance, wanted)
+        self.ask_other_nodes: Callable[[], Awaitable[LoginResults]] | None = None
+        self._settings = ManagedSettings(instance, wanted, self._ask_other_nodes)
+        self._lockout_check = BackgroundPoller((self._settings.reconcile,), SystemClock())
         self._commit_settings = CommitSettings(policy)
         self._reloaded_at: Instant | None = None
         """When the server was seen to start or to reload its configuration, if the inventory has not been read since."""
@@ -129,6 +135,8 @@ class PostgresAdapter:
         self._logical_slots.observe(view)
         if view.state in (ServiceState.DOWN, ServiceState.STARTING):
             self._inventory = None  # a restart applies the pending settings
+        if view.state in (ServiceState.STARTING, ServiceState.UNKNOWN, ServiceState.HUNG):
+            self._lockout_check.latest_problem()  # the settings may be why it does not respond
         gap = self._audit.gap(view)
         stuck_reason = await self._stuck_start.reason(view, self._group_history() if view.state is ServiceState.STARTING else UNKNOWN_GROUP)
         archived_timeline = max(self._archived_timeline, self._backed_up_timeline)
@@ -211,7 +219,7 @@ class PostgresAdapter:
 
         This uses a separate connection, so that a slow query does not make the service look unresponsive.
         """
-        settings_warning = await self._settings.reconcile()
+        settings_warning = await self._settings.warning()
         with contextlib.suppress(ProbeFailed, TimeoutError):
             async with asyncio.timeout(MAINTENANCE_TIMEOUT_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
                 await self._commit_settings.read(connection, MAINTENANCE_TIMEOUT_S)
@@ -261,10 +269,18 @@ class PostgresAdapter:
     async def start(self, guard: Guard) -> None:
         await self._settings.start(lambda: Start(self._instance, self._session, group=self._group_history(), stuck_s=STUCK_S).apply(guard))
 
-    async def apply_settings(self, configuration: Configuration) -> None:
-        await self._settings.change(wanted_settings(configuration, self._instance.group, self._instance.node))
+    async def apply_settings(self, configuration: Configuration) -> tuple[str, ...]:
+        notes = await self._settings.change(wanted_settings(configuration, self._instance.group, self._instance.node))
         self._commit_settings.policy = commit_policy(configuration, self._instance.group, self._instance.node)
         self._maintenance_check.poll_soon()
+        return notes
+
+    async def _ask_other_nodes(self) -> LoginResults:
+        for _ in range(AGENT_START_POLLS):
+            if self.ask_other_nodes is not None:
+                return await self.ask_other_nodes()
+            await asyncio.sleep(AGENT_START_POLL_S)
+        return {}
 
     async def start_failure(self) -> str:
         return await self._settings.start_failure()
@@ -402,6 +418,7 @@ class PostgresAdapter:
     async def close(self) -> None:
         await self._background_checks.close()
         await self._maintenance_check.close()
+        await self._lockout_check.close()
         await self._audit.close()
         await self._meter.close()
         await self._upkeep.close()

@@ -1,176 +1,131 @@
-"""Applies `postgres.parameters` and `postgres.pg_hba` to the local server. A change that Postgres rejects is taken back entirely."""
+"""Applies `postgres.parameters` and `postgres.pg_hba` to the local server.
+
+A change counts once new logins have worked with it. One that Postgres rejects, or that locks clients out, is taken back entirely: by this
+agent, or by the next one if this one dies meanwhile.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass
-from pathlib import Path
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 import psycopg
 
-from actions.base import ActionError, ActionTimeout
+from actions.base import ActionError, ActionTimeout, Guard
 from actions.postgres.files import is_initialised
-from actions.postgres.instance import PostgresInstance, Upstream
-from actions.postgres.managed_files import BEGIN, ParameterFiles, parameters_text, read_text, rewrite, with_rules
-from actions.postgres.offline import rejection_of
-from actions.postgres.process import current_postmaster
+from actions.postgres.instance import PostgresInstance
+from actions.postgres.lifecycle import Stop
+from actions.postgres.managed_files import Contents, ParameterFiles
+from actions.postgres.offline import read_setting, rejection_of
+from actions.postgres.process import current_postmaster, request_reload
+from actions.postgres.server_log import log_sizes
 from actions.postgres.session import PostgresSession, error_summary
-from agent.configuration.document import Path as Place
 from agent.configuration.document import Problem, dotted_path
-from agent.configuration.engine_section import postgres_of
-from agent.configuration.model import Configuration
-from agent.configuration.postgres_settings import parameter_path, rules_path, value_text
-from agent.engines.contract import SettingsRefused
-from agent.engines.instances import login_of
-from agent.engines.postgres.probe import LoginTarget, declines_tls, login_rejection, login_target, standby_logins
-from agent.engines.postgres.settings import instance_and_upstreams
-from agent.toolkit.hosts import as_network
+from agent.engines.contract import LoginResults, SettingsRefused
+from agent.engines.postgres import lockouts
+from agent.engines.postgres.loaded_settings import describe_values, require_loaded
+from agent.engines.postgres.reader import TRANSIENT_REASONS
+from agent.engines.postgres.wanted_settings import WantedSettings, validate_parameters
+from agent.toolkit.clock import SystemClock
 from agent.toolkit.text import clean
+from checks.network import ProbeFailed
 
-RELOAD_POLL_S = 0.02
-RELOAD_POLLS = 250
+_ERRORS = (ActionError, OSError, psycopg.Error, ProbeFailed)
 _OVERRIDDEN = """
 SELECT own.name, later.sourcefile FROM pg_file_settings AS own JOIN pg_file_settings AS later ON lower(later.name) = lower(own.name)
 WHERE own.sourcefile LIKE '%.quorate.conf' AND later.seqno > own.seqno AND later.sourcefile <> own.sourcefile
   AND later.setting <> own.setting ORDER BY 1 LIMIT 1
 """
-_INVALID_PARAMETERS = """
-SELECT file.name, file.error FROM pg_file_settings AS file LEFT JOIN pg_settings AS live ON lower(live.name) = lower(file.name)
-WHERE file.sourcefile LIKE '%.quorate.conf' AND file.error IS NOT NULL AND live.context IS DISTINCT FROM 'postmaster'
-"""
 
-
-@dataclass(frozen=True, slots=True)
-class WantedSettings:
-    """What quorate.yaml asks of one member, and where it says so."""
-
-    parameters: Mapping[str, str]
-    places: Mapping[str, Place]
-    own_rules: tuple[str, ...]
-    """The rules that admit quorate's roles. They come first, and only if there are other rules."""
-    rules: tuple[str, ...]
-    rules_place: Place
-    logins: tuple[LoginTarget, ...]
-    """quorate's logins to this member, which the rules must not break."""
-
-    @property
-    def text(self) -> str:
-        return parameters_text(self.parameters)
-
-
-def wanted_settings(configuration: Configuration, group: str, node: str) -> WantedSettings:
-    section = configuration.groups[group]
-    settings = postgres_of(section, node)
-    instance, _ = instance_and_upstreams(configuration, group, node)
-    local = Upstream(node, configuration.nodes[node].address, instance.port)
-    monitor = login_of(settings.monitor)
-    logins = (
-        login_target(node, instance.admin, "admin", instance.local_conninfo),
-        login_target(node, monitor, "monitor", instance.remote_conninfo(local, monitor, instance.database)),
-        *standby_logins(instance, {node: local}),
-    )
-    return WantedSettings(
-        parameters={name: value_text(value) for name, value in settings.parameters.items()},
-        places={name: parameter_path(group, section, node, name) for name in settings.parameters},
-        own_rules=tuple(dict.fromkeys(_own_rules(configuration, group, node, instance))) if settings.pg_hba else (),
-        rules=settings.pg_hba,
-        rules_place=rules_path(group, section, node),
-        logins=logins,
-    )
-
-
-def _own_rules(configuration: Configuration, group: str, node: str, instance: PostgresInstance) -> Iterator[str]:
-    section = configuration.groups[group]
-    monitor = login_of(postgres_of(section, node).monitor)
-    kind = "host" if instance.tls.get("sslmode", "prefer") in ("disable", "allow", "prefer") else "hostssl"
-    database = f'"{instance.database}"'
-    replication = f"replication,{database}" if instance.keeps_logical_slots else "replication"
-    for login, databases, nodes in (
-        (monitor, database, (*section.members, *section.witnesses)),
-        (instance.replication, replication, section.members),
-        (instance.rewind, database, section.members),
-    ):
-        for name in nodes if login is not None and login.password is not None else ():
-            assert login is not None
-            yield f'{kind} {databases} "{login.user}" {as_network(configuration.nodes[name].address)} scram-sha-256'
-
-
-async def validate_parameters(instance: PostgresInstance, wanted: WantedSettings) -> None:
-    """Raise SettingsRefused if the server's own binary rejects a parameter. A member without data cannot tell."""
-    if not wanted.parameters or not await asyncio.to_thread(is_initialised, instance.data_dir):
-        return
-    joint_reason = await rejection_of(instance, wanted.parameters)
-    if not joint_reason:
-        return
-    section = next(iter(wanted.places.values()))[:-1]
-    if reason := await rejection_of(instance, {}):
-        raise SettingsRefused([Problem(section, f"Postgres rejects its existing configuration: {reason}")])
-    reasons = {name: await rejection_of(instance, {name: value}) for name, value in wanted.parameters.items()}
-    problems = [Problem(wanted.places[name], f"Postgres rejects it: {reason}") for name, reason in reasons.items() if reason]
-    raise SettingsRefused(problems or [Problem(section, f"Postgres rejects this combination: {joint_reason}")])
+StartServer = Callable[[], Awaitable[object]]
 
 
 class ManagedSettings:
     """Keeps one instance's files in line with quorate.yaml."""
 
-    def __init__(self, instance: PostgresInstance, wanted: WantedSettings | None) -> None:
+    def __init__(
+        self, instance: PostgresInstance, wanted: WantedSettings | None, ask_other_nodes: Callable[[], Awaitable[LoginResults]]
+    ) -> None:
         self._instance = instance
         self._files = ParameterFiles(instance)
         self._wanted = wanted
+        self._ask_other_nodes = ask_other_nodes
         self._lock = asyncio.Lock()
         self._is_reconciled = False
+        self._is_trying_start = False
         self._refusal = ""
         """Why the settings with which the agent started could not be applied."""
 
-    async def start(self, start_server: Callable[[], Awaitable[object]]) -> None:
-        """Start the server with the wanted parameters. If it fails to, start it with those of its last start."""
+    # ------------------------------------------------------------------ starts
+
+    async def start(self, start_server: StartServer) -> None:
+        """Start the server with the wanted parameters. If it fails to, or locks clients out, start it with those of its last start."""
         self._is_reconciled = False
         is_stopped = current_postmaster(self._instance.data_dir) is None
         fallback = await asyncio.to_thread(self._prepare_start) if is_stopped else None
-        if fallback is None:
-            await start_server()
-            return
+        self._is_trying_start = fallback is not None
         try:
-            await start_server()
+            if fallback is None or self._wanted is None:
+                await start_server()
+            elif reason := await self._try_start(self._wanted, start_server):
+                await self._fall_back(self._wanted, fallback, start_server, reason)
+            if fallback is not None or (is_stopped and self._wanted is not None and self._wanted.parameters):
+                with contextlib.suppress(ActionError, OSError):
+                    await asyncio.to_thread(self._files.record_start)
+        finally:
+            self._is_trying_start = False
+
+    async def _try_start(self, wanted: WantedSettings, start_server: StartServer) -> str:
+        """Return why the server did not start or locks clients out, or "". Raises ActionError if it is still starting."""
+        try:
+            return await lockouts.start_and_log_in(wanted, start_server)
         except ActionError as error:
             if isinstance(error, ActionTimeout) or current_postmaster(self._instance.data_dir) is not None:
                 raise
-            await self._start_with(fallback, start_server, error)
-        else:
-            with contextlib.suppress(ActionError, OSError):
-                await asyncio.to_thread(self._files.record_start)
+            return str(error)
 
     def _prepare_start(self) -> str | None:
         """Write the parameters, and return those to fall back to. A failure here must not prevent the start."""
         with contextlib.suppress(ActionError, OSError):
+            self._files.restore_rules()
+        with contextlib.suppress(ActionError, OSError):
             if self._wanted is not None and is_initialised(self._instance.data_dir):
                 text = self._wanted.text
-                if not self._files.is_in_place(text) and not self._files.failure(text):
+                is_refused = self._files.failure(text) or (self._files.has_served() and self._wanted.risks(self._files.current()))
+                if not self._files.is_in_place(text) and not is_refused:
                     self._files.write(text)
             return self._files.fallback()
         return None
 
-    async def _start_with(self, fallback: str, start_server: Callable[[], Awaitable[object]], error: ActionError) -> None:
+    async def _fall_back(self, wanted: WantedSettings, fallback: str, start_server: StartServer, reason: str) -> None:
+        """Start the server with the previous parameters. If it fails in the same way, they were not the cause, and are not kept."""
         try:
             failed = await asyncio.to_thread(self._files.current)
-            await asyncio.to_thread(self._files.record_failure, failed, str(error))
+            await asyncio.to_thread(self._files.record_failure, failed, reason)
             await asyncio.to_thread(self._files.write, fallback)
         except OSError:
-            raise error from None
+            raise ActionError(reason) from None
         try:
-            await start_server()
+            await self._start_again(start_server)
         except ActionError:
-            if current_postmaster(self._instance.data_dir) is None:  # the parameters were not the cause
-                with contextlib.suppress(OSError):
-                    await asyncio.to_thread(self._files.write, failed)
-                    await asyncio.to_thread(self._files.forget_failure)
+            if current_postmaster(self._instance.data_dir) is None:
+                await asyncio.to_thread(self._withdraw_fallback, failed)
             raise
+        if await lockouts.lockout_after_start(wanted) == reason:
+            await asyncio.to_thread(self._withdraw_fallback, failed)
+            await self._start_again(start_server)
 
-    def note_replaced_files(self) -> None:
-        """Apply the settings again, because a base backup brings the files of another member."""
-        self._is_reconciled = False
+    def _withdraw_fallback(self, parameters: str) -> None:
+        with contextlib.suppress(OSError):
+            self._files.write(parameters)
+            self._files.forget_failure()
+
+    async def _start_again(self, start_server: StartServer) -> None:
+        if current_postmaster(self._instance.data_dir) is not None:
+            await Stop(self._instance, PostgresSession(self._instance)).apply(Guard())
+        await start_server()
 
     async def start_failure(self) -> str:
         """Return why the server did not start with the wanted parameters, or "" if it has not failed to."""
@@ -178,20 +133,30 @@ class ManagedSettings:
             return "" if self._wanted is None else await asyncio.to_thread(self._files.failure, self._wanted.text)
         return ""
 
+    # ------------------------------------------------------------------ reloads
+
+    def note_replaced_files(self) -> None:
+        """Apply the settings again, because a base backup brings the files of another member."""
+        self._is_reconciled = False
+
     async def reconcile(self) -> str:
-        """Apply the settings once after each start of the agent or the server. Return a warning or ""."""
-        if self._wanted is None:
-            return ""
+        """Apply the settings once after each start of the agent or the server. Return why that was refused, or ""."""
+        async with self._lock:
+            if self._wanted is not None and not self._is_reconciled:
+                self._is_reconciled = True
+                try:
+                    await self._apply(self._wanted, is_reload=False)
+                    self._refusal = ""
+                except SettingsRefused as error:
+                    self._refusal = f"has not applied {dotted_path(error.problems[0].path)}: {error.problems[0].sentence}"
+        return self._refusal
+
+    async def warning(self) -> str:
+        """Reconcile, and return why the server does not have the wanted settings, or ""."""
+        refusal = await self.reconcile()
         if failure := await self.start_failure():
             failure = f"runs with its previous parameters, because it did not start with the new ones: {failure}. Correct them, and reload"
-        if not self._is_reconciled:
-            self._is_reconciled = True
-            try:
-                await self._apply(self._wanted, keeps_parameters=bool(failure))
-                self._refusal = ""
-            except SettingsRefused as error:
-                self._refusal = f"has not applied {dotted_path(error.problems[0].path)}: {error.problems[0].sentence}"
-        return clean(failure or self._refusal or await self._overridden(), 500)
+        return clean(failure or refusal or await self._overridden(), 500)
 
     async def _overridden(self) -> str:
         if self._wanted is None or not self._wanted.parameters:
@@ -207,104 +172,122 @@ class ManagedSettings:
             await session.disconnect()
         return ""
 
-    async def change(self, wanted: WantedSettings) -> None:
-        """Apply the settings of a reloaded file, also if the server has failed to start with them. Raises SettingsRefused."""
-        await self._apply(wanted, keeps_parameters=False)
-        self._wanted = wanted
-        self._refusal = ""
-        with contextlib.suppress(OSError):
-            await asyncio.to_thread(self._files.forget_failure)
+    async def change(self, wanted: WantedSettings) -> tuple[str, ...]:
+        """Apply the settings of a reloaded file, also if the server has failed to start with them, and describe the result.
 
-    async def _apply(self, wanted: WantedSettings, *, keeps_parameters: bool) -> None:
-        async with self._lock, contextlib.AsyncExitStack() as undo:
-            session = PostgresSession(self._instance)
-            undo.push_async_callback(session.disconnect)
-            try:
-                await self._change_files(session, wanted, undo, keeps_parameters=keeps_parameters)
-            except (ActionError, OSError, psycopg.Error) as error:
-                if wanted.parameters or wanted.rules or (self._wanted is not None and (self._wanted.parameters or self._wanted.rules)):
-                    raise SettingsRefused(
-                        [Problem(wanted.rules_place[:-1], f"cannot apply the settings: {error_summary(error)}")]
-                    ) from None
-            undo.pop_all()
-            await session.disconnect()
+        Raises SettingsRefused.
+        """
+        async with self._lock:
+            notes = await self._apply(wanted, is_reload=True)
+            self._wanted = wanted
+            self._refusal = ""
+            with contextlib.suppress(OSError):
+                await asyncio.to_thread(self._files.forget_failure)
+        return tuple(notes)
 
-    async def _change_files(
-        self, session: PostgresSession, wanted: WantedSettings, undo: contextlib.AsyncExitStack, *, keeps_parameters: bool
-    ) -> None:
-        """Write and reload the files. `undo` gets the steps that restore them. The rules of a stopped server wait for its start."""
-        if not await asyncio.to_thread(is_initialised, self._instance.data_dir):
-            return
-        is_running = await _is_running(session)
-        if not keeps_parameters and not await asyncio.to_thread(self._files.is_in_place, wanted.text):
-            before = await asyncio.to_thread(self._files.current)
-            undo.push_async_callback(_restore, session, lambda: self._files.write(before))
-            if before and await rejection_of(self._instance, {}):  # or an invalid parameter could never be corrected
-                await asyncio.to_thread(self._files.write, "")
+    async def _apply(self, wanted: WantedSettings, *, is_reload: bool) -> list[str]:
+        is_used = any(settings is not None and (settings.parameters or settings.rules) for settings in (wanted, self._wanted))
+        try:
+            if not await asyncio.to_thread(is_initialised, self._instance.data_dir):
+                return []
+            is_stopped = current_postmaster(self._instance.data_dir) is None
+            failure = None if is_stopped else await lockouts.admin_failure(wanted)
+            if is_stopped or self._is_trying_start or (failure is not None and failure.reason in TRANSIENT_REASONS):
+                self._is_reconciled = False
+                if is_reload:
+                    await self._prepare_for_later(wanted)
+                return ["Postgres does not accept connections now, and gets the settings when it does"] if is_used else []
+            keeps_parameters = not is_reload and bool(await self.start_failure())
+            return await self._apply_to_running(wanted, keeps_parameters=keeps_parameters, is_locked_out=failure is not None)
+        except _ERRORS as error:
+            if is_used:
+                raise SettingsRefused([Problem(wanted.rules_place[:-1], f"cannot apply the settings: {error_summary(error)}")]) from None
+        return []
+
+    async def _prepare_for_later(self, wanted: WantedSettings) -> None:
+        """Validate the parameters, and write those of a stopped server, which an operator may start. The rules wait for its start."""
+        if not await asyncio.to_thread(self._files.is_in_place, wanted.text):
+            await self._validate(wanted)
+            if current_postmaster(self._instance.data_dir) is None and not self._is_trying_start:
+                await asyncio.to_thread(self._files.write, wanted.text)
+
+    async def _validate(self, wanted: WantedSettings) -> None:
+        current = await asyncio.to_thread(self._files.current)
+        if risks := wanted.risks(current):
+            raise SettingsRefused(risks)
+        if not current or not await rejection_of(self._instance, {}):
             await validate_parameters(self._instance, wanted)
-            await asyncio.to_thread(self._files.write, wanted.text)
-            if is_running:
-                await _load_parameters(session, wanted)
-        if is_running:
-            await _change_rules(session, wanted, undo)
-        else:
-            self._is_reconciled = False
-
-
-async def _is_running(session: PostgresSession) -> bool:
-    with contextlib.suppress(ActionError, psycopg.Error):
-        return bool(await session.rows("SELECT 1"))
-    return False
-
-
-async def _load_parameters(session: PostgresSession, wanted: WantedSettings) -> None:
-    """Reload the written parameters. Postgres only logs a certificate that it cannot load, and then shows `ssl = on` nevertheless."""
-    invalid = [(str(name), error) for name, error in await session.rows(_INVALID_PARAMETERS) if name in wanted.places]
-    if invalid:
-        raise SettingsRefused([Problem(wanted.places[name], f"Postgres rejects it: {error}") for name, error in invalid])
-    await _reload(session)
-    place = next((place for name, place in wanted.places.items() if name.lower() == "ssl"), None)
-    target = next(login.target for login in wanted.logins if not login.target.is_socket)
-    if place is not None and (await session.rows("SHOW ssl"))[0][0] == "on" and await declines_tls(target):
-        sentence = "Postgres could not turn TLS on; check ssl_cert_file and ssl_key_file, and see the server's log for the cause"
-        raise SettingsRefused([Problem(place, sentence)])
-
-
-async def _change_rules(session: PostgresSession, wanted: WantedSettings, undo: contextlib.AsyncExitStack) -> None:
-    file = Path(str((await session.rows("SHOW hba_file"))[0][0]))
-    before = await asyncio.to_thread(read_text, file)
-    after = with_rules(before, (*wanted.own_rules, *wanted.rules))
-    if after == before:
-        return
-    working = [login for login in wanted.logins if not await login_rejection(login)]
-    undo.push_async_callback(_restore, session, lambda: rewrite(file, before))
-    await asyncio.to_thread(rewrite, file, after)
-    first_line = after.partition(BEGIN)[0].count("\n") + len(wanted.own_rules) + 2
-    for line, error in await session.rows("SELECT line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL ORDER BY 1"):
-        index = int(line or 0) - first_line
-        if 0 <= index < len(wanted.rules):
-            raise SettingsRefused([Problem((*wanted.rules_place, index), f"Postgres rejects this rule: {error}")])
-        if "cannot match because" not in str(error):  # Postgres only warns of a rule for TLS while that is off
-            raise SettingsRefused([Problem(wanted.rules_place, f"Postgres rejects line {line} of {file}: {error}")])
-    await _reload(session)
-    for login in working:
-        if reason := await login_rejection(login):
-            raise SettingsRefused([Problem(wanted.rules_place, f"these rules would lock quorate's {login.purpose} login out: {reason}")])
-
-
-async def _reload(session: PostgresSession) -> None:
-    """Reload, and wait until this session has done so. The postmaster reads the files before it serves another connection."""
-    query = "SELECT pg_conf_load_time()::text"
-    before = await session.rows(query)
-    await session.rows("SELECT pg_reload_conf()")
-    for _ in range(RELOAD_POLLS):
-        if await session.rows(query) != before:
             return
-        await asyncio.sleep(RELOAD_POLL_S)
-    raise ActionError("Postgres did not reload its configuration; see its log")
+        await asyncio.to_thread(self._files.write, "")  # or an invalid parameter in that file could never be corrected
+        try:
+            await validate_parameters(self._instance, wanted)
+        finally:
+            await asyncio.to_thread(self._files.write, current)
 
+    async def _apply_to_running(self, wanted: WantedSettings, *, keeps_parameters: bool, is_locked_out: bool) -> list[str]:
+        found = await asyncio.to_thread(self._files.contents, await self._hba_file())
+        new = found.changed_to(found.parameters if keeps_parameters else wanted.text, (*wanted.own_rules, *wanted.rules))
+        working = await asyncio.to_thread(self._files.working)
+        if working is None and not (found.parameters or found.rules or new.parameters or new.rules):
+            return []
+        if working is not None and (working.parameters, working.rules) != (found.parameters, found.rules):
+            old = found.changed_to(working.parameters, working.rules)  # what was found has never been proven
+        else:
+            fallback = await asyncio.to_thread(self._files.fallback) if is_locked_out and working is None else None
+            old = found if fallback is None else replace(found, parameters=fallback)
+        if old != found or is_locked_out:
+            await self._load(old)
+            is_locked_out = await lockouts.admin_failure(wanted) is not None
+        if is_locked_out:
+            self._is_reconciled = False  # the cause may pass
+        else:
+            await asyncio.to_thread(self._files.record_working, old)
+        if new == old:
+            return ["Postgres refuses new sessions"] if is_locked_out else await describe_values(self._instance, wanted, ())
+        if new.parameters != old.parameters and not keeps_parameters:
+            await self._validate(wanted)
+        return await self._prove(wanted, old, new)
 
-async def _restore(session: PostgresSession, write: Callable[[], None]) -> None:
-    with contextlib.suppress(ActionError, OSError, psycopg.Error):
-        await asyncio.to_thread(write)
-        await _reload(session)
+    async def _prove(self, wanted: WantedSettings, old: Contents, new: Contents) -> list[str]:
+        """Load the new files, and keep them only if every login that worked before still does."""
+        before = await lockouts.local_lockouts(wanted)
+        if lockouts.ADMIN not in before:
+            before |= lockouts.remote_lockouts(wanted, await self._ask_other_nodes())
+        sizes = await asyncio.to_thread(log_sizes, self._instance)
+        signalled_wall_s = SystemClock().wall_s()
+        try:
+            await self._load(new)
+            answers: LoginResults = {}
+            if not (lockout := lockouts.first_new(before, await lockouts.local_lockouts(wanted))):
+                await require_loaded(self._instance, wanted, old, new, signalled_wall_s, sizes)
+                answers = await self._ask_other_nodes()
+                lockout = lockouts.first_new(before, lockouts.remote_lockouts(wanted, answers))
+            changed = {line.partition(" = ")[0] for line in {*old.parameters.splitlines()[1:]} ^ {*new.parameters.splitlines()[1:]}}
+            if not lockout:
+                notes = await describe_values(self._instance, wanted, changed)
+                await asyncio.to_thread(self._files.record_working, new)
+                nodes = ", ".join(node for node, failures in answers.items() if failures == ())
+                return [*notes, f"new logins work from {nodes}" if nodes else "no other node has confirmed a new login"]
+        except BaseException:
+            await self._load(old)
+            raise
+        await self._load(old)
+        remaining = lockouts.first_new(before, await lockouts.local_lockouts(wanted))
+        outcome = "The previous settings do not help; check the server's other files" if remaining else "The change was undone"
+        place = wanted.rules_place if new.hba != old.hba else wanted.rules_place[:-1]
+        if len(places := [wanted.places[name] for name in changed if name in wanted.places]) == 1 and new.hba == old.hba:
+            place = places[0]
+        raise SettingsRefused([Problem(place, f"with these settings, {lockout}. {outcome}")])
+
+    async def _load(self, contents: Contents) -> None:
+        await asyncio.to_thread(self._files.put, contents)
+        request_reload(self._instance.data_dir)
+
+    async def _hba_file(self) -> str:
+        session = PostgresSession(self._instance)
+        try:
+            return str((await session.rows("SHOW hba_file"))[0][0])
+        except (ActionError, psycopg.Error):
+            return await read_setting(self._instance, "hba_file")
+        finally:
+            await session.disconnect()

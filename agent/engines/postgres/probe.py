@@ -20,8 +20,8 @@ from agent.engines.instances import login_of
 from agent.toolkit.connections import abort
 from agent.toolkit.resolver import addresses_of
 from checks.base import RunLog
-from checks.network import LOGIN_REJECTIONS, POSTGRES_SSL_REQUEST, Failure, ProbeFailed, Progress, timeout_failure
-from checks.postgres.client import Target, connect, parse_target
+from checks.network import POSTGRES_SSL_REQUEST, Failure, ProbeFailed, Progress, Reason, timeout_failure
+from checks.postgres.client import Target, connect, parse_target, query_value
 from checks.postgres.write_probe import WriteProbe
 
 LOGIN_TIMEOUT_S = 3.0
@@ -101,24 +101,23 @@ def standby_logins(instance: PostgresInstance, upstreams: Mapping[str, Upstream]
 
 
 async def login_failure(login: LoginTarget) -> Failure | None:
-    """Log in with the current password, and return why that failed, or None."""
+    """Log in with the current password and run a query, and return why that failed, or None."""
     password = await asyncio.to_thread(lambda: login.credentials.password)
+    is_replication = login.purpose == "replication"
+    target = replace(login.target, password=None if password is None else SecretStr(password), forces_utf8=is_replication)
     progress = Progress(RunLog())
     try:
         async with asyncio.timeout(LOGIN_TIMEOUT_S):
-            connection = await connect(replace(login.target, password=None if password is None else SecretStr(password)), progress)
-            await connection.close()
+            connection = await connect(target, progress)
+            try:
+                await query_value(connection, "IDENTIFY_SYSTEM" if is_replication else "SELECT 1", target.name)
+            finally:
+                await connection.close()
     except ProbeFailed as error:
-        return error.failure
+        return replace(error.failure, reason=Reason.LOGIN) if error.failure.reason is Reason.FAILED else error.failure
     except TimeoutError:
-        return timeout_failure(login.target.name, LOGIN_TIMEOUT_S, progress)
+        return timeout_failure(target.name, LOGIN_TIMEOUT_S, progress)
     return None
-
-
-async def login_rejection(login: LoginTarget) -> str:
-    """Return the server's reason for rejecting the login, or "" if it succeeds or the result is unknown."""
-    failure = await login_failure(login)
-    return failure.sentence if failure is not None and failure.reason in LOGIN_REJECTIONS else ""
 
 
 async def declines_tls(target: Target) -> bool:

@@ -11,7 +11,7 @@ from agent.decision.severity import Severity
 from agent.engines.postgres.probe import login_failure, monitor_logins, standby_logins
 from agent.engines.postgres.settings import instance_and_upstreams
 from agent.preconditions.definition import Context, Observation, Scope, precondition
-from agent.preconditions.reachability import Attempt, connection_failure, observe_members
+from agent.preconditions.reachability import Attempt, connection_failure, failures_now, observe_members
 
 
 @precondition(
@@ -20,6 +20,7 @@ from agent.preconditions.reachability import Attempt, connection_failure, observ
     consequence="that member could not be followed or monitored as the primary",
     remedy="Check its listen_addresses, firewall and pg_hba.conf, and the passwords on both nodes",
     rules_out_successor=True,
+    on_request=lambda context, member: failures_now(context, member, _attempts),
     in_check=Severity.CRITICAL,
 )
 async def postgres_logins(context: Context) -> AsyncIterator[Observation]:

@@ -14,10 +14,10 @@ from agent.configuration.document import dotted_path
 from agent.decision.severity import Severity
 from agent.engines.contract import SettingsRefused
 from agent.engines.postgres.commit_settings import CommitSettings
-from agent.engines.postgres.managed_settings import validate_parameters, wanted_settings
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected, with_owner
 from agent.engines.postgres.settings import commit_policy
+from agent.engines.postgres.wanted_settings import validate_parameters, wanted_settings
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
 from agent.preconditions.local_postgres import local_postgres
 from checks.base import RunLog

@@ -199,6 +199,36 @@ async def test_bad_settings_change_nothing_or_stop_the_job_and_the_primary_keeps
     assert (code, operator.pids()) == (0, before), output
 
 
+async def test_restart_stops_at_the_first_member_that_locks_clients_out(operator: Operator) -> None:
+    group = operator.group
+    standbys = [node for node in MEMBERS if node != group.leader]
+
+    async def failed_restart(option: str, cause: str) -> None:
+        before = operator.pids()
+        code, output = await operator.restart(option)
+        assert (code, cause in output) == (1, True), output
+        (restarted,) = (node for node, pid in operator.pids().items() if pid != before[node])
+        assert restarted in standbys
+
+    operator.edit(parameters={"superuser_reserved_connections": int(operator.values("SHOW max_connections")[0]) - 1})
+    await operator.reload_all()
+    await failed_restart("--pending", "no free connection")
+    assert operator.values("SHOW superuser_reserved_connections") == ["3"] * 3
+    operator.edit(parameters={})
+    code, output = await quorate(group, "config", "reload", "--node", group.leader)
+    assert (code, ", ".join(standbys) in output) == (0, True), output
+    await operator.reload_all()
+
+    async def has_no_warning() -> bool:
+        return await operator.warnings() == []
+
+    await eventually_async(has_no_warning)
+    for node in standbys:  # an edit that was never reloaded takes effect at the restart, after which the standby still streams
+        rules = group.cluster.servers[node].config_dir / "pg_hba.conf"
+        rules.write_text(f"host all quorate all reject\n{rules.read_text()}")
+    await failed_restart("--all", "pg_hba.conf rejects")
+
+
 async def test_all_redis_members_restart_and_keep_their_data(tmp_path: Path) -> None:
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
 

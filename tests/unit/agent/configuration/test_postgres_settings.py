@@ -7,7 +7,7 @@ import pytest
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
-from agent.configuration.postgres_settings import lacks_address
+from agent.configuration.postgres_settings import lacks_address, lockout_risk
 from agent.configuration.restart_only import refuse_restart_only
 from agent.toolkit.errors import ConfigurationError
 
@@ -89,3 +89,13 @@ def test_strict_rules_that_leave_quorate_a_way_in_are_accepted(rules: str) -> No
 )
 def test_listen_addresses_is_reported_only_if_it_certainly_lacks_the_address(value: str, address: str, is_lacking: bool) -> None:
     assert lacks_address(value, address) is is_lacking
+
+
+def test_only_values_that_lock_clients_out_are_risks() -> None:
+    values = {
+        "Statement_Timeout": ("0", "100", "0.5s", "1min", "99", "0.05 s", "900us"),
+        "default_transaction_read_only": ("off", "no", "true"),
+        "lock_timeout": ("10ms",),
+    }
+    risks = [value for name in values for value in values[name] if lockout_risk(name, value, "192.0.2.1")]
+    assert risks == ["99", "0.05 s", "900us", "true"]

@@ -10,7 +10,7 @@ import pytest
 from agent.coordination.heartbeat import Heartbeat, decode_heartbeat, encode_heartbeat
 from agent.decision.lease import Position
 from agent.decision.operator.order import Divergence, NodeEpochState
-from agent.decision.preconditions import PreconditionReport, PreconditionResult
+from agent.decision.preconditions import LoginAnswer, LoginFailure, PreconditionReport, PreconditionResult
 from agent.decision.view import (
     Branch,
     EndpointView,
@@ -32,8 +32,12 @@ MEMBER = MemberView(
     *(("settings",), 6, Position(2, 8), 7, 8, "warning", "refusal", ("replica",), "stream", True, True, True, True, "restore", "gap"),
     *(False, "error", "cause", 0, Inventory(("slot",)), LogicalSlots(("slot",)), True, 9, NodeEpochState(1, 2, ("pg1",)), "order"),
     *(Divergence("diverged"), 1.5, Storage(10, 11), RebuildProgress("copy"), "0.3.0"),
-    PreconditionReport((PreconditionResult("vip_link", "pg1", "failed", "critical", member="pg1"),), has_vip_link=False, tested_for="id"),
+    PreconditionReport(
+        (PreconditionResult("vip_link", "pg1", "failed", "critical", member="pg1"),),
+        *(False, "id", "own", (LoginAnswer("other", (LoginFailure("monitor login", "rejected"),)),)),
+    ),
     ("192.0.2.11",),
+    reads_recent_history=True,
 )
 STORED = b"""
 {"beat":1,"incarnation":"life-1","state":"standby","position":{"timeline":2,"lsn":7},"history":[{"timeline":1,"switch_lsn":3}],
@@ -45,13 +49,15 @@ STORED = b"""
 "replays_late":true,"pending_restore":"restore","archive_gap":"gap","host":"db1","last_error":"error","refusal_cause":"cause",
 "replay_lag_bytes":0,"inventory":{"logical_slots":["slot"],"physical_slots":[],"access_rules":[],"pending_restart":[],
 "settings_digest":"","settings":null,"redis":null,"switchover_warning":"","lowered_settings":[],"has_old_binary":false,
-"settings_warning":"","has_fallen_back":false},"logical_slots":{"failover":["slot"],"awaited":[],"is_managed":false},
+"settings_warning":"","has_fallen_back":false,"edits_problem":""},"logical_slots":{"failover":["slot"],"awaited":[],"is_managed":false},
 "is_shutting_down":true,"max_lag_bytes":9,"recollection":{"epoch":1,"timeline":2,"nodes":["pg1"],"wrote_to":null,"was_primary":false,
 "leads":false,"went_back":false,"is_empty":false},"consent":"order","diverged":{"sentence":"diverged","fork":null,"extra_bytes":null,
 "may_rewind":true},"last_write_wall_s":1.5,"storage":{"data_bytes":10,"free_bytes":11,"reserve_bytes":0},"rebuild":{"phase":"copy",
 "done_bytes":0,"total_bytes":0},"outdated_data":"outdated","is_position_uncertain":true,
 "preconditions":{"findings":[{"name":"vip_link","node":"pg1","state":"failed","severity":"critical","group":"","subject":"","sentence":"",
-"consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1"}],"has_vip_link":false,"tested_for":"id"},"addresses":["192.0.2.11"]}
+"consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1"}],"has_vip_link":false,"tested_for":"id","login_request":"own",
+"login_answers":[{"request":"other","failures":[{"purpose":"monitor login","sentence":"rejected","is_rejected":true}]}]},
+"addresses":["192.0.2.11"],"reads_recent_history":true}
 """
 
 

@@ -44,6 +44,7 @@ PREFIX = 'connection failed: connection to server at "127.0.0.1", port 5432 fail
         (PREFIX + "Connection refused\n\tIs the server running on that host?", Reason.REFUSED),
         ('connection failed: connection to server on socket "/x/.s.PGSQL.1" failed: No such file or directory', Reason.REFUSED),
         ('connection failed: connection to server on socket "/x/.s.PGSQL.1" failed: Permission denied', Reason.LOCAL),
+        (PREFIX + 'FATAL:  could not access file "auto_explian": No such file or directory', Reason.LOGIN),
         (PREFIX + "No route to host", Reason.UNREACHABLE),
         (PREFIX + "Network is unreachable", Reason.NO_ROUTE),
         (PREFIX + "Connection timed out", Reason.TIMEOUT),

@@ -83,6 +83,7 @@ def _build_venv(venv: Path, scratch: Path, pythons: tuple[str, ...], machine: st
             "--target",
             str(target),
             f"quorate[{EXTRAS}] @ {wheel.as_uri()}",
+            "async-timeout",  # redis needs it on Debian 12's Python 3.11.2, but pip evaluates that condition for the builder's Python
         )
         shutil.rmtree(target / "bin", ignore_errors=True)  # these scripts name the builder's Python in their shebang line
     _hardlink_duplicates(venv / "lib")

@@ -60,7 +60,7 @@ def test_three_hosts_are_installed_upgraded_and_rebooted(debian_tree: Path, pack
     with debian_hosts(THREE_HOSTS, debian_tree, {"pg2": "PG2.example.test"}) as hosts:
         hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
         assert "(primary: pg2" in hosts.shell(script, package.parent)
-        hosts.run_on("pg1", "/opt/quorate/bin/python3 -c 'import dns.asyncquery, boto3, hcloud, apprise'")  # each extra is complete
+        hosts.run_on("pg1", "/opt/quorate/bin/python3 -c 'import dns.asyncquery, boto3, hcloud, apprise, redis'")  # none is incomplete
         hosts.run_on("pg1", "quorate config check --node pg1 && logrotate --force /etc/logrotate.d/quorate")
         assert_upgrade_keeps_postgres_running(hosts, "pg2")
         with write_load(hosts, tmp_path) as load:

@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
-import glob
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 
-from actions.base import ActionError
 from actions.instance import Login
-from actions.redis import files
+from actions.redis.directives import read_directives
 from actions.redis.instance import DEFAULT_USER, RedisInstance
 from actions.redis.replication import read_setting
 from actions.redis.session import RedisSession
-from agent.toolkit.tokens import split_tokens
 
 NOPASS = "nopass"
-MAX_FILES = 100
-_DIRECTIVES = frozenset({"include", "aclfile", "user", "requirepass", "masterauth", "primaryauth"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,39 +35,15 @@ async def running_passwords(session: RedisSession) -> Passwords:
 
 def saved_passwords(instance: RedisInstance) -> Passwords:
     """Return the passwords in redis.conf, its included files and its ACL file. This blocks. Raises ActionError."""
-    settings = {}
-    rules = {}
-    for name, first, *rest in _directives(instance.config_file, instance.data_dir, []):
-        if name == "user":
-            rules[first] = rest
-        else:
-            settings[name.replace("primary", "master")] = first
+    directives = list(read_directives(instance.config_file, instance.data_dir))
+    settings = {name.replace("primary", "master"): arguments[0] for _, name, arguments in directives if arguments}
     default = [NOPASS]
     if acl_file := settings.get("aclfile"):  # it replaces the default user too, whatever `requirepass` says
-        rules = {user: rest for _, user, *rest in _directives(instance.data_dir / acl_file, instance.data_dir, [])}
+        directives = list(read_directives(instance.data_dir / acl_file, instance.data_dir))
     elif password := settings.get("requirepass"):
         default = [f">{password}"]
+    rules = {arguments[0]: arguments[1:] for _, name, arguments in directives if name == "user" and arguments}
     return Passwords(_users({DEFAULT_USER.user: default} | rules), settings.get("masterauth", ""))
-
-
-def _directives(file: Path, data_dir: Path, seen: list[Path]) -> Iterator[list[str]]:
-    """Yield the words of each directive that concerns passwords, with those of the included files in their place."""
-    seen.append(file)
-    if len(seen) > MAX_FILES:
-        raise ActionError(f"{seen[0]} includes more than {MAX_FILES} files")
-    for number, line in enumerate(files.read(file).split("\n"), start=1):
-        words = line.split(maxsplit=1)
-        if len(words) < 2 or (name := words[0].lower()) not in _DIRECTIVES:
-            continue
-        try:
-            values = split_tokens(words[1])
-        except ValueError:
-            raise ActionError(f"cannot parse line {number} of {file}") from None
-        if name != "include":
-            yield [name, *values]
-            continue
-        for included in sorted(glob.glob(values[0], root_dir=data_dir)):  # noqa: PTH207 - the pattern may be absolute
-            yield from _directives(data_dir / included, data_dir, seen)
 
 
 def _users(rules: Mapping[str, Iterable[str]]) -> dict[str, frozenset[str]]:

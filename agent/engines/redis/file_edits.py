@@ -6,19 +6,15 @@ unless the server has its value, as after CONFIG SET. That also covers CONFIG RE
 
 from __future__ import annotations
 
-import glob
 import re
-import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from pathlib import Path
 from typing import NamedTuple
 
-from actions.redis import files
+from actions.redis.directives import read_directives
 from actions.redis.instance import RedisInstance
 from agent.decision.settings import conceal
 
-MAX_INCLUDE_DEPTH = 5
 _SIZE = re.compile(r"([0-9]{1,20})([kmg])(b?)", re.IGNORECASE)
 _ALIASES = {"slave": "replica"}
 
@@ -34,27 +30,13 @@ class Line(NamedTuple):
     value: str
 
 
-def read_lines(instance: RedisInstance, file: Path | None = None, depth: int = 0) -> Iterator[Line]:
+def read_lines(instance: RedisInstance) -> Iterator[Line]:
     """Yield the directives in the order in which Redis reads them. Blocks, and raises ActionError."""
-    file = file or instance.config_file
-    for text in files.read(file).splitlines():
-        words = [] if text.lstrip().startswith("#") else _split(text)
-        name = words[0].lower() if words else ""
-        if name == "include" and len(words) == 2 and depth < MAX_INCLUDE_DEPTH:
-            pattern = str(instance.data_dir / words[1])
-            for included in sorted(glob.glob(pattern)) if set(pattern) & set("*?[") else (pattern,):  # noqa: PTH207 - it is absolute
-                yield from read_lines(instance, Path(included), depth + 1)
-        elif name == "user" and len(words) > 1:
-            yield Line(str(file), f"user {words[1]}", _normalise(words))
-        elif name:
-            yield Line(str(file), name, _normalise(words[1:]))
-
-
-def _split(text: str) -> list[str]:
-    try:
-        return shlex.split(text)
-    except ValueError:
-        return text.split()
+    for file, name, arguments in read_directives(instance.config_file, instance.data_dir):
+        if name == "user" and arguments:
+            yield Line(str(file), f"user {arguments[0]}", _normalise((name, *arguments)))
+        else:
+            yield Line(str(file), name, _normalise(arguments))
 
 
 def _normalise(words: Iterable[str]) -> str:

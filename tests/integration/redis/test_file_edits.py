@@ -84,6 +84,21 @@ async def test_rewrite_is_no_edit_but_hides_the_included_files(agent: tuple[Redi
 
 
 @ON_BOTH
+async def test_a_saved_change_of_passwords_is_no_edit(agent: tuple[RedisMember, RedisAdapter]) -> None:
+    redis, adapter = agent
+    await adapter.start(redis.guard)
+    for command in (
+        ("ACL", "SETUSER", "app", ">second"),
+        ("CONFIG", "SET", "masterauth", "second"),
+        ("ACL", "SETUSER", "app", "<opensesame"),
+    ):
+        await redis.ask(*command)
+        await redis.ask("CONFIG", "REWRITE")
+        inventory = await inventory_of(adapter)
+        assert (inventory.pending_restart, inventory.edits_problem) == ((), "")
+
+
+@ON_BOTH
 async def test_rewrite_of_a_replica_that_follows_is_no_edit(redis_binary: Path) -> None:
     """Valkey drops or renames these lines of Debian's redis.conf."""
     with (

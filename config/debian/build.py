@@ -26,6 +26,11 @@ EXTRAS = "net,dns,route53,aws,hetzner,notify"
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 GLIBCS = ("2_28", "2_17")
 SCRIPTS = ("postinst", "prerm", "postrm")
+CONFFILES = {
+    "etc/logrotate.d/quorate": "config/logrotate/quorate",
+    "etc/dpkg/dpkg.cfg.d/quorate": "config/debian/dpkg.cfg",
+    "etc/needrestart/conf.d/quorate.conf": "config/debian/needrestart.conf",
+}
 LAUNCHER = """#!/opt/quorate/bin/python3
 import sys
 
@@ -106,12 +111,16 @@ def _hardlink_duplicates(libraries: Path) -> None:
 
 
 def _install_system_files(tree: Path) -> None:
-    """Add the files outside /opt/quorate: systemd units, logrotate configuration, bash completion and documentation."""
+    """Add the files outside /opt/quorate: systemd units, the configuration of other tools, bash completion and documentation."""
     program = tree / "usr/bin/quorate"
     program.parent.mkdir(parents=True)
     program.symlink_to("/opt/quorate/bin/quorate")
     shutil.copytree(ROOT / "config/systemd", tree / "lib/systemd/system")
-    _write(tree / "etc/logrotate.d/quorate", (ROOT / "config/logrotate/quorate").read_text(encoding="utf-8"))
+    for path, source in CONFFILES.items():
+        _write(tree / path, (ROOT / source).read_text(encoding="utf-8"))
+    hook = tree / "usr/lib/quorate/adopt-servers"
+    _write(hook, (ROOT / "config/debian/adopt-servers").read_text(encoding="utf-8"))
+    hook.chmod(0o755)
     _write(tree / "usr/share/bash-completion/completions/quorate", completion())
     _write(tree / "usr/share/man/man1/quorate.1", manual(__version__))
     documents = tree / "usr/share/doc/quorate"
@@ -138,7 +147,7 @@ def _write_control(tree: Path, pythons: tuple[str, ...], architecture: str) -> N
     for name, value in fields.items():
         text = text.replace(f"@{name}@", value)
     _write(control / "control", text)
-    _write(control / "conffiles", "/etc/logrotate.d/quorate\n")
+    _write(control / "conffiles", "".join(f"/{path}\n" for path in CONFFILES))
     _write(control / "triggers", "interest-noawait /usr/bin/python3\n")
     for name in SCRIPTS:
         _write(control / name, (ROOT / "config/debian" / name).read_text(encoding="utf-8"))

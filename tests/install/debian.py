@@ -21,6 +21,7 @@ from pathlib import Path
 from tests.install.parts import CannotObtain, cache_bin, link_into_cache, run, scratch_directory
 
 QUIET = {"DEBIAN_FRONTEND": "noninteractive"}
+SPARE_PACKAGES = "srv/packages"
 NO_HOOKS = """\
 #clear APT::Update::Pre-Invoke;
 #clear APT::Update::Post-Invoke;
@@ -89,11 +90,14 @@ def for_all_users(path: Path) -> Path:
 
 
 @contextmanager
-def _apt() -> Iterator[tuple[str, ...]]:
-    """Yield an apt-get command that writes only to the cache. A lock ensures that one process uses it at a time."""
+def _apt(sources: str = "") -> Iterator[tuple[str, ...]]:
+    """Yield an apt-get command that writes only to the cache. A lock ensures that one process uses it at a time.
+
+    `sources` replaces this machine's sources.list.
+    """
     if shutil.which("apt-get") is None:
         raise CannotObtain("this machine has no apt-get")
-    state = cache_bin().parent / "apt"
+    state = cache_bin().parent / ("apt-releases" if sources else "apt")
     (state / "lists/partial").mkdir(parents=True, exist_ok=True)
     with (state / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -107,6 +111,9 @@ def _apt() -> Iterator[tuple[str, ...]]:
             "Debug::NoLocking": "true",
             "APT::Sandbox::User": "",
         }
+        if sources:
+            (state / "sources.list").write_text(sources, encoding="utf-8")
+            options |= {"Dir::Etc::SourceList": state / "sources.list", "Dir::Etc::SourceParts": "/dev/null"}
         apt = ("apt-get", "-q", "-y", f"--config-file={state}/apt.conf", *(f"-o{name}={value}" for name, value in options.items()))
         _update(apt)
         yield apt
@@ -156,12 +163,17 @@ def _set_library_path(apt: Sequence[str], tree: Path, programs: set[Path]) -> No
         run(str(patchelf), "--force-rpath", "--set-rpath", search_path, str(program))
 
 
-def make_tree(target: Path, release: str, *packages: str) -> None:
-    """Install a Debian release in a directory, from this machine's mirror, with these packages and without package lists."""
+def _mirrors() -> list[str]:
+    """Return the mirrors from which this machine gets its own release."""
     host_release = run("sh", "-c", '. /etc/os-release; echo "$VERSION_CODENAME"').strip()
     with _apt() as apt:
         targets = run(*apt, "indextargets", "--format", "$(CODENAME) $(REPO_URI)", "Created-By: Packages").splitlines()
-    mirrors = [uri for codename, uri in (line.split(" ", 1) for line in targets) if codename == host_release]
+    return [uri for codename, uri in (line.split(" ", 1) for line in targets) if codename == host_release]
+
+
+def make_tree(target: Path, release: str, *packages: str) -> None:
+    """Install a Debian release in a directory, from this machine's mirror, with these packages and without package lists."""
+    mirrors = _mirrors()
     partial = target.with_name(f".{target.name}.{os.getpid()}")
     try:
         package_options = ("--variant=minbase", f"--include={','.join(packages)}")
@@ -177,13 +189,21 @@ def make_tree(target: Path, release: str, *packages: str) -> None:
         shutil.rmtree(partial, ignore_errors=True)
 
 
-def extend_tree(tree: Path, target: Path, *packages: str) -> None:
-    """Copy a tree from `make_tree`, and install more packages in it. This machine's apt downloads them, as the tree has no index."""
+def extend_tree(tree: Path, target: Path, *packages: str, releases: Sequence[str] = (), spare: Sequence[str] = ()) -> None:
+    """Copy a tree from `make_tree`, and install more packages in it. This machine's apt downloads them, as the tree has no index.
+
+    They come from `releases`, or else from this machine's sources. The files of the `spare` packages are stored in SPARE_PACKAGES.
+    """
+    keyring = tree / "usr/share/keyrings/debian-archive-keyring.gpg"
+    sources = "".join(f"deb [signed-by={keyring}] {_mirrors()[0]} {release} main\n" for release in releases)
     partial = target.with_name(f".{target.name}.{os.getpid()}")
     try:
         run("cp", "-a", str(tree), str(partial))
-        with _apt() as apt:
+        with _apt(sources) as apt:
             _download(apt, packages, partial / "fetched", f"-oDir::State::status={partial}/var/lib/dpkg/status")
+            if spare:
+                (partial / SPARE_PACKAGES).mkdir()
+                run(*apt, "download", *spare, directory=partial / SPARE_PACKAGES)
         install = "mkdir -p /var/lib/apt/lists/partial /var/cache/apt/archives/partial && apt-get -y install /fetched/*.deb"
         run("chroot", str(partial), "sh", "-c", install, environment=QUIET)
         shutil.rmtree(partial / "fetched")

@@ -44,6 +44,7 @@ DEBIAN_PYTHONS = ("3.11", "3.13")
 HOST_PACKAGES = "systemd systemd-sysv dbus python3 postgresql redis-server iproute2 procps logrotate"
 OTHER_TOOLS_TREE = cache_bin().parent / "debian-12-host-with-others"
 OTHER_TOOLS_PACKAGES = "patroni python3-consul postgresql-15-repmgr redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
+TWO_VERSIONS_TREE = cache_bin().parent / "debian-13-host-with-postgres-15"
 ROOT = Path(__file__).resolve().parents[2]
 NEWEST_PYTHON = "3.14"
 NEWEST_VENV = environment.VENV / f"python{NEWEST_PYTHON}"
@@ -464,7 +465,21 @@ OTHER_TOOLS_PART = Part(
     obtain=lambda _: debian.extend_tree(host_tree(12), OTHER_TOOLS_TREE, *OTHER_TOOLS_PACKAGES.split()),
     cost="a copy of the Debian tree with their packages (600 MB into the cache, about a minute)",
 )
-"""Only the end-to-end tests (marker `walk`) need this part, and they obtain it themselves."""
+"""Only the end-to-end tests (marker `walk`) need this part and the next, and they obtain them themselves."""
+TWO_VERSIONS_PART = Part(
+    name="Debian tree with Postgres 15 and 17",
+    purpose="upgrade Postgres on a host that has gone from Debian 12 to 13",
+    hint="as root, on Debian: make walks",
+    find=lambda: TWO_VERSIONS_TREE if TWO_VERSIONS_TREE.is_dir() else None,
+    obtain=lambda _: debian.extend_tree(
+        host_tree(13),
+        TWO_VERSIONS_TREE,
+        *("postgresql-15", "pgbackrest", "pgbouncer", "needrestart"),
+        releases=("bookworm", "trixie"),
+        spare=("postgresql-15", "pgbackrest/bookworm", "pgbackrest/trixie"),
+    ),
+    cost="a copy of the Debian 13 tree with Debian 12's Postgres (900 MB into the cache, about a minute)",
+)
 
 
 def _print_line(line: str) -> None:

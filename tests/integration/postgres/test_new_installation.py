@@ -17,6 +17,7 @@ from actions.postgres.session import PostgresSession
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
 from agent.engines.postgres.backups import PostgresBackups
+from tests.plugins.left_out import does_not_apply
 from tests.servers.pgbackrest import Repositories
 from tests.servers.postgres import PostgresServer, all_bin_dirs, copy_new_cluster, oldest_and_newest
 from tests.servers.postgres_member import instance_of, member, new_server
@@ -24,8 +25,14 @@ from tests.unit.agent.preconditions.running import failures
 
 pytestmark = pytest.mark.extended
 
-OLD, NEW = oldest_and_newest()[0], oldest_and_newest()[-1]
-needs_two_versions = pytest.mark.skipif(OLD == NEW, reason="only one major version of Postgres is installed")
+OLD = oldest_and_newest()[0]
+NEW = oldest_and_newest()[-1]
+
+
+@pytest.fixture
+def two_versions() -> None:
+    if OLD == NEW:
+        does_not_apply("only one major version of Postgres is installed")
 
 
 def configuration_of(server: PostgresServer, directory: Path, backups: Path | None = None, **changes: object) -> Configuration:
@@ -41,7 +48,7 @@ async def problems(configuration: Configuration) -> list[tuple[str, str]]:
     return [(result.name, result.subject) for result in await failures(configuration, "n1", "postgres_installation", "postgres_setup")]
 
 
-@needs_two_versions
+@pytest.mark.usefixtures("two_versions")
 async def test_config_check_names_each_key_that_was_left_at_the_old_version(tmp_path: Path) -> None:
     with new_server(OLD) as old, new_server(NEW) as new:
         (new.data_dir / "postgresql.conf").unlink()  # as on Debian
@@ -77,12 +84,12 @@ async def test_member_is_cloned_into_a_directory_whose_parents_are_missing() -> 
             await Stop(instance, session).apply(Guard())
 
 
-@needs_two_versions
+@pytest.mark.usefixtures("two_versions")
 async def test_pgbackrest_that_is_too_old_is_named_instead_of_a_stanza_upgrade(tmp_path: Path) -> None:
-    old_bin, new_bin = all_bin_dirs()[OLD], all_bin_dirs()[NEW]
-    with Repositories() as repositories, PostgresServer(bin_dir=old_bin) as old, PostgresServer(bin_dir=new_bin) as new:
+    bin_dirs = all_bin_dirs()
+    with Repositories() as repositories, PostgresServer(bin_dir=bin_dirs[OLD]) as old, PostgresServer(bin_dir=bin_dirs[NEW]) as new:
         if repositories.version > (2, 45):
-            pytest.skip("this pgBackRest may support the newest Postgres")
+            does_not_apply("this pgBackRest may support the newest Postgres")
         config = repositories.configure(old)
         copy_new_cluster(old)
         old.start()

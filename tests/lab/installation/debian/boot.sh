@@ -28,6 +28,8 @@ if [ ! -e etc/lab-host ]; then
 fi
 hostname "$FULL_NAME"
 
+mkdir -p "$SHARED"
+mount --bind "$SHARED" mnt
 mount -t proc proc proc
 mount --bind -o ro proc/sys proc/sys
 mount --bind /proc/sys/kernel/random/boot_id proc/sys/kernel/random/boot_id

@@ -54,6 +54,11 @@ class DebianHosts:
     def hosts(self) -> Mapping[str, Host]:
         return self.network.hosts
 
+    @property
+    def shared_dir(self) -> Path:
+        """The directory that every host has as /mnt."""
+        return self.network.directory / "shared"
+
     def running(self) -> list[str]:
         return [name for name in self.full_names if self.hosts[name].is_up]
 
@@ -125,6 +130,7 @@ class DebianHosts:
             "CGROUP": str(cgroup),
             "TREE": str(self.tree),
             "DISK": str(self.network.directory / f"{name}.disk"),
+            "SHARED": str(self.shared_dir),
             "CONSOLE": str(console),
             "FULL_NAME": self.full_names[name],
             "HOSTS": "\n".join(f"{self.hosts[other].address} {full_name} {other}" for other, full_name in self.full_names.items()),

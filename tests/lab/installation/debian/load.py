@@ -90,7 +90,7 @@ class WriteLoad:
 
 
 @contextmanager
-def write_load(hosts: DebianHosts, directory: Path, group: str = GROUP, *, port: int = 5432) -> Iterator[WriteLoad]:
+def write_load(hosts: DebianHosts, directory: Path, group: str = GROUP, *, port: int = 5432, **plan_options: object) -> Iterator[WriteLoad]:
     """Create the user `shop` and its table on the group of "Three hosts", and write to this port of the VIP."""
     hosts.sql(leader(hosts, "pg1", group), "CREATE USER shop; CREATE TABLE lab_ledger (id bigint); GRANT ALL ON lab_ledger TO shop")
     for name in ("pg1", "pg2"):
@@ -98,7 +98,7 @@ def write_load(hosts: DebianHosts, directory: Path, group: str = GROUP, *, port:
         hosts.sql(name, "SELECT pg_reload_conf()")
     plan = directory / "plan.json"
     target = f"host=192.0.2.100 port={port} user=shop dbname=postgres sslmode=disable"
-    plan.write_text(json.dumps({"folder": str(directory), "targets": [target]}))
+    plan.write_text(json.dumps({"folder": str(directory), "targets": [target], **plan_options}))
     command = ["env", "-C", str(ROOT), sys.executable, "-m", "tests.lab.measurement.postgres_client", str(plan)]
     with hosts.network.add("client", 50).popen(command, stdin=subprocess.PIPE):
         yield WriteLoad(hosts, directory)

@@ -17,7 +17,7 @@ import yaml
 
 from tests.install import needs
 from tests.install.debian import SPARE_PACKAGES
-from tests.lab.installation.debian.group import HEALTHY, THREE_HOSTS, history
+from tests.lab.installation.debian.group import HEALTHY, THREE_HOSTS, history, leader
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import WriteLoad, write_load
 from tests.lab.installation.debian.manual import manual_script
@@ -217,6 +217,37 @@ def assert_obstacles_are_found_while_the_primary_serves(load: WriteLoad) -> None
         assert_preparation_stops_at(hosts, "pgBackRest 2.45 on pg2")
         hosts.run_on("pg2", f"dpkg -i /{SPARE_PACKAGES}/pgbackrest_2.5*.deb")
     assert hosts.run_on("pg1", POSTMASTER) == postmaster
+
+
+def assert_failure_of_pg_upgrade_resumes_the_old_version(load: WriteLoad) -> None:
+    hosts = load.hosts
+    hosts.shell(manual_script(PREPARE, PAGE))
+    hosts.sql("pg1", "CREATE TABLE unsupported (name regproc)")
+    hosts.retry_on("pg1", HEALTHY)
+    with without_errors(load, "failure of pg_upgrade"):
+        result = hosts.try_shell(manual_script(PERFORM, PAGE))
+        assert (result.returncode != 0, "tables_using_reg" in result.stdout) == (True, True), result.stdout
+    assert_version(hosts, 15)
+    hosts.sql(leader(hosts, "pg1"), "DROP TABLE unsupported")
+    drop_new_clusters(hosts)
+
+
+def assert_going_back_before_the_recovery_loses_nothing(load: WriteLoad) -> None:
+    hosts = load.hosts
+    if leader(hosts, "pg1") != "pg1":
+        hosts.run_on("pg1", "quorate switchover pg-main --to pg1 --yes")
+    hosts.shell(manual_script(PREPARE, PAGE))
+    hosts.retry_on("pg1", HEALTHY)
+    with without_errors(load, "interrupted upgrade, and the way back"):
+        hosts.shell(manual_script(PERFORM, PAGE).partition("ssh pg1 quorate recover")[0])
+        hosts.shell(manual_script(GO_BACK, PAGE))
+    assert_version(hosts, 15)
+
+
+def test_a_major_upgrade_that_fails_leaves_the_old_version_with_every_row(debian_tree: Path, package: Path, tmp_path: Path) -> None:
+    with group_with_backups_and_pgbouncer(debian_tree, package, tmp_path) as load:
+        assert_failure_of_pg_upgrade_resumes_the_old_version(load)
+        assert_going_back_before_the_recovery_loses_nothing(load)
 
 
 def test_a_major_upgrade_is_checked_performed_and_taken_back(debian_tree: Path, package: Path, tmp_path: Path) -> None:

@@ -45,6 +45,7 @@ nav:
       - docs/configuration.md
       - docs/preconditions.md
       - docs/operations.md
+      - docs/maintenance.md
       - docs/security.md
       - docs/logging.md
   - Failover groups:

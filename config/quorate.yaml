@@ -40,8 +40,7 @@ api:                                   # the agents' HTTP API; its addresses are
   private: false                       # true: also require a token for /livez, /readyz, /groups and /metrics
   #tokens_file: /etc/quorate/tokens.yaml   # API tokens and their roles; required for writes and for reads from other hosts
   #peer_key_file: /etc/quorate/peer.key    # shared secret with which agents authenticate each other in failsafe mode. Create it with
-                                           # `openssl rand -hex 32` and copy it to all nodes. To rotate it, replace the file on all nodes
-                                           # within an hour, without restarting any agent
+                                           # `openssl rand -hex 32` and copy it to all nodes. To rotate it, see docs/maintenance.md
   #tls:                                # default: plain HTTP
     #cert: /etc/quorate/tls/cert.pem
     #key: /etc/quorate/tls/key.pem

@@ -19,7 +19,7 @@ MAX_UNCOMPACTED_REVISIONS = 100_000
 
 
 def _foreign_server(url: str) -> Observation:
-    remedy = "Stop that server, and add it to the cluster again (docs/etcd.md#replace-a-server)"
+    remedy = "Stop that server, and add it to the cluster again (docs/maintenance.md#its-seat-in-etcd)"
     return failed(url, f"etcd at {url} belongs to another cluster than the other URLs", remedy=remedy)
 
 

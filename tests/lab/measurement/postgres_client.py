@@ -57,6 +57,10 @@ class Plan:
     dns_name: str = ""
     """The host name in `targets`, if there is one. The writer looks it up at `name_server`, and caches it for its TTL."""
     name_server: str = ""
+    password_file: str = ""
+    """For Redis, the default user's password. It is read for each connection."""
+    tls_directory: str = ""
+    """For Redis, the directory of ca.pem, cert.pem and key.pem."""
 
 
 def _caching_resolver(plan: Plan) -> Callable[[], str | None]:

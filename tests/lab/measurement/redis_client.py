@@ -18,8 +18,11 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 from actions.base import ActionError
+from actions.instance import Login
 from actions.redis.instance import Address
 from actions.redis.session import RedisSession, connected
+from agent.toolkit.secrets import current_secret
+from agent.toolkit.tls import Tls
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.postgres_client import ACKNOWLEDGED, LATE_NS, NICE, Plan
 from tests.lab.priority import use_realtime_priority
@@ -32,10 +35,12 @@ WAIT_TIMEOUT_S = 0.15
 class LazyConnection:
     """A connection to one address. It is opened on demand, and closed after any error."""
 
-    def __init__(self, target: str, timeout_s: float) -> None:
-        self._timeout_s = timeout_s
+    def __init__(self, target: str, plan: Plan) -> None:
+        self._timeout_s = plan.timeout_s
         host, _, port = target.rpartition(":")
-        self._address = Address(host, int(port))
+        login = Login("default", lambda: current_secret(Path(plan.password_file)) if plan.password_file else None)
+        ca, cert, key = (Path(plan.tls_directory, f"{name}.pem") for name in ("ca", "cert", "key"))
+        self._address = Address(host, int(port), login, tls=Tls(ca, cert=cert, key=key).context() if plan.tls_directory else None)
         self._stack = AsyncExitStack()
         self._session: RedisSession | None = None
 
@@ -61,7 +66,7 @@ class Client:
 
     async def write(self) -> None:
         """Write continuously, with at most one attempt every `every_s`."""
-        connections = [LazyConnection(target, self._plan.timeout_s) for target in self._plan.targets]
+        connections = [LazyConnection(target, self._plan) for target in self._plan.targets]
         index = 0
         row_id = 0
         while connections:
@@ -102,7 +107,7 @@ class Client:
 
     async def sample(self, name: str, target: str) -> None:
         """Probe at a fixed interval whether one member accepts writes."""
-        connection = LazyConnection(target, self._plan.timeout_s)
+        connection = LazyConnection(target, self._plan)
         is_writable = False
         next_ns = now_ns()
         while True:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -118,6 +119,13 @@ class DebianHosts:
 
     def power_on(self, name: str) -> None:
         self.hosts[name].boot()
+        self.start_systemd(name)
+        self.wait_for_boot(name)
+
+    def replace(self, name: str, number: int) -> None:
+        """Boot a newly installed host at 192.0.2.`number`, under the name of one that is down."""
+        shutil.rmtree(self.network.directory / f"{name}.disk")
+        self.network.add(name, number)
         self.start_systemd(name)
         self.wait_for_boot(name)
 

@@ -18,8 +18,10 @@ from agent.preconditions.definition import DEFAULT_INTERVAL_S
 from tests.lab.installation.debian.group import GROUP, HEALTHY, findings, leader
 from tests.lab.installation.debian.hosts import DebianHosts
 from tests.lab.installation.debian.manual import manual_script
+from tests.lab.installation.debian.tls import REDIS_CLI
 from tests.lab.measurement import measures
 from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.measurement.redis_client import LEDGER
 from tests.lab.network import ROOT
 from tests.polling import eventually, limit_s
 
@@ -96,9 +98,26 @@ def write_load(hosts: DebianHosts, directory: Path, group: str = GROUP, *, port:
     for name in ("pg1", "pg2"):
         hosts.run_on(name, "sed -i '1i host all shop 192.0.2.0/24 trust' /etc/postgresql/*/main/pg_hba.conf")
         hosts.sql(name, "SELECT pg_reload_conf()")
-    plan = directory / "plan.json"
     target = f"host=192.0.2.100 port={port} user=shop dbname=postgres sslmode=disable"
-    plan.write_text(json.dumps({"folder": str(directory), "targets": [target], **plan_options}))
-    command = ["env", "-C", str(ROOT), sys.executable, "-m", "tests.lab.measurement.postgres_client", str(plan)]
-    with hosts.network.add("client", 50).popen(command, stdin=subprocess.PIPE):
+    with _client(hosts, directory, "postgres", targets=[target], **plan_options):
         yield WriteLoad(hosts, directory)
+
+
+class RedisLoad(WriteLoad):
+    """The same client for a Redis with TLS."""
+
+    def _rows_on(self, primary: str) -> str:
+        return self.hosts.run_on(primary, f"REDISCLI_AUTH=$(cat /etc/quorate/redis.password) {REDIS_CLI} -e smembers {LEDGER}")
+
+
+@contextmanager
+def redis_load(hosts: DebianHosts, directory: Path, password_file: Path, tls_directory: Path) -> Iterator[WriteLoad]:
+    with _client(hosts, directory, "redis", targets=["192.0.2.100:6379"], password_file=password_file, tls_directory=tls_directory):
+        yield RedisLoad(hosts, directory)
+
+
+def _client(hosts: DebianHosts, directory: Path, engine: str, **keys: object) -> subprocess.Popen[bytes]:
+    plan = directory / "plan.json"
+    plan.write_text(json.dumps({"folder": directory, **keys}, default=str))
+    command = ["env", "-C", str(ROOT), sys.executable, "-m", f"tests.lab.measurement.{engine}_client", str(plan)]
+    return hosts.network.add("client", 50).popen(command, stdin=subprocess.PIPE)

@@ -26,8 +26,9 @@ def main() -> int:
         import json  # noqa: PLC0415 - see above
 
         sys.path[:] = json.loads(os.environ.pop("QUORATE_WORKER_PATH"))  # the same code and plugins as the agent that started it
-        from agent.monitoring.worker.supervisor import fork_worker  # noqa: PLC0415 - see above
+        from agent.monitoring.worker.supervisor import fork_worker, require_same_version  # noqa: PLC0415 - see above
 
+        require_same_version()
         agent_pid, mode, descriptor = argv[1:]
         activity = fork_worker(int(agent_pid), int(descriptor))
         from agent.monitoring.worker.main import work  # noqa: PLC0415 - after the fork, so that the supervisor stays small

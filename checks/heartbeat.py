@@ -21,6 +21,8 @@ from checks.secret_file import secret_of
 from checks.state_file import StateFile, StatefulOptions
 
 MIN_TOKEN_LENGTH = 16
+MAX_CLOCK_STEP_S = 300.0
+"""If the clock has been set back by more, the age of the last heartbeat is unknown."""
 
 
 class HeartbeatOptions(StatefulOptions):
@@ -127,6 +129,9 @@ def evaluate(options: HeartbeatOptions, last: LastHeartbeat, wall_s: float) -> F
     history = f"no heartbeat has arrived in the first {age}" if last.exit_code is None else f"the last heartbeat arrived {age} ago"
     if last.exit_code:
         return unhealthy(Cause.JOB_FAILED, f"the job reported exit code {last.exit_code}, {age} ago")
+    if last.wall_s > wall_s + MAX_CLOCK_STEP_S:
+        ahead = _rounded(last.wall_s - wall_s)
+        return unhealthy(Cause.HEARTBEAT_MISSED, f"no heartbeat has arrived since this host's clock was set back by at least {ahead}")
     if wall_s > due_wall_s + options.grace:
         return unhealthy(Cause.HEARTBEAT_MISSED, f"a heartbeat was due {_rounded(wall_s - due_wall_s)} ago; {history}")
     if wall_s > due_wall_s:

@@ -172,9 +172,9 @@ async def _errors_as_json(request: web.Request, handler: Handler) -> web.StreamR
         return _error(503, str(error) or "the coordinator timed out")
     except QuorateError as error:
         return _error(503, str(error))
-    except (ConnectionError, asyncio.CancelledError):
-        raise
-    except Exception:
+    except Exception as error:
+        if isinstance(error, ConnectionError) and (request.transport is None or request.transport.is_closing()):
+            return _error(400, "the client has closed the connection")  # it is never sent
         log.exception("request.failed", path=request.path)
         return _error(500, "internal error; see the agent's log")
 

@@ -47,6 +47,7 @@ _DUMP_STACKS = signal.SIGUSR2
 _EXTERNAL_SIGNALS = frozenset({signal.SIGKILL, signal.SIGTERM, signal.SIGHUP, signal.SIGINT})
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
+_VERSION_VARIABLE = "QUORATE_WORKER_VERSION"
 _SYSTEMD_VARIABLES = ("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS")
 
 
@@ -97,7 +98,15 @@ def child_command(*arguments: str) -> list[str]:
 def child_environment() -> dict[str, str]:
     """Return the environment for `child_command`: the agent's own, without systemd's variables and with its module search path."""
     inherited = {name: value for name, value in os.environ.items() if name not in _SYSTEMD_VARIABLES}
-    return {**inherited, "QUORATE_WORKER_PATH": json.dumps([str(entry) for entry in sys.path])}
+    return {**inherited, "QUORATE_WORKER_PATH": json.dumps([str(entry) for entry in sys.path]), _VERSION_VARIABLE: agent.__version__}
+
+
+def require_same_version() -> None:
+    """Report a `Failure` and exit if quorate has been upgraded since the agent was started, which would not understand this worker."""
+    if os.environ.pop(_VERSION_VARIABLE, "") != agent.__version__:
+        reason = f"has version {agent.__version__}, which was installed after the agent was started (restart the agent)"
+        sys.stdout.write(json.dumps(Failure(reason)))
+        sys.exit(f"the check worker {reason}")  # an agent of release 0.3.0 logs this, and reads no report
 
 
 def fork_worker(agent_pid: int, descriptor: int) -> Activity:

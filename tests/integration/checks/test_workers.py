@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
+import agent
 from agent.configuration import check_kinds
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
@@ -241,6 +242,17 @@ async def test_a_worker_that_cannot_start_is_reported(tmp_path: Path, monkeypatc
 
 
 @pytest.mark.extended
+async def test_worker_of_a_newly_installed_version_names_it_instead_of_running_checks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    installed = agent.__version__
+    monkeypatch.setattr(agent, "__version__", "0.0.1")
+    monkeypatch.setattr(pool_module, "MAX_ATTEMPTS", 1)
+    async with running_node(tmp_path, {"a": BUILT_IN_CHECK}) as node:
+        result = await node.next_result("a", Status.UNKNOWN)
+        assert (result.causes, f"version {installed}," in result.sentence) == (("check_worker_failed",), True)
+
+
 async def test_the_commands_of_a_dead_worker_are_killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FAULTY_CHILD_FILE", str(tmp_path / "child"))
     async with running_node(tmp_path, {"bad": {"type": "faulty", "fault": "abort_with_a_child", "every": "1h"}}) as node:

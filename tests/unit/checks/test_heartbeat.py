@@ -19,6 +19,9 @@ HOURLY = {"period": "1h"}
     [
         (HOURLY, 0, "2030-01-04T03:04Z", None),
         (HOURLY, 0, "2030-01-04T03:06Z", "heartbeat_missed"),
+        (HOURLY, 0, "2030-01-04T01:56Z", None),  # the clock was set back a little
+        (HOURLY, 0, "2030-01-04T01:54Z", "heartbeat_missed"),
+        (WEEKDAYS, None, "2029-01-04T02:00Z", "heartbeat_missed"),
         (HOURLY, None, "2030-01-04T03:04Z", None),
         (HOURLY, None, "2030-01-04T03:06Z", "heartbeat_missed"),
         (HOURLY, 3, "2030-01-04T02:01Z", "job_failed"),

@@ -3,6 +3,8 @@ from __future__ import annotations
 import asyncio
 import gzip
 import json
+import logging
+import socket
 from dataclasses import replace
 
 import aiohttp
@@ -86,3 +88,17 @@ async def test_concurrent_requests_all_get_the_same_error() -> None:
     async with serving(FakeAgent()) as port:
         responses = await asyncio.gather(*(http_request(port, "/health/traefik") for _ in range(5)))
     assert [response.status for response in responses] == [404] * 5
+
+
+async def test_client_that_gives_up_on_a_long_response_is_not_logged_as_an_error(caplog: pytest.LogCaptureFixture) -> None:
+    class AbandonedAgent(FakeAgent):
+        def status(self) -> StatusDocument:
+            client.close()
+            return replace(super().status(), checks=self.document.checks * 1000)
+
+    async with serving(AbandonedAgent()) as port:
+        client = socket.create_connection(("127.0.0.1", port))
+        client.sendall(b"GET /api/v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await eventually_async(lambda: client.fileno() < 0)
+        assert (await http_request(port, "/api/v1/status")).status == 200
+    assert [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING] == []

@@ -188,13 +188,15 @@ class App:
         """Load the code and the files that a start needs, change nothing, and return the node's name. Raise what a start would raise.
 
         A file without which the API would stay closed is an error too, because a running agent still has its previous contents.
+        So is a file without a group that this node leads.
         """
+        from agent.daemon.leaving import abandoned_primaries  # noqa: PLC0415 - not before the first renewal
         from agent.daemon.start_files import unusable_start_files  # noqa: PLC0415 - not before the first renewal
         from agent.engines.parts import parts_of  # noqa: PLC0415 - an engine's client library only when there is a group
 
         configuration, node = self._load(read_text(self._path))
         require_os_users(configuration, node)
-        if problems := unusable_start_files(configuration, node):
+        if problems := (*unusable_start_files(configuration, node), *abandoned_primaries(configuration, node)):
             raise ConfigurationError(problems)
         importlib.import_module("agent.daemon.subsystems")
         for name, group in configuration.groups.items():

@@ -23,6 +23,7 @@ from agent.group.fences.kernel_lease import remove_stale_rules
 from agent.group.loop import GroupLoop
 from agent.toolkit.errors import ConfigurationError, CoordinationError, WatchdogError
 from agent.toolkit.files import StorageError
+from agent.watchdog.deadline_file import DeadlineFile
 
 log = structlog.get_logger()
 STOP_TIMEOUT_S = 2.0
@@ -33,6 +34,19 @@ def groups_to_leave(parts: Parts, reloaded: Configuration) -> tuple[str, ...]:
     if problems := tuple(problem for name in parts.groups for problem in _problems(parts, name, reloaded)):
         raise ConfigurationError(problems)
     return tuple(name for name, loop in parts.groups.items() if name not in reloaded.groups and _is_paused(loop))
+
+
+def abandoned_primaries(configuration: Configuration, node: str) -> tuple[str, ...]:
+    """Return a message for each group whose primary the running watchdog would kill if the agent were restarted with this file."""
+    try:
+        status = (configuration.state_dir / node).stat()
+    except OSError:
+        return ()
+    armed = DeadlineFile((status.st_dev, status.st_ino)).read()
+    missing = (name for name in armed if name not in configuration.groups or node not in configuration.groups[name].members)
+    return tuple(
+        f"{node} leads {name}, but is not its member in this file. Run `quorate config reload` to see what to do" for name in missing
+    )
 
 
 def _is_paused(loop: GroupLoop) -> bool:

@@ -17,6 +17,7 @@ from agent.demo.cluster import GROUP, MEMBERS
 from tests.polling import eventually_async
 from tests.servers.etcd import etcd_cluster
 from tests.servers.group import ClusterOptions, TestGroup, running_group
+from tests.servers.redis_group import NAMES, running_redis_group
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(600)]
 REFUSED = 78
@@ -56,6 +57,7 @@ async def test_group_is_renamed_only_in_a_pause_and_can_take_its_old_name_again(
         original = group.cluster.config_file.read_text()
         edit(group, lambda tree: tree.update(groups={"orders": tree["groups"][GROUP]}))
         assert await reload(group, *MEMBERS) == [REFUSED] * 3
+        assert [await quorate(group, node, "agent", "--dry-run") for node in (group.leader, group.others[0])] == [REFUSED, 0]
         group.cluster.config_file.write_text(original)
         edit(group, lambda tree: tree["groups"][GROUP]["members"].pop(group.leader))
         assert await reload(group, group.leader) == [REFUSED]
@@ -70,6 +72,24 @@ async def test_group_is_renamed_only_in_a_pause_and_can_take_its_old_name_again(
         await rename(group, "orders", GROUP)
         assert group.cluster.servers[group.leader].psql("SELECT id FROM quorate_demo") == "72"
         assert group.sampler.overlap_s() == 0
+
+
+async def test_renamed_redis_group_keeps_keys_that_were_never_saved(redis_binary: Path, tmp_path: Path) -> None:
+    async with running_redis_group(redis_binary, tmp_path, {}, {"lease": {"ttl": "10s"}}) as group:
+        leader = await group.wait_healthy()
+        file = tmp_path / "quorate.yaml"
+        assert await asyncio.to_thread(run, ["pause", "cache", "--reason", "rename", "--config", str(file), "--node", leader]) == 0
+        file.write_text(file.read_text().replace("  cache:", "  sessions:"))
+        for number, node in enumerate(sorted(NAMES, key=lambda name: name == leader)):
+            await group.ask(leader, "SET", f"key{number}", "value")
+            assert await asyncio.to_thread(run, ["config", "reload", "--config", str(file), "--node", node]) == 0
+
+        async def has_leader() -> bool:
+            status = await client.fetch_status(group.api[leader])
+            return status is not None and [(found.name, found.leader is None) for found in status.groups] == [("sessions", False)]
+
+        await eventually_async(has_leader)
+        assert await group.ask(await group.wait_healthy(), "EXISTS", "key0", "key1", "key2") == 3
 
 
 async def test_removed_group_leaves_ordinary_servers_and_nothing_else(postgres_bin: Path) -> None:

@@ -43,6 +43,8 @@ NO_STANZA_CODES = (1, 3)
 READABLE_CODES = (0, 2)
 
 _ARCHIVED_NAME = re.compile(r"(?:^|/)(?:([0-9A-F]{24})-[0-9a-f]{40}(?:\.\w+)?|([0-9A-F]{8}\.history))$")
+_WAL_DIRECTORY = re.compile(r"[0-9A-F]{16}")
+_ARCHIVE_TOO_LARGE = "the WAL archive has too many files to check; lower repo-retention-archive"
 _PERCENT = re.compile(rb", (\d+(?:\.\d+)?)%\)")
 _NO_STANZA = "the stanza does not exist; check that the repository is mounted, or run: quorate backup setup {group}"
 _UNDECODABLE = r"CryptoError|FormatError|cipher header invalid"
@@ -53,6 +55,10 @@ _CAUSES = (
     (
         r"unable to [ -~]{0,200}certificate[ -~]{0,200}|TLS error[ -~]{0,200}",
         "TLS failed; check storage-ca-file in pgbackrest.conf ({found})",
+    ),
+    (
+        r"HTTP request failed with 403",
+        "the storage denied a request (HTTP 403); check that the key is valid, and may list, read, write and delete in the bucket",
     ),
     (_UNDECODABLE, _WRONG_KEY),
     (r"FileMissingError.*\.info", _NO_STANZA),
@@ -255,11 +261,16 @@ class Stanza:
         except (ValueError, LookupError, TypeError, StopIteration) as error:
             raise ActionError(f"cannot parse the output of pgbackrest info ({error!r}); quorate is tested with 2.45 and 2.59") from error
 
-    async def archived(self, repository: Repository) -> dict[str, float]:
-        """Return the complete WAL segments and the history files in a repository, each with the time at which it was archived."""
-        too_large = "the WAL archive has too many files to check; lower repo-retention-archive"
-        output = await self._list(repository, too_large, self._archive_path(repository), "--recurse")
+    async def archived(self, repository: Repository, directory: str = "") -> dict[str, float]:
+        """Return the complete WAL segments and the history files in the archive or in one `directory` of it, each with its time."""
+        path = self._archive_path(repository)
+        output = await self._list(repository, _ARCHIVE_TOO_LARGE, *((f"{path}/{directory}",) if directory else (path, "--recurse")))
         return await asyncio.to_thread(_parse_archive_listing, output)
+
+    async def archive_root(self, repository: Repository) -> tuple[set[str], dict[str, float]]:
+        """Return the names of the archive's directories, and its history files as `archived` does."""
+        output = await self._list(repository, _ARCHIVE_TOO_LARGE, self._archive_path(repository))
+        return set(filter(_WAL_DIRECTORY.fullmatch, _parse_listing(output, _size))), _parse_archive_listing(output)
 
     async def backup_directories(self, repository: Repository) -> set[str]:
         """Return the names in the stanza's backup directory, which include the label of each backup that has any file."""

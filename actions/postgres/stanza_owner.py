@@ -20,9 +20,9 @@ from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.text import clean
 
 OWNER_FILE = "quorate.owner"
-RENEW_INTERVAL_S = 30.0
-OWNER_TIMEOUT_S = 3 * RENEW_INTERVAL_S
-"""A group that has written nothing for this long is considered lost."""
+RENEW_INTERVAL_S = 45.0
+OWNER_TIMEOUT_S = 90.0
+"""A group that has written nothing for this long is considered lost. Earlier releases wait no longer, so it cannot be raised."""
 
 
 @dataclass(frozen=True, slots=True)

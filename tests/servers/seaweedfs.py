@@ -12,6 +12,7 @@ import shutil
 import signal
 import subprocess
 from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Self
 
@@ -19,6 +20,7 @@ import boto3
 import trustme
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
+from prometheus_client.parser import text_string_to_metric_families
 
 from agent.demo.throwaway_postgres import free_port
 from tests.plugins.left_out import require_part
@@ -41,6 +43,7 @@ class SeaweedFS:
         self.program = require_part("SeaweedFS")
         self.directory = make_server_dir("q-s3-")
         self.port = free_port()
+        self._metrics_port = free_port()
         self.ca_file = self.directory / "ca.pem"
         self._process: subprocess.Popen[bytes] | None = None
         self._sockets: list[Path] = []
@@ -59,6 +62,7 @@ class SeaweedFS:
         options = {
             **ports,
             "s3.port": self.port,
+            "metricsPort": self._metrics_port,
             "s3.port.iceberg": 0,
             "s3.localSocket": "s3.sock",
             "filer.localSocket": "filer.sock",
@@ -82,15 +86,25 @@ class SeaweedFS:
             raise
         return self
 
-    def _create_bucket(self) -> bool:
+    def client(self) -> closing:
         config = Config(proxies={}, s3={"addressing_style": "path"}, connect_timeout=20, read_timeout=20, retries={"total_max_attempts": 1})
         session = boto3.Session(aws_access_key_id=KEY, aws_secret_access_key=SECRET, region_name="us-east-1")
-        with closing(session.client("s3", endpoint_url=self.url, verify=str(self.ca_file), config=config)) as client:
+        return closing(session.client("s3", endpoint_url=self.url, verify=str(self.ca_file), config=config))
+
+    def _create_bucket(self) -> bool:
+        with self.client() as client:
             try:
                 client.create_bucket(Bucket=BUCKET)
             except (BotoCoreError, ClientError):
                 return False
         return True
+
+    def requests(self) -> int:
+        """Return the number of S3 requests that the server has answered."""
+        with closing(HTTPConnection("127.0.0.1", self._metrics_port, timeout=WAIT_LIMIT_S)) as connection:
+            connection.request("GET", "/metrics")
+            families = text_string_to_metric_families(connection.getresponse().read().decode())
+        return round(sum(sample.value for family in families if family.name == "SeaweedFS_s3_request" for sample in family.samples))
 
     @property
     def url(self) -> str:

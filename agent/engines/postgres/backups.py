@@ -19,6 +19,7 @@ from actions.base import ActionError
 from actions.instance import Login
 from actions.postgres import archive_gaps, archive_relay, files
 from actions.postgres.archive_history import Backup, History, coverage, history_name, timelines_in
+from actions.postgres.archive_listing import ArchiveListing
 from actions.postgres.backup_files import BackupFiles
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
@@ -31,6 +32,7 @@ from actions.postgres.stanza_owner import (
     RENEW_INTERVAL_S,
     Claim,
     other_owner,
+    read_claim,
     verify_write_access,
     write_claim,
 )
@@ -42,6 +44,7 @@ from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
 from agent.engines.postgres.settings import instance_and_upstreams
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange, utc_text
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.instant import Instant, has_passed
 
 SERVER = """
 SELECT pg_is_in_recovery(), (SELECT system_identifier FROM pg_control_system()), coalesce(last_archived_wal, ''),
@@ -129,6 +132,11 @@ class PostgresBackups(BackupTool):
         self._instance = self._stanza.instance
         self._missing: dict[int, tuple[str, ...]] = {}
         self._backup_files: dict[int, BackupFiles] = defaultdict(lambda: BackupFiles(self._stanza))
+        self._listings: dict[int, ArchiveListing] = defaultdict(lambda: ArchiveListing(self._stanza))
+        self._expected: dict[int, tuple[str, ...]] = {}
+        """For each repository, the segments that its last reading lacked."""
+        self._owned_until: dict[int, Instant] = {}
+        """For each repository, the time before which no other group may replace this group's claim."""
         self._row_for_root: TupleRow | None = None
 
     async def begin_command(self) -> None:
@@ -261,13 +269,26 @@ class PostgresBackups(BackupTool):
                 server = await self._server()
                 if repository.system_id != server.system_id:
                     repository = None
-                elif server.settings["archive_mode"] != "off" and await other_owner(self._stanza, repository, self._claim) is None:
-                    await write_claim(self._stanza, number, self._claim)
+                elif server.settings["archive_mode"] != "off":
+                    await self.renew_claim(repository)
             except ActionError as error:
                 repository = None
                 problem = f"cannot write {OWNER_FILE}, so this group may appear stopped to other groups: {error}"
             on_result(problem)
             await asyncio.sleep(RENEW_RETRY_S if problem else RENEW_INTERVAL_S)
+
+    async def renew_claim(self, repository: Repository) -> None:
+        """Write this group's claim unless another group owns the stanza. A claim that has not lapsed is not read again first."""
+        began = SystemClock().now()
+        owned_until = self._owned_until.pop(repository.number, began)
+        is_owner = not has_passed(owned_until, began)
+        if not is_owner and (claim := await read_claim(self._stanza, repository)) is not None:
+            if not claim.is_same_group(self._claim):
+                return
+            is_owner = True
+        await write_claim(self._stanza, repository.number, self._claim)
+        if is_owner:  # two groups may claim a stanza without an owner at once, so the first claim is read back
+            self._owned_until[repository.number] = began.after((RENEW_INTERVAL_S + OWNER_TIMEOUT_S) / 2)
 
     async def repository_numbers(self) -> tuple[int, ...]:
         return await self._stanza.repository_numbers()
@@ -294,17 +315,23 @@ class PostgresBackups(BackupTool):
             repository = await self._stanza.readable(number)
         if labels := [backup.label for backup in repository.backups if backup.label in incomplete]:
             files_warning = incomplete_warning(labels, "pgbackrest expire --set")
-        archived = await self._stanza.archived(repository)
         is_same_cluster = server is not None and server.system_id == repository.system_id
+        if server is not None and is_same_cluster:
+            archived = await self._listings[number].read(repository, server.history.timeline, self._expected.get(number, ()))
+        else:
+            archived = await self._stanza.archived(repository)
         history = server.history if server is not None and is_same_cluster else await self._newest_history(repository, archived)
         last_archived = server.last_archived if server is not None and is_same_cluster and not server.is_standby else ""
         status, missing = await asyncio.to_thread(_status, repository, incomplete, archived, history, last_archived)
+        unusable = {entry.label for entry in status.backups if not entry.is_usable}
+        self._expected[number] = (*missing, *(backup.start_segment for backup in repository.backups if backup.label in unusable))
         if server is not None and not is_same_cluster:
             problem = await support_problem(self._stanza)
             return replace(status, problem=f"{problem}; install a newer one" if problem else OTHER_CLUSTER, is_broken=True)
         if server is None:  # without the group's history, no timeline is known to be foreign
             return replace(status, warning=files_warning)
         if (owner := await other_owner(self._stanza, repository, self._claim)) is not None:
+            self._owned_until.pop(number, None)
             return replace(status, problem=not_owner_text(self.group, owner), owner=owner.text, warning="")
         if server.is_copy:  # of a group that writes no claim
             return replace(status, problem=COPY, owner="the original group", warning="")

@@ -30,6 +30,7 @@ POLL_S = 0.5
 INSPECT_INTERVAL_S = 60.0
 INSPECT_RETRY_S = 5.0
 """The interval between inspections while this member is not set up correctly, or its server does not respond."""
+READ_TEST_INTERVAL_S = 900.0
 WRITE_TEST_INTERVAL_S = 300.0
 """A test that has failed is repeated at each inspection instead."""
 RESTART_DELAY_S = 60.0
@@ -159,13 +160,15 @@ class BackupCheck:
             )
 
     async def _inspect(self, tool: BackupTool) -> None:
+        read_at: dict[int, Instant] = {}
         written_at: dict[int, Instant] = {}
         while True:
             delay_s = INSPECT_RETRY_S
             repositories = self._leaders_repositories()
             with contextlib.suppress(ActionError):
                 unmet = await tool.unmet_requirements()
-                problem = f"{unmet[0].problem} (see: quorate backup setup {self._group})" if unmet else await self._access_problem(tool)
+                problem = f"{unmet[0].problem} (see: quorate backup setup {self._group})" if unmet else ""
+                problem = problem or await self._access_problem(tool, read_at)
                 self._problem = problem or await self._write_problem(tool, written_at)
                 self._tested_repositories = repositories
                 delay_s = INSPECT_RETRY_S if problem else INSPECT_INTERVAL_S
@@ -179,26 +182,30 @@ class BackupCheck:
         status = self.status
         return [repository.number for repository in status.repositories if not repository.problem and status.node != self._host.node]
 
-    async def _access_problem(self, tool: BackupTool) -> str:
-        """Return why this member cannot use a repository that the leader can read, or an empty string if it can use them all."""
-        for number in self._leaders_repositories():
+    def _due(self, passed_at: dict[int, Instant], interval_s: float) -> list[int]:
+        """Return the leader's repositories that have not passed a test within `interval_s`, or all of them while there is a problem."""
+        now = self._host.clock.now()
+        recent = {number for number, at in passed_at.items() if observer_elapsed_s(at, now) < interval_s and not self._problem}
+        return [number for number in self._leaders_repositories() if number not in recent]
+
+    async def _access_problem(self, tool: BackupTool, read_at: dict[int, Instant]) -> str:
+        """Read each repository that is due according to `read_at`, and return the first problem or an empty string."""
+        for number in self._due(read_at, READ_TEST_INTERVAL_S):
             if problem := await tool.access_problem(number):
                 return f"cannot use repository {number}: {problem}"
+            read_at[number] = self._host.clock.now()
         return ""
 
     async def _write_problem(self, tool: BackupTool, written_at: dict[int, Instant]) -> str:
         """Write to each repository that is due according to `written_at`, and return the first problem or an empty string."""
-        for number in self._leaders_repositories():
-            now = self._host.clock.now()
-            if number in written_at and observer_elapsed_s(written_at[number], now) < WRITE_TEST_INTERVAL_S:
-                continue
+        for number in self._due(written_at, WRITE_TEST_INTERVAL_S):
             problem = await tool.write_problem(number)
             if problem and not self._problem:  # a single failed request raises no alarm
                 await asyncio.sleep(INSPECT_RETRY_S)
                 problem = await tool.write_problem(number)
             if problem:
                 return f"cannot write to repository {number}: {problem}"
-            written_at[number] = now
+            written_at[number] = self._host.clock.now()
         return ""
 
     async def _serve_requests(self, tool: BackupTool) -> None:

@@ -23,8 +23,8 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
 
 REQUEST_TIMEOUT_S = 3.0
-MAX_AGE_S = 900.0
-"""Older observations are ignored. A running agent refreshes its observation at least every five minutes."""
+MAX_AGE_S = 1800.0
+"""Older observations are ignored. A running agent refreshes its observation about every 15 minutes."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,7 +30,7 @@ from agent.toolkit.waiting import wait_for_event
 
 log = structlog.get_logger()
 
-READ_INTERVAL_S = 300.0
+READ_INTERVAL_S = 900.0
 RETRY_S = 30.0
 """The interval between reads of a repository that has a problem or no backup."""
 INITIAL_REPAIR_DELAY_S = 1.0

@@ -96,11 +96,13 @@ async def test_new_hosts_take_over_the_stanza_of_a_lost_group(postgres_bin: Path
             await run_cli(spare, "backup", "run", "main")
             assert set(json.loads(claim.read_bytes())["members"]).isdisjoint(json.loads(old_claim)["members"])
 
-            async def is_locked_out() -> bool:  # as in a repository that was down during the takeover
+            async def has_old_claim() -> bool:  # as in a repository that was down during the takeover
                 claim.write_bytes(old_claim)
-                return (await run_json(spare, "backup", "run", "main", code=1))["outcome"] == "failed"
+                await run_cli(spare, "config", "reload", "--node", leader)  # the agent forgets that it has owned the stanza
+                return claim.read_bytes() == old_claim
 
-            await eventually_async(is_locked_out)
+            await eventually_async(has_old_claim)
+            assert (await run_json(spare, "backup", "run", "main", code=1))["outcome"] == "failed"
             await run_cli(spare, "backup", "setup", "main", "--node", leader)
             await run_cli(spare, "backup", "run", "main")
 

@@ -71,8 +71,6 @@ def lockout_risk(name: str, value: str, address: str | None) -> str:
         return f"no other node could connect after the next restart, because it lacks {address}. Use `*`, or set it for each member"
     if (key, word) == ("default_transaction_isolation", "serializable"):
         return f"a standby would refuse every query. {_SCOPE_ADVICE}"
-    if key == "default_transaction_read_only" and word not in _OFF:
-        return f"the primary would refuse every write. {_SCOPE_ADVICE}"
     duration = _SHORT_DURATION.fullmatch(word) if key in _SESSION_TIMEOUTS else None
     if duration is not None and 0 < float(duration[1]) * _MILLISECONDS[duration[2]] < MIN_TIMEOUT_MS:
         return f"ordinary sessions would fail with less than {MIN_TIMEOUT_MS}ms. A number without a unit means milliseconds"

@@ -39,7 +39,8 @@ def groups_with_a_short_lease(groups: Mapping[str, GroupLoop]) -> list[str]:
 
 
 async def _require_same_coordinators(parts: Parts, reloaded: Configuration) -> None:
-    old, new = parts.configuration.coordination.cluster, reloaded.coordination.cluster
+    old = parts.configuration.coordination.cluster
+    new = reloaded.coordination.cluster
     if old is None or new is None:
         return
     for site in coordinator_sites(reloaded) or (None,):

@@ -38,6 +38,7 @@ from tests.servers.postgres import find_bin_dir
 NODE = MEMBERS[0]
 PORT = 8080
 """The benchmark has a network namespace of its own."""
+MINUTE_S = 60
 FLAP_S = 15
 SCRAPE_S = 15
 SCRAPES_PER_RELOAD = 3
@@ -105,9 +106,10 @@ async def sample(pid: int, minutes: int, counts: Counter[str]) -> list[int]:
     """Return the private memory of the agent and its workers after each minute, in kB."""
     totals_kb = []
     for minute in range(1, minutes + 1):
-        await asyncio.sleep(60)
+        await asyncio.sleep(MINUTE_S)
         workers = workers_of(pid)
-        agent_kb, workers_kb = private_kb(pid), sum(private_kb(worker) for worker in workers)
+        agent_kb = private_kb(pid)
+        workers_kb = sum(private_kb(worker) for worker in workers)
         totals_kb.append(agent_kb + workers_kb)
         descriptors = len(list(Path(f"/proc/{pid}/fd").iterdir()))
         figures = f"agent {agent_kb} kB, {descriptors} descriptors; workers {workers} {workers_kb} kB"

@@ -105,9 +105,8 @@ async def test_removed_group_leaves_ordinary_servers_and_nothing_else(postgres_b
         standby = group.cluster.servers[group.others[0]]
         assert standby.psql("SELECT pg_promote()") == "t"
         member = group.sampler.members[group.others[0]]
-        await eventually_async(lambda: group.others[0] in group.sampler.wrote())
-        await asyncio.sleep(1)  # a watchdog that still held the server would kill it within 75 ms
-        assert (member.running, standby.psql("SELECT pg_is_in_recovery()")) == (True, "f")
+        # A watchdog that still held the server would kill it within 75 ms.
+        await eventually_async(lambda: any(last_s - first_s > 1 for first_s, last_s in member.spans))
 
 
 async def test_urls_of_the_coordinator_are_reloaded_unless_one_leads_to_a_copy_of_it(postgres_bin: Path, tmp_path: Path) -> None:

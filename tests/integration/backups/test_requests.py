@@ -63,7 +63,8 @@ async def test_idle_group_sends_few_requests_however_large_its_archive_is_and_st
         server.run("pg_resetwal", "-l", segment_name(1, first, SEGMENT_BYTES), str(server.data_dir))
         server.start()
         configuration = parse(configuration_text(server, config), "quorate.yaml", {})
-        tool, stanza = PostgresBackups(configuration, "main", "pg1"), stanza_of(configuration, "main", "pg1")
+        tool = PostgresBackups(configuration, "main", "pg1")
+        stanza = stanza_of(configuration, "main", "pg1")
         await tool.prepare()
         await stanza.back_up(1, "full", from_standby=False, on_progress=lambda _: None)
         server.psql("ALTER SYSTEM SET archive_command = ''")  # from here on, only the check sends requests

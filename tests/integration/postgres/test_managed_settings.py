@@ -148,7 +148,6 @@ async def test_reload_that_locks_clients_out_leaves_nothing_in_effect(node: Node
         ("local_preload_libraries", "auto_explian"),
         ("client_encoding", "MULE_INTERNAL"),
         ("default_transaction_isolation", "serializable"),
-        ("default_transaction_read_only", "on"),
         ("statement_timeout", "1ms"),
         ("idle_in_transaction_session_timeout", "30"),
         ("listen_addresses", ""),

@@ -94,8 +94,8 @@ def test_listen_addresses_is_reported_only_if_it_certainly_lacks_the_address(val
 def test_only_values_that_lock_clients_out_are_risks() -> None:
     values = {
         "Statement_Timeout": ("0", "100", "0.5s", "1min", "99", "0.05 s", "900us"),
-        "default_transaction_read_only": ("off", "no", "true"),
+        "default_transaction_read_only": ("on",),  # an operator may want that, and a reload takes it back
         "lock_timeout": ("10ms",),
     }
     risks = [value for name in values for value in values[name] if lockout_risk(name, value, "192.0.2.1")]
-    assert risks == ["99", "0.05 s", "900us", "true"]
+    assert risks == ["99", "0.05 s", "900us"]

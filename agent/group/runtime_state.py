@@ -24,7 +24,7 @@ from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, Position, r
 from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder
 from agent.decision.preconditions import PreconditionReport
 from agent.decision.replication.durability import SyncWait, with_signs_of_life, write_refusal
-from agent.decision.replication.recent_history import recent_history
+from agent.decision.replication.recent_history import MAX_BRANCHES, recent_history
 from agent.decision.settings import for_heartbeat
 from agent.decision.sites import is_move
 from agent.decision.transaction import Operation
@@ -156,6 +156,8 @@ class GroupRuntimeState:
     active_at: Instant | None = None
     move_epoch: int = 0
     """See `View.active_at` and `View.move_epoch`."""
+    published_branches: int = MAX_BRANCHES
+    """The simulator lowers it, because its runs have few promotions."""
 
     # ------------------------------------------------------------------ inputs
 
@@ -467,7 +469,8 @@ class GroupRuntimeState:
         """Return the heartbeat that this node would publish now."""
         member = self._own_member_view(now)
         others = (self.reading or EMPTY_READING).members
-        history = recent_history(member.history, (others.get(name) for name in self.group.members if name != self.node))
+        readers = (others.get(name) for name in self.group.members if name != self.node)
+        history = recent_history(member.history, readers, self.published_branches)
         member = member if history is member.history else replace(member, history=history)
         return Heartbeat(self.beat, member, tuple(sorted(layer.value for layer in self.fences.available)), self.host)
 

@@ -56,6 +56,7 @@ class SimulatedAgent(AgentProcess):
         persistent_state = PersistentGroupState(storage, host.spec.name)
         highest = persistent_state.state.highest
         self.runtime_state = GroupRuntimeState(host.name, self.incarnation, host.spec, highest)
+        self.runtime_state.published_branches = cluster.plan.published_branches
         self.runtime_state.own_timelines = persistent_state.own_timelines
         self.runtime_state.took_writes = persistent_state.state.took_writes
         restore_saved_state(self.runtime_state, persistent_state.state, clock.now())

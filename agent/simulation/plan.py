@@ -12,6 +12,7 @@ from random import Random
 
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import RATE_ERROR, Terms
+from agent.decision.replication.recent_history import MAX_BRANCHES
 
 GROUP = "pg-main"
 STEP_S = 0.1
@@ -97,6 +98,8 @@ class Plan:
     session_end: SessionEnd = SessionEnd.EXPIRY
     bumps_revision: bool = False
     """Whether the coordinator's index continues above all earlier ones after a restore, instead of going back."""
+    published_branches: int = MAX_BRANCHES
+    """How many timelines of a member's history its heartbeat carries."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -112,6 +115,7 @@ RARE_SHARE = 0.15
 """Faults that often need an operator are drawn in few runs, so that most runs have to heal by themselves."""
 STRICT_SHARE = 0.3
 ETCD_SHARE = 0.3
+PUBLISHED_BRANCHES_CHOICES = (1, 2, MAX_BRANCHES, MAX_BRANCHES)
 MAX_LAG_CHOICES = (10, 10, 40, 10**9)
 """In writes. Ten are written each second."""
 TIMEOUT_CHOICES = (
@@ -168,6 +172,12 @@ def _with_loss_limits(spec: GroupSpec, seed: int) -> GroupSpec:
     rng = Random(f"limits {seed}")  # noqa: S311 - a simulation is seeded, not secret
     is_strict = rng.random() < STRICT_SHARE and spec.durability is Durability.SYNC
     return replace(spec, is_strict=is_strict, max_lag_bytes=rng.choice(MAX_LAG_CHOICES))
+
+
+def with_short_histories(plan: Plan) -> Plan:
+    """Return a plan whose heartbeats may omit all but the last timelines of Postgres, as they do after many promotions."""
+    rng = Random(f"histories {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
+    return replace(plan, published_branches=rng.choice(PUBLISHED_BRANCHES_CHOICES)) if plan.spec.engine == "postgres" else plan
 
 
 def with_coordinator(plan: Plan, coordinator: CoordinatorName | None) -> Plan:

@@ -14,11 +14,11 @@ MAX_BRANCHES = 32
 OMITTED = Branch(0, 0)
 
 
-def recent_history(history: tuple[Branch, ...], readers: Iterable[MemberView | None]) -> tuple[Branch, ...]:
+def recent_history(history: tuple[Branch, ...], readers: Iterable[MemberView | None], max_branches: int) -> tuple[Branch, ...]:
     """Return what to publish for the other members. An older agent would take a part for a conflicting history, and replace its data."""
-    if len(history) <= MAX_BRANCHES + 1 or not all(reader is not None and reader.reads_recent_history for reader in readers):
+    if len(history) <= max_branches + 1 or not all(reader is not None and reader.reads_recent_history for reader in readers):
         return history
-    return (OMITTED, *history[-MAX_BRANCHES:])
+    return (OMITTED, *history[-max_branches:])
 
 
 def is_same_history(whole: tuple[Branch, ...], published: tuple[Branch, ...]) -> bool:

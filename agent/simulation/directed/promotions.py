@@ -8,7 +8,7 @@ from actions.base import ActionError
 from agent.decision.election.candidate import with_only_candidate
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseState, Terms
-from agent.decision.view import ServiceState
+from agent.decision.view import IntentKind, ServiceState
 from agent.simulation.consul import Interception
 from agent.simulation.directed.scenario import Scenario, Script, writes_lease
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed, directed_plan
@@ -302,3 +302,21 @@ def new_leader_steps_down_before_first_renewal(scenario: Scenario) -> Script:
     candidate.database.is_full = True
     yield 6.0
     candidate.database.is_full = False
+
+
+@directed("away-for-many-timelines", plan=lambda seed: replace(default_plan(50.0)(seed), published_branches=1))
+def former_primary_returns_after_many_promotions(scenario: Scenario) -> Script:
+    """A former primary returns with WAL that no other member has, on a timeline that the heartbeats no longer carry."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    scenario.isolate(holder)
+    yield 1.0
+    holder.power_off()
+    scenario.reconnect(holder.name, scenario.world.plan.hosts)
+    yield from scenario.expect_other_primary(holder, "there is no failover")
+    for _ in range(2):
+        yield 6.0
+        scenario.submit_request(IntentKind.SWITCHOVER)
+    yield 6.0
+    holder.power_on()
+    yield 6.0

@@ -6,11 +6,13 @@ from dataclasses import replace
 
 from agent.decision import command_builders, conditions, safeguards
 from agent.decision.election import candidate
+from agent.decision.engine_contract import RejoinStep
 from agent.decision.lease import LeaseRecord
-from agent.decision.view import ServiceState, ServiceView
+from agent.decision.view import MemberView, ServiceState, ServiceView
+from agent.engines.postgres.rules import PostgresEngine
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.orders import always_returns
-from agent.simulation.mutants.patching import Patch, patch_everywhere
+from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_member
 from agent.simulation.mutants.restores import without_acknowledged_position
 from agent.simulation.mutants.service import replace_rule_commands
 
@@ -72,3 +74,14 @@ def failed_promotions_are_not_counted() -> Patch:
 def release_restores_outdated_sync_set() -> Patch:
     """A leader that has briefly accepted writes hands the lease back to members that lack them."""
     return without_acknowledged_position(restore_previous_sync_set_on_release())
+
+
+@mutant("omitted-timeline-is-followed", violates="progress-after-heal", schedule="away-for-many-timelines")
+def omitted_timeline_is_followed() -> Patch:
+    """A member whose timeline is too old for the leader's heartbeat is assumed not to have diverged."""
+    original = PostgresEngine.rejoin
+
+    def rejoin(engine: PostgresEngine, service: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> RejoinStep:
+        return original(engine, replace(service, receiving=True, upstream=leader.name), leader, record, node)
+
+    return patch_member(PostgresEngine, "rejoin", rejoin)

@@ -26,7 +26,7 @@ from tests.plugins.left_out import left_out, require_part
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1800), pytest.mark.usefixtures("namespaces")]
 
-PAGE = "upgrade.md"
+PAGE = "maintenance.md"
 PREPARE = "Prepare a major upgrade"
 PERFORM = "Perform a major upgrade"
 GO_BACK = "Go back after a major upgrade"

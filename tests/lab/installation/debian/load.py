@@ -99,7 +99,7 @@ def write_load(hosts: DebianHosts, directory: Path, group: str = GROUP, *, port:
         hosts.run_on(name, "sed -i '1i host all shop 192.0.2.0/24 trust' /etc/postgresql/*/main/pg_hba.conf")
         hosts.sql(name, "SELECT pg_reload_conf()")
     target = f"host=192.0.2.100 port={port} user=shop dbname=postgres sslmode=disable"
-    with _client(hosts, directory, "postgres", targets=[target], **plan_options):
+    with _client(hosts, directory, "postgres", **({"targets": [target]} | plan_options)):
         yield WriteLoad(hosts, directory)
 
 

@@ -39,7 +39,6 @@ MIN_TIMEOUT_MS = 100
 _SESSION_TIMEOUTS = ("statement_timeout", "transaction_timeout", "idle_in_transaction_session_timeout", "idle_session_timeout")
 _SHORT_DURATION = re.compile(r"([0-9]*\.?[0-9]+) *(us|ms|s|)")
 _MILLISECONDS = {"us": 0.001, "ms": 1, "": 1, "s": 1000}
-_SCOPE_ADVICE = "Set it for the application's role or database instead"
 _CONNECTION_TYPES = ("local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc")
 _PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
@@ -70,7 +69,7 @@ def lockout_risk(name: str, value: str, address: str | None) -> str:
     if key == "listen_addresses" and address is not None and lacks_address(value, address):
         return f"no other node could connect after the next restart, because it lacks {address}. Use `*`, or set it for each member"
     if (key, word) == ("default_transaction_isolation", "serializable"):
-        return f"a standby would refuse every query. {_SCOPE_ADVICE}"
+        return "a standby would refuse every query. Set it for the application's role or database instead"
     duration = _SHORT_DURATION.fullmatch(word) if key in _SESSION_TIMEOUTS else None
     if duration is not None and 0 < float(duration[1]) * _MILLISECONDS[duration[2]] < MIN_TIMEOUT_MS:
         return f"ordinary sessions would fail with less than {MIN_TIMEOUT_MS}ms. A number without a unit means milliseconds"

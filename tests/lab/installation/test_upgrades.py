@@ -174,7 +174,7 @@ def group_with_backups_and_pgbouncer(tree: Path, package: Path, directory: Path)
 
 @contextmanager
 def without_errors(load: WriteLoad, description: str) -> Iterator[None]:
-    """Judge a procedure whose downtime has no limit. The client numbers its attempts, so a failed one leaves a gap."""
+    """Verify a procedure whose downtime has no limit. The client numbers its attempts, so a failed one leaves a gap."""
     with load.procedure(description, max_pause_s=None):
         first = len(load.acknowledged()) - 1
         yield

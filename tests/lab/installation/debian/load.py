@@ -1,4 +1,4 @@
-"""Writes to a group on Debian hosts, and judges a procedure of the manual by what that client saw.
+"""Writes to a group on Debian hosts, and verifies a procedure of the manual by what that client saw.
 
 with three_hosts(package, tree) as hosts, write_load(hosts, tmp_path) as load:
     load.run_procedure("Rotate the peer key")
@@ -39,7 +39,7 @@ class WriteLoad:
         return measures.read_ledger(self._ledger.read_text()) if self._ledger.exists() else []
 
     def run_procedure(self, heading: str, page: str = "maintenance.md", *, group: str = GROUP, directory: Path = Path("/")) -> str:
-        """Run the script below `heading` in `directory`, judge it, and return its output."""
+        """Run the script below `heading` in `directory`, verify the result, and return its output."""
         with self.procedure(heading, group=group):
             return self.hosts.shell(manual_script(heading, page), directory)
 

@@ -48,7 +48,7 @@ def trust(directory: Path, *cas: trustme.CA) -> None:
 def served_serial(hosts: DebianHosts, name: str, port: int, ca: Path, identity: Path | None = None) -> int | None:
     """Return the serial number that a client sees who trusts only `ca`, or None if either side refuses the other."""
     command = ["openssl", "s_client", "-connect", f"{hosts.hosts[name].address}:{port}", "-CAfile", str(ca), "-verify_return_error"]
-    command += ["-tls1_2"]  # with TLS 1.3, the handshake ends before the server has judged the client
+    command += ["-tls1_2"]  # with TLS 1.3, the handshake ends before the server has verified the client
     command += ["-starttls", "postgres"] if port == 5432 else []
     command += [] if identity is None else ["-cert", str(identity / "cert.pem"), "-key", str(identity / "key.pem")]
     result: subprocess.CompletedProcess[str] = hosts.hosts["client"].run(command)

@@ -50,10 +50,10 @@ async def test_program_of_another_user_gets_nothing_that_points_to_roots_home(mo
     """libpq fails a TLS connection if it may not look for ~/.postgresql/postgresql.crt."""
     if os.geteuid() != 0:
         does_not_apply("only root can run a program as another user")
-    for name, value in {"HOME": "/root", "USER": "root", "LOGNAME": "root", "XDG_CACHE_HOME": "/root/.cache"}.items():
+    for name, value in {"HOME": "/home/admin", "USER": "root", "LOGNAME": "root", "XDG_CACHE_HOME": "/home/admin/.cache"}.items():
         monkeypatch.setenv(name, value)
-    nobodys = instance(bin_dir=Path("/bin"), os_user="nobody")
-    result = await run(nobodys, "sh", "-c", 'echo "$HOME|$USER|$LOGNAME|$XDG_CACHE_HOME"', timeout_s=WAIT_LIMIT_S)
+    unprivileged = instance(bin_dir=Path("/bin"), os_user="nobody")
+    result = await run(unprivileged, "sh", "-c", 'echo "$HOME|$USER|$LOGNAME|$XDG_CACHE_HOME"', timeout_s=WAIT_LIMIT_S)
     assert result.output == f"{pwd.getpwnam('nobody').pw_dir}|nobody|nobody|\n"
 
 

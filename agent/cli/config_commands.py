@@ -31,7 +31,7 @@ from agent.daemon.reload_result import WAIT_TIMEOUT_S, request_reload
 from agent.decision.preconditions import PreconditionState
 from agent.decision.severity import Severity
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.errors import ConfigurationError, CoordinationError, UsageError
+from agent.toolkit.errors import ConfigurationError, CoordinationError, QuorateError, UsageError
 
 app = typer.Typer(help="Validate, reload or show the configuration.", no_args_is_help=True)
 
@@ -146,7 +146,8 @@ def reload(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None
     """Reload the configuration of this host's agent.
 
     The agent rereads the file that it was started with. Run this as root or as the agent's user. Exits 0 once the file is in effect, 78 if
-    it is invalid or the agent refuses it, 1 if no agent is running, and 3 if the agent does not report.
+    it is invalid or the agent refuses it, 1 if no agent is running or a removed group is not cleaned up, and 3 if the agent does
+    not report.
 
     Example: quorate config reload
     """
@@ -159,6 +160,8 @@ def reload(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None
         )
     if result.problems:
         raise ConfigurationError(result.problems)
+    if result.unfinished:
+        raise QuorateError("; ".join(result.unfinished))
     echo(f"the agent on {name} has reloaded its configuration")
     for note in result.notes:
         echo(f"  {note}")

@@ -90,8 +90,6 @@ THREAD_SWITCH_INTERVAL_S = 0.0002
 The event loop needs the GIL again after each system call. With Python's default of 5 ms, a lease renewal that takes a dozen sends and
 receives would last seconds during a reload with hundreds of clients connected.
 """
-COMMAND_STOP_TIMEOUT_S = 2.0
-"""How long a stopping agent waits for its running command."""
 SESSION_CLOSE_TIMEOUT_S = 0.3
 WATCHDOG_CONNECT_ATTEMPTS = 2
 """How often to try to connect to the watchdog at startup.
@@ -479,7 +477,7 @@ class App:
             await self._subsystems.stop()
         for is_leader in (False, True):  # leaders stop last, because their leases must last until the next agent renews them
             loops = [loop for loop in parts.groups.values() if (loop.context.runtime_state.held_lease is not None) is is_leader]
-            await asyncio.gather(*(loop.stop(COMMAND_STOP_TIMEOUT_S) for loop in loops))
+            await asyncio.gather(*(loop.stop() for loop in loops))
         for sentinel in parts.sentinel_groups.values():
             await sentinel.stop()
         stop_messages = {name: shutdown_warning(loop.context) for name, loop in parts.groups.items()}

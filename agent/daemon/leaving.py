@@ -26,7 +26,6 @@ from agent.toolkit.files import StorageError
 from agent.watchdog.deadline_file import DeadlineFile
 
 log = structlog.get_logger()
-STOP_TIMEOUT_S = 2.0
 
 
 def groups_to_leave(parts: Parts, reloaded: Configuration) -> tuple[str, ...]:
@@ -101,34 +100,34 @@ async def release_from_watchdog(parts: Parts, names: Sequence[str]) -> None:
             raise ConfigurationError((f"the watchdog still guards {name}: {error}. {advice}",)) from None
 
 
-async def leave(parts: Parts, name: str, reloaded: Configuration) -> None:
-    """Stop managing the group, and remove what this node has stored about it. The leader also removes its keys. Failures are logged."""
+async def leave(parts: Parts, name: str, reloaded: Configuration) -> list[str]:
+    """Stop managing the group, and remove what this node has stored about it. The leader also removes its keys. Return what failed."""
+    failures = []
     is_renamed = _new_name(parts, name, reloaded) is not None
     loop = parts.groups.pop(name)
-    await loop.stop(STOP_TIMEOUT_S)
+    await loop.stop()
     state = loop.context.runtime_state
     if loop.context.service is not None:
         await asyncio.to_thread(remove_stale_rules, parts.configuration, state.group, parts.node)
-        if not is_renamed:
-            await _hand_back(parts, name)
+        hand_back = parts_of(parts.configuration, name).hand_back
+        try:
+            if hand_back is not None and not is_renamed:
+                await hand_back(parts.configuration, name, parts.node)
+        except ActionError as error:
+            advice = f"Stop the agent, and run `quorate leave {name} --config FILE` with the previous file"
+            failures.append(f"its server keeps quorate's settings ({error}). {advice}")
     paths = (member_key(name, parts.node),) if state.held_lease is None else (group_prefix(name), history_prefix(name))
     for coordinator in {parts.coordinator, *parts.coordinators.values()}:
         try:
             for path in paths:
                 await delete_keys(coordinator, path)
         except CoordinationError as error:
-            log.warning("group.not_cleaned_up", group=name, reason=f"its keys remain in the coordinator: {error}")
+            failures.append(f"its keys remain in the coordinator: {error}")
     try:
         await parts.state_dir.remove(name)
     except StorageError as error:
-        log.warning("group.not_cleaned_up", group=name, reason=str(error))
+        failures.append(f"its state files remain: {error}")
+    for failure in failures:
+        log.warning("group.not_cleaned_up", group=name, reason=failure)
     log.info("group.left", group=name, sentence=f"{parts.node} has left the group {name}, and its server is not fenced")
-
-
-async def _hand_back(parts: Parts, name: str) -> None:
-    hand_back = parts_of(parts.configuration, name).hand_back
-    try:
-        if hand_back is not None:
-            await hand_back(parts.configuration, name, parts.node)
-    except ActionError as error:
-        log.warning("group.not_cleaned_up", group=name, reason=f"{error}. Run `quorate leave {name}` with the previous file")
+    return [f"{parts.node} has left {name}, but {failure}" for failure in failures]

@@ -31,6 +31,8 @@ class ReloadResult:
     problems: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     """What the node's servers use now, according to new sessions."""
+    unfinished: tuple[str, ...] = ()
+    """What could not be cleaned up of a group that the file no longer has."""
 
 
 async def write_result(state_dir: Path, result: ReloadResult) -> None:

@@ -299,7 +299,9 @@ class Subsystems:
             await self._update_client.close()
         if self._workers is not None:
             await self._workers.close()
-        await asyncio.gather(*(leave(self._parts, name, reloaded) for name, reloaded in self._leaving.items()))
+        failures = await asyncio.gather(*(leave(self._parts, name, reloaded) for name, reloaded in self._leaving.items()))
+        if unfinished := tuple(failure for of_group in failures for failure in of_group):
+            await write_result(self._parts.state_dir.path, ReloadResult(self._parts.clock.wall_s(), unfinished=unfinished))
 
 
 async def _send_update(client: PeerClient, group: str, member: str, update: ConnectionUpdate, timeout_s: float) -> UpdateReply:

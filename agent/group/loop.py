@@ -50,6 +50,7 @@ from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 log = structlog.get_logger()
 
+STOP_TIMEOUT_S = 2.0
 DEBOUNCE_S = 0.002
 """The minimum delay between iterations, so that changes that arrive together lead to one decision."""
 HEARTBEAT_WINDOW_PERIODS = 0.05
@@ -156,7 +157,7 @@ class GroupLoop:
         self._publish_now.set()
         self._publish_to_standby_site.set()
 
-    async def stop(self, timeout_s: float) -> None:
+    async def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Stop the loop. Running commands may finish within `timeout_s`, and are then cancelled, leaving their journal entries open."""
         self._stopping = True
         await self.executor.finish(timeout_s)

@@ -109,6 +109,14 @@ async def test_removed_group_leaves_ordinary_servers_and_nothing_else(postgres_b
         await eventually_async(lambda: any(last_s - first_s > 1 for first_s, last_s in member.spans))
 
 
+async def test_removal_that_cannot_hand_back_the_server_fails_the_reload(postgres_bin: Path) -> None:
+    async with running_group(ClusterOptions(postgres_bin, lease={"ttl": "10s"})) as group:
+        assert await quorate(group, group.leader, "pause", GROUP, "--reason", "removal") == 0
+        group.cluster.kill_service(group.others[0])
+        edit(group, lambda tree: tree.pop("groups"))
+        assert await reload(group, *group.others, group.leader) == [1, 0, 0]
+
+
 async def test_urls_of_the_coordinator_are_reloaded_unless_one_leads_to_a_copy_of_it(postgres_bin: Path, tmp_path: Path) -> None:
     with etcd_cluster() as etcd, etcd_cluster(servers=1) as copy:
         options = ClusterOptions(postgres_bin, lease={"ttl": "15s"}, coordination={"etcd": {"url": etcd.urls[0]}})

@@ -118,6 +118,7 @@ def test_scripts_for_consul_acls_proxies_and_removal_work(hosts: DebianHosts, tm
     postmaster = hosts.shell(READ_POSTMASTER_PID.replace("pg1", "pg2"))
     hosts.shell(manual_script("Remove", "upgrade.md"))
     assert hosts.shell(READ_POSTMASTER_PID.replace("pg1", "pg2")) == postmaster
+    hosts.run_on("edge1", "psql postgresql://shop:secret@192.0.2.100/postgres -c 'SELECT 1'")
     hosts.sql("pg2", "CREATE TABLE afterwards ()")
     hosts.retry_on("pg1", "runuser -u postgres -- psql -c 'TABLE afterwards'")
     hosts.shell("ssh pg2 test ! -e /opt/quorate")

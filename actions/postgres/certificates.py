@@ -11,6 +11,7 @@ from actions.postgres.process import request_reload
 from actions.postgres.session import PostgresSession
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.toolkit.threads import in_thread
+from agent.toolkit.tls import Tls, TlsError
 
 _SETTINGS = ("ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file")
 _FILES = "SELECT name, current_setting(name) FROM unnest(%s::text[]) AS name WHERE current_setting('ssl')::bool"
@@ -19,6 +20,18 @@ _FILES = "SELECT name, current_setting(name) FROM unnest(%s::text[]) AS name WHE
 async def tls_files(instance: PostgresInstance, session: PostgresSession) -> dict[str, Path]:
     """Return the file of each TLS setting that is in use."""
     return {str(name): instance.data_dir / file for name, file in await session.rows(_FILES, (list(_SETTINGS),)) if file}
+
+
+async def unusable_certificate(instance: PostgresInstance, session: PostgresSession) -> str:
+    """Return why a running server could not load its certificate and key if it were restarted, or "". An encrypted key is not tested."""
+    files = await tls_files(instance, session)
+    if not files or (await session.rows("SHOW ssl_passphrase_command"))[0][0]:
+        return ""
+    try:
+        await in_thread(Tls(verify=False, cert=files.get("ssl_cert_file"), key=files.get("ssl_key_file")).load, "TLS files")
+    except TlsError as error:
+        return str(error)
+    return ""
 
 
 class CertificateRenewal:

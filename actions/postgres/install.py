@@ -78,7 +78,7 @@ def _prepare(instance: PostgresInstance, staged: Path) -> None:
     if is_moved and ((staging / rejoin.COMPLETE_MARKER).exists() or not has_pending_copy(instance)):
         return
     move_to_staging(instance, staged)
-    saved_files.copy_own_files(instance.data_dir, staging)
+    saved_files.copy_own_files(instance.data_dir, staging, instance.config_file)
     files.write_role_settings(staging, standby_settings(instance, None))
     files.write_durably(staging / rejoin.COMPLETE_MARKER, b"")
 

@@ -1,7 +1,7 @@
 """List the files in a data directory that belong to its member: those that its configuration refers to, whatever their names.
 
-The search starts at postgresql.conf in the directory and follows includes of files and directories. Files outside the data directory are
-never overwritten. This module only reads.
+The search starts at postgresql.conf and postgresql.auto.conf, and follows includes of files and directories. Files outside the data
+directory are never overwritten. This module only reads.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ _INCLUDES = frozenset({"include", "include_if_exists", "include_dir"})
 _SETTING_LINE = re.compile(r"^\s*([A-Za-z_]+)\s*=?\s*'((?:[^'\\]|''|\\.)*)'")
 
 
-def own_files(data_dir: Path) -> tuple[str, ...]:
+def own_files(data_dir: Path, config_file: Path | None = None) -> tuple[str, ...]:
     """Return the relative paths of the member's own files, sorted. The default names are included whether or not they exist."""
     root = data_dir.resolve()
     paths = dict.fromkeys(DEFAULT_FILES)
-    pending = [root / MAIN_CONFIG]
+    pending = [config_file or root / MAIN_CONFIG, root / AUTO_CONF]
     visited = set()
     while pending and len(paths) < MAX_FILES:
         file = pending.pop()
@@ -34,10 +34,10 @@ def own_files(data_dir: Path) -> tuple[str, ...]:
             continue
         visited.add(file)
         for name, path in _referenced_files(file, root):
-            if path.is_relative_to(root):
-                paths[str(path.relative_to(root))] = None
+            link_and_target = (path.parent.resolve() / path.name, path.resolve())
+            paths |= dict.fromkeys(str(place.relative_to(root)) for place in link_and_target if place.is_relative_to(root))
             if name in _INCLUDES:
-                pending.append(path)
+                pending.append(path.resolve())
     return tuple(sorted(paths))
 
 
@@ -56,7 +56,7 @@ def _referenced_files(file: Path, root: Path) -> Iterator[tuple[str, Path]]:
         if match is None or name not in _FILE_SETTINGS | _INCLUDES or not match[2]:
             continue
         value = re.sub(r"''|\\(.)", lambda escape: escape[1] or "'", match[2])
-        path = Path(((file.parent if name in _INCLUDES else root) / value).resolve())
+        path = (file.parent if name in _INCLUDES else root) / value
         if name == "include_dir":
             yield from ((name, included) for included in sorted(path.glob("*.conf")) if not included.name.startswith("."))
         else:

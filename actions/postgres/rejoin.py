@@ -148,7 +148,7 @@ class Rewind(_Rejoin):
         await self._wait_for_checkpoint(facts)
         await self._require_primary()  # again, because the replay takes time, and pg_rewind accepts a standby as its source
         await guard.step("rewind")
-        await asyncio.to_thread(saved_files.save_own_files, instance.data_dir)
+        await asyncio.to_thread(saved_files.save_own_files, instance.data_dir, instance.config_file)
         await self._rewind()
         await guard.step("settings")
         await asyncio.to_thread(self._restore_configuration, facts)
@@ -395,7 +395,10 @@ class Copy(_Rejoin):
         files.seal(staging)
         saved_dir = saved_files.saved_files_dir(self.instance.data_dir)
         own_dir = saved_dir if saved_dir.is_dir() else self.instance.data_dir
-        saved_files.copy_own_files(own_dir, staging)
+        if own_dir == saved_dir:
+            saved_files.copy_saved_files(self.instance.data_dir, staging)
+        else:
+            saved_files.copy_own_files(own_dir, staging, self.instance.config_file)
         if not (own_dir / MAIN_CONFIG).exists() and self.instance.config_file is None and self.instance.port != self.upstream.port:
             files.append_setting(staging / MAIN_CONFIG, "port", str(self.instance.port))  # the file is the upstream's
         files.write_role_settings(staging, standby_settings(self.instance, self.upstream, facts.slot))

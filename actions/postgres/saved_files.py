@@ -11,6 +11,7 @@ import contextlib
 import os
 import shutil
 import stat
+from collections.abc import Iterable
 from pathlib import Path
 
 from actions.ownership import set_owner_like
@@ -28,13 +29,13 @@ def is_rewind_unfinished(data_dir: Path) -> bool:
     return saved_files_dir(data_dir).is_dir()
 
 
-def save_own_files(data_dir: Path) -> None:
+def save_own_files(data_dir: Path, config_file: Path | None = None) -> None:
     """Durably save this member's own files. From then on, the data directory counts as incomplete."""
     directory = saved_files_dir(data_dir)
     temporary = directory.with_name(f"{directory.name}-draft")
     shutil.rmtree(temporary, ignore_errors=True)
     make_private_directory(temporary, data_dir.stat())
-    copy_own_files(data_dir, temporary)
+    copy_own_files(data_dir, temporary, config_file)
     temporary.rename(directory)
     sync_directory(directory.parent)
 
@@ -45,7 +46,13 @@ def restore_own_files(data_dir: Path) -> None:
     for name in own_files(data_dir):
         if not os.path.lexists(directory / name):
             (data_dir / name).unlink(missing_ok=True)
-    copy_own_files(directory, data_dir)
+    copy_saved_files(data_dir, data_dir)
+
+
+def copy_saved_files(data_dir: Path, target: Path) -> None:
+    """Copy all saved files to `target`. Their configuration cannot name them, because it may have absolute paths."""
+    directory = saved_files_dir(data_dir)
+    _copy(directory, target, [str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_symlink() or path.is_file()])
 
 
 def discard_saved_files(data_dir: Path) -> None:
@@ -59,9 +66,13 @@ def discard_saved_files(data_dir: Path) -> None:
         shutil.rmtree(discarded)
 
 
-def copy_own_files(source: Path, target: Path) -> None:
+def copy_own_files(source: Path, target: Path, config_file: Path | None) -> None:
     """Copy the member's own files from `source` to `target`. A symbolic link is copied as a link."""
-    for name in own_files(source):
+    _copy(source, target, own_files(source, config_file))
+
+
+def _copy(source: Path, target: Path, names: Iterable[str]) -> None:
+    for name in names:
         path = source / name
         copy = target / name
         with contextlib.suppress(FileNotFoundError):

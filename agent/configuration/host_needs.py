@@ -103,7 +103,8 @@ def files_used_by(configuration: Configuration, node: str) -> Iterator[tuple[Pla
     for place, value in keys_used_by(configuration, node):
         key = str(place[-1])
         names_a_file = key in TLS_FILES | SECRET_FILES or key.endswith("_file")
-        if names_a_file and key not in CREATED_LATER and isinstance(value, str):
+        is_parameter = place[0] == "groups" and place[-2] == "parameters"  # Postgres has its own rules for their paths and modes
+        if names_a_file and key not in CREATED_LATER and not is_parameter and isinstance(value, str):
             yield place, Path(value)
 
 

@@ -233,6 +233,9 @@ class SupportsSettings(Protocol):
     async def start_failure(self) -> str:
         """Return why the service has fallen back to its previous settings, or "" if it has not."""
 
+    async def restart_obstacle(self) -> str:
+        """Return why the running service would not start again, or "" if no reason is known."""
+
     async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:
         """Restart the primary of a paused group in the same role, inside the context. Raises ActionError."""
 

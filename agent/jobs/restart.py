@@ -77,7 +77,7 @@ class RestartSteps(JobKind[P, R]):
             if self._group().leader != self.host.node:
                 return
             await self._require_shared_changes(context, await self._note_changes(context))
-            await self._note_logins(context)
+            await self._prepare_restart(context)
             await context.ensure_owner()
             why = job.why or f"restart of {self.host.node}"
             context.record(replace(context.results, intent=await groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, why)))
@@ -93,7 +93,7 @@ class RestartSteps(JobKind[P, R]):
     async def restart(self, context: JobContext[R]) -> None:
         if CHANGES_KEY not in context.local:  # or the switchover has already restarted it
             await self._note_changes(context)
-        await self._note_logins(context)
+        await self._prepare_restart(context)
         await context.ensure_owner()
         self.host.groups.restart(self.subject, context.job.who, context.job.why)
         await self._wait(context, lambda group: not group.restart_wanted)
@@ -103,7 +103,11 @@ class RestartSteps(JobKind[P, R]):
         service: object = self.host.loops[self.subject].context.service
         return await service.ask_other_nodes() if isinstance(service, SupportsSettings) and service.ask_other_nodes is not None else {}
 
-    async def _note_logins(self, context: JobContext[R]) -> None:
+    async def _prepare_restart(self, context: JobContext[R]) -> None:
+        """Fail if this member would not start again, and note which nodes can log in to it now."""
+        service: object = self.host.loops[self.subject].context.service
+        if isinstance(service, SupportsSettings) and (obstacle := await service.restart_obstacle()):
+            raise JobFailed(f"{self.host.node} was not restarted, because it would not start again: {obstacle}")
         if LOGINS_KEY not in context.local:
             context.local[LOGINS_KEY] = await self._logins()
 

@@ -147,7 +147,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
     async def pause(self, context: Context) -> None:
         if not context.results.has_paused and self._group().paused:
             raise JobFailed(f"an operator has paused {self.subject}")
-        await self._note_logins(context)
+        await self._prepare_restart(context)
         context.record(replace(context.results, has_paused=True))
         await context.save()
         await self._run_intent(context, IntentKind.PAUSE)

@@ -17,6 +17,7 @@ from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
 from actions.instance_process import runs_old_binary
 from actions.postgres import rejoin
 from actions.postgres.archive import START_RESTORE_TIMEOUT_S, configured_restore_command, latest_timeline
+from actions.postgres.certificates import unusable_certificate
 from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import is_initialised, newest_timeline, renew_passfile, restore_partial_segment
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
@@ -284,6 +285,15 @@ class PostgresAdapter:
 
     async def start_failure(self) -> str:
         return await self._settings.start_failure()
+
+    async def restart_obstacle(self) -> str:
+        session = PostgresSession(self._instance)
+        try:
+            return await unusable_certificate(self._instance, session)
+        except (ActionError, psycopg.Error):  # a restart may be the cure for a server that does not respond
+            return ""
+        finally:
+            await session.disconnect()
 
     async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:
         session = PostgresSession(self._instance)

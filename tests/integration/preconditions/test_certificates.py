@@ -127,6 +127,14 @@ async def test_postgres_loads_a_renewed_certificate(postgres_bin: Path, monkeypa
         await assert_renewal(postgres_certificate, context, server.data_dir, postgres_service)
         assert "could not" not in server.log_file.read_text()
 
+        service = postgres_service(context.configuration, "main", "n1")
+        assert await service.restart_obstacle() == ""
+        old_key = (server.data_dir / "server.key").read_bytes()
+        issue(server.data_dir, 300)
+        (server.data_dir / "server.key").write_bytes(old_key)
+        assert "server.crt" in await service.restart_obstacle()
+        await service.close()
+
 
 @pytest.mark.slow
 @pytest.mark.extended

@@ -1,3 +1,4 @@
+import shutil
 from pathlib import Path
 
 import pytest
@@ -80,3 +81,16 @@ def test_private_directory_keeps_the_owner_and_allows_at_most_group_read(data_di
     saved_files.make_private_directory(data_dir / "x", data_dir.stat())
     assert (data_dir / "x").stat().st_mode & 0o777 == 0o750
     assert (data_dir / "x").stat().st_uid == data_dir.stat().st_uid
+
+
+@pytest.mark.parametrize("named_in", ["data/postgresql.conf", "data/postgresql.auto.conf", "outside.conf"])
+def test_key_and_link_with_absolute_paths_are_preserved_wherever_they_are_named(data_dir: Path, named_in: str) -> None:
+    certificates = data_dir / "certs"
+    certificates.mkdir()
+    (certificates / "host.key").write_text("mine")
+    (certificates / "host.crt").symlink_to("/etc/elsewhere")
+    (data_dir.parent / named_in).write_text(f"ssl_cert_file = '{certificates}/host.crt'\nssl_key_file = '{certificates}/host.key'\n")
+    saved_files.save_own_files(data_dir, *([data_dir.with_name(named_in)] if named_in == "outside.conf" else []))
+    shutil.rmtree(certificates)
+    saved_files.restore_own_files(data_dir)
+    assert ((certificates / "host.key").read_text(), (certificates / "host.crt").readlink()) == ("mine", Path("/etc/elsewhere"))

@@ -76,3 +76,9 @@ def test_check_files_are_required_only_where_the_check_runs(base: str) -> None:
     config = make_config(base, extra=check)
     assert [line.split(": ")[0] for line in missing_users_and_files(config, "pg1")] == ["api.tokens_file"]
     assert [line.split(": ")[0] for line in missing_users_and_files(config, "pg2")] == ["api.tokens_file", "checks.pg.password_file"]
+
+
+def test_files_in_parameters_are_left_to_postgres(base: str, secret: Path) -> None:
+    secret.chmod(0o644)
+    parameters = f"{{socket_dir: /run/postgresql, parameters: {{ssl_cert_file: {secret}, ssl_key_file: certs/host.key}}}}"
+    assert missing_users_and_files(parse(base.replace("{socket_dir: /run/postgresql}", parameters), "f", {}), "pg1") == ()

@@ -127,8 +127,16 @@ async def test_replay_before_a_rewind_may_take_longer_than_the_timeouts_while_it
 async def test_rewind_keeps_local_configuration_files_in_the_data_directory() -> None:
     async with AsyncExitStack() as stack:
         diverged = await make_diverged_pair(stack, VERSIONS[0], config_inside=True)
+        key = diverged.old.server.data_dir / "certs" / "host.key"
+        key.parent.mkdir()
+        key.write_text("mine")
+        for path in (key.parent, key):
+            chown_to_os_user(path)
+        with (diverged.old.server.data_dir / "postgresql.conf").open("a") as file:
+            file.write(f"ssl_key_file = '{key}'\n")
         await diverged.old.do(rewind(diverged))
         await assert_rejoined(diverged)
+        assert key.read_text() == "mine"
 
 
 async def test_standby_that_was_ahead_of_the_timeline_switch_is_rewound() -> None:

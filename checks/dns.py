@@ -107,7 +107,7 @@ class DnsCheck(TargetCheck[DnsOptions]):
     asks: ClassVar[str] = "a DNS name: its addresses and the response time"
     example: ClassVar[str] = """\
 db-name:
-  type: dns                            # needs the Python package dnspython: pip install 'quorate[dns]'
+  type: dns                            # needs the extra dns
   name: db.example.test
   expect: [192.0.2.10]                 # the expected addresses; by default, any address is accepted
   #server: 192.0.2.53                  # default: the name servers in resolv.conf

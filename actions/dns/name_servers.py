@@ -16,6 +16,7 @@ from actions.base import ActionError
 from actions.dns.options import parse_server
 from actions.dns.records import DesiredSets, RecordKey, Records, RecordSets, first_difference
 from actions.endpoint import EndpointState
+from agent.toolkit.extras import install_command
 
 TIMEOUT_S = 3.0
 """For all the queries to one server."""
@@ -71,7 +72,7 @@ class NameServers:
     async def ask(self, keys: tuple[RecordKey, ...]) -> tuple[Answer, ...]:
         """Read the records from every server, within TIMEOUT_S."""
         if self._reader is None:
-            return (Answer("", problem="dnspython is not installed (pip install 'quorate[dns]')"),)
+            return (Answer("", problem=f"dnspython is not installed ({install_command('dns')})"),)
         if not self.servers:
             return (Answer("", problem=self.discovery_error),) if self.discovery_error else ()
         return tuple(await asyncio.gather(*(self._ask(self._reader, server, keys) for server in self.servers[:MAX_SERVERS])))

@@ -71,7 +71,7 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
     zone: example.test
     ttl: 5
     addresses: {}
-    name_servers: [192.0.2.53, 192.0.2.54]   # where the name is verified (pip install 'quorate[dns]'); default: the zone's NS records
+    name_servers: [192.0.2.53, 192.0.2.54]   # where the name is verified (needs the extra dns); default: the zone's NS records
     url: http://192.0.2.53:8081
     ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
     server_id: localhost

@@ -22,10 +22,10 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
 
     kind: ClassVar[str] = "rfc2136"
     options_model: ClassVar[type[BaseModel]] = Rfc2136Options
-    description: ClassVar[str] = "a DNS record on your own server: BIND, Knot or PowerDNS (`pip install 'quorate[dns]'`)"
+    description: ClassVar[str] = "a DNS record on your own server: BIND, Knot or PowerDNS (needs the extra `dns`)"
     example: ClassVar[str] = """\
 - dns:                          # a DNS record for the leader; checked and corrected every 10 s, and never delays a failover
-    provider: rfc2136           # dynamic updates on your own server: BIND, Knot, PowerDNS (pip install 'quorate[dns]')
+    provider: rfc2136           # dynamic updates on your own server: BIND, Knot, PowerDNS (needs the extra dns)
     name: db                    # relative to the zone, or a list such as [db, db-rw]; @ is the zone apex
     zone: example.test
     ttl: 5                      # the TTL of the records, in seconds

@@ -41,10 +41,10 @@ class Route53(DnsEndpoint[Route53Options]):
 
     kind: ClassVar[str] = "route53"
     options_model: ClassVar[type[BaseModel]] = Route53Options
-    description: ClassVar[str] = "a DNS record at Amazon Route 53 (`pip install 'quorate[route53]'`)"
+    description: ClassVar[str] = "a DNS record at Amazon Route 53 (needs the extra `route53`)"
     example: ClassVar[str] = """\
 - dns:
-    provider: route53           # Amazon Route 53 (pip install 'quorate[route53]')
+    provider: route53           # Amazon Route 53 (needs the extra route53)
     name: db                    # this key, and those below without a comment, work as for rfc2136
     zone: example.test
     ttl: 5

@@ -15,6 +15,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.notification_references import is_webhook_url
 from agent.configuration.notifications import Webhook
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.extras import install_command
 from agent.toolkit.masking import remember, secrets_in_url
 from agent.toolkit.secrets import permission_warning, read_small_file
 
@@ -28,7 +29,7 @@ def missing_apprise_errors(configuration: Configuration) -> tuple[str, ...]:
     if not apprise_channels or find_spec("apprise") is not None:
         return ()
     return (
-        f"notifications.{apprise_channels[0]}.urls_file requires the Python package apprise. Install it with pip install 'quorate[notify]'",
+        f"notifications.{apprise_channels[0]}.urls_file requires the Python package apprise. Install it with {install_command('notify')}",
     )
 
 

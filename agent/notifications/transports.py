@@ -22,6 +22,7 @@ from agent.configuration.notification_files import read_apprise_urls, read_webho
 from agent.configuration.notifications import Channel, Webhook
 from agent.notifications.notices import Message, text_of, title_of, webhook_body
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.extras import install_command
 from agent.toolkit.http_response import SUCCESS_STATUSES
 from agent.toolkit.linux import memory_file
 from agent.toolkit.masking import mask, secrets_in_url
@@ -157,7 +158,7 @@ async def _run_child(request: dict[str, object], environment: dict[str, str]) ->
         await run_to_end((sys.executable, "-P", str(CHILD_SCRIPT)), environment, APPRISE_TIMEOUT_S, output, stdin=stdin)
         response = json.loads(next(line for line in reversed(output.text.splitlines()) if line.startswith("{")))
         if "missing" in response:
-            raise ActionError("the Python package apprise is not installed. Run: pip install 'quorate[notify]'")
+            raise ActionError(f"the Python package apprise is not installed. Run: {install_command('notify')}")
         return [(bool(result["taken"]), str(result["said"])) for result in response["addresses"]]
     except TimeoutError:
         raise ActionError(f"Apprise timed out after {APPRISE_TIMEOUT_S:g} s and was killed") from None

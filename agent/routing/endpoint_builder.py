@@ -19,6 +19,7 @@ from agent.configuration.routing import applies_in, dns_options_of, site_of_node
 from agent.decision.view import EndpointView
 from agent.routing.endpoints import LeaderEndpoints
 from agent.toolkit.clock import Clock
+from agent.toolkit.extras import install_command
 
 EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53", "pyroute2": "net"}
 """The quorate extra that installs each library."""
@@ -70,9 +71,9 @@ def _build_endpoint(
         return build(options)
     except ImportError as error:
         package = (error.name or "").partition(".")[0]
-        install_command = f"pip install 'quorate[{extra or EXTRAS.get(package, package)}]'"
+        command = install_command(extra or EXTRAS.get(package, package))
         return UnavailableEndpoint(
-            options, f"{key} of {config_path}", f"{config_path} requires the Python package {package}. Install it with {install_command}"
+            options, f"{key} of {config_path}", f"{config_path} requires the Python package {package}. Install it with {command}"
         )
 
 

@@ -13,6 +13,7 @@ from agent.configuration.model import Group
 from agent.configuration.routing import applies_in, vips_of
 from agent.routing.vips import VipDriver
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.extras import install_command
 
 
 def build_vips(name: str, group: Group, node: str, site: str | None = None) -> tuple[VipDriver, ...]:
@@ -22,8 +23,8 @@ def build_vips(name: str, group: Group, node: str, site: str | None = None) -> t
         return tuple(driver for options in entries for driver in _build_drivers(options, name, node))
     except ImportError as error:
         message = (
-            f"groups.{name}.follows_leader: a vip requires the Python package {error.name or 'pyroute2'}. Install it with pip install "
-            "'quorate[net]'"
+            f"groups.{name}.follows_leader: a vip requires the Python package {error.name or 'pyroute2'}. Install it with "
+            f"{install_command('net')}"
         )
         raise ConfigurationError((message,)) from None
 

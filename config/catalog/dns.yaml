@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../schema.json
-# Example checks for DNS names. Requires pip install 'quorate[dns]'.
+# Example checks for DNS names. Requires the extra dns.
 nodes:
   app1: {address: 192.0.2.51, api: 192.0.2.51:8480}
 coordination:

@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../schema.json
-# Example checks for gRPC servers. Requires pip install 'quorate[grpc]'.
+# Example checks for gRPC servers. Requires the extra grpc.
 checks:
   orders:
     type: grpc

@@ -44,7 +44,7 @@ groups:
       preempt: false                        # fail back with `quorate switchover --site east`
     follows_leader:
       - dns:
-          provider: rfc2136                 # needs pip install 'quorate[dns]'; or route53, cloudflare, powerdns
+          provider: rfc2136                 # needs the extra dns; or route53, cloudflare, powerdns
           server: 203.0.113.53
           tsig_file: /etc/quorate/tsig.key
           zone: example.test

@@ -31,7 +31,7 @@ groups:
     witnesses: [edge1]                    # if it also runs Postgres, make it a member instead
     durability: sync
     follows_leader:
-      - vip: {address: 192.0.2.100/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]'
+      - vip: {address: 192.0.2.100/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and the extra net
     postgres:
       data_dir: /var/lib/postgresql/15/main
       config_file: /etc/postgresql/15/main/postgresql.conf

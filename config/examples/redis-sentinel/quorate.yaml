@@ -27,7 +27,7 @@ groups:
     engine: sentinel
     members: {redis1: {}, redis2: {}, redis3: {}}
     follows_leader:
-      - vip: {address: 192.0.2.101/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]'
+      - vip: {address: 192.0.2.101/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and the extra net
       - hook: {on_elected: [/usr/local/bin/tell-the-cache-warmer]}
     sentinel:
       sentinels: [192.0.2.21:26379, 192.0.2.22:26379, 192.0.2.23:26379]

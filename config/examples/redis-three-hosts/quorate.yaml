@@ -31,7 +31,7 @@ groups:
       redis3: {priority: 80}
     lease: {ttl: 2s, renew: 500ms, fence_budget: 300ms}
     follows_leader:
-      - vip: {address: 192.0.2.100/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]'
+      - vip: {address: 192.0.2.100/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and the extra net
     redis:
       data_dir: /var/lib/redis
       config_file: /etc/redis/redis.conf

@@ -31,7 +31,7 @@ groups:
     witnesses: [watcher]
     lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}
     follows_leader:
-      - vip: {address: 192.0.2.100/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]'
+      - vip: {address: 192.0.2.100/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and the extra net
     service:
       runs: everywhere
       unit: traefik.service

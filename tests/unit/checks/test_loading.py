@@ -6,6 +6,7 @@ from importlib.metadata import EntryPoint
 
 import pytest
 
+from agent.toolkit.extras import install_command
 from checks import loading
 from checks.loading import KindUnavailable, UnknownKind, known_kinds, load_kind
 
@@ -79,4 +80,4 @@ def test_broken_plugin_is_reported_as_unavailable(monkeypatch: pytest.MonkeyPatc
 def test_a_missing_optional_package_names_its_extra(kind: str, extra: str) -> None:
     script = f"import sys; sys.modules[{extra!r}] = None; from checks.loading import load_kind; load_kind({kind!r})"
     output = subprocess.run([sys.executable, "-c", script], check=False, capture_output=True, text=True, timeout=240).stderr
-    assert output.endswith(f"pip install 'quorate[{extra}]'\n")
+    assert output.endswith(f"{install_command(extra)}\n")

@@ -7,6 +7,7 @@ import pytest
 from agent.configuration import notification_files
 from agent.configuration.loader import parse
 from agent.configuration.notification_files import missing_apprise_errors
+from agent.toolkit.extras import install_command
 from tests.unit.agent.preconditions.running import failures
 
 FILE = """\
@@ -45,5 +46,5 @@ def test_missing_apprise_package_is_reported_with_the_install_command(tmp_path: 
     assert missing_apprise_errors(configuration) == ()
     monkeypatch.setattr(notification_files, "find_spec", lambda _: None)
     assert missing_apprise_errors(configuration) == (
-        "notifications.ops.urls_file requires the Python package apprise. Install it with pip install 'quorate[notify]'",
+        f"notifications.ops.urls_file requires the Python package apprise. Install it with {install_command('notify')}",
     )

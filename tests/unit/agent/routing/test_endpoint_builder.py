@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import re
 import sys
 from functools import partial
 
@@ -14,6 +15,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.routing.endpoint_builder import UnavailableEndpoint, build_endpoints, local_endpoints, local_leader
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.extras import install_command
 from tests.contract.proxy_harness import MemoryPauses
 from tests.unit.actions.clouds.entries import PG1, endpoint_of
 from tests.unit.agent.engines.sentinel.test_loop import CONFIG_TEXT as SENTINEL_CONFIG
@@ -89,7 +91,7 @@ async def test_missing_package_makes_only_its_own_endpoint_unavailable(
     endpoints = build_endpoints("pg-main", configuration.groups["pg-main"])
     assert len(endpoints) == 5
     unavailable = next(endpoint for endpoint in endpoints if isinstance(endpoint, UnavailableEndpoint))
-    with pytest.raises(ActionError, match=rf"follows_leader\[\d\] .* {package}\..* pip install 'quorate\[{extra}\]'$"):
+    with pytest.raises(ActionError, match=rf"follows_leader\[\d\] .* {package}\..* {re.escape(install_command(extra))}$"):
         await unavailable.read_state(local_leader(configuration, "pg-main", "pg1"))
 
 
@@ -98,7 +100,7 @@ async def test_missing_sdk_of_a_cloud_names_its_extra(monkeypatch: pytest.Monkey
         monkeypatch.delitem(sys.modules, name, raising=False)
     monkeypatch.setitem(sys.modules, "hcloud", None)
     cloud = {"provider": "hetzner", "servers": {"pg1": 1}, "url": "http://127.0.0.1:1"}
-    with pytest.raises(ActionError, match=r"hcloud\..* pip install 'quorate\[hetzner\]'$"):
+    with pytest.raises(ActionError, match=rf"hcloud\..* {re.escape(install_command('hetzner'))}$"):
         await endpoint_of({"address": "203.0.113.10/32", "cloud": cloud}).verify_access(PG1)
 
 

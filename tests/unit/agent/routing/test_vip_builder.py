@@ -7,6 +7,7 @@ import pytest
 from agent.configuration.model import Group
 from agent.routing.vip_builder import build_vips
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.extras import install_command
 
 
 def types_and_names(*vips: dict[str, object]) -> list[tuple[str, str]]:
@@ -47,5 +48,5 @@ def test_vip_without_pyroute2_gives_one_configuration_error(monkeypatch: pytest.
         monkeypatch.delitem(sys.modules, module, raising=False)
     with pytest.raises(ConfigurationError) as caught:
         types_and_names({"address": "192.0.2.100/24"})
-    expected = "groups.pg-main.follows_leader: a vip requires the Python package pyroute2. Install it with pip install 'quorate[net]'"
+    expected = f"groups.pg-main.follows_leader: a vip requires the Python package pyroute2. Install it with {install_command('net')}"
     assert caught.value.problems == (expected,)

@@ -1,4 +1,4 @@
-"""Lets the storage, HTTP and Traefik checks know that their level was not configured, and lets Traefik's fall back to liveness."""
+"""Lets a check know that its level was not configured, and lets Traefik's fall back to liveness."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Check a container, or the replicas of a Compose or Swarm service, through the Docker Engine of this host.
 
-liveness: the container is running. readiness: its own health check passes too, if it has one. deep: it has not restarted since the last run
-and uses the expected image. A paused container or an unreachable engine is unknown, because neither shows that the service is down.
+liveness: the container is running. readiness: its own health check passes too, if it has one, and it is not in a crash loop. deep: it has
+not restarted since the last run and uses the expected image.
 """
 
 from __future__ import annotations
@@ -9,9 +9,11 @@ from __future__ import annotations
 import asyncio
 import math
 import re
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from importlib import import_module
+from itertools import islice
 from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field, model_validator
@@ -19,7 +21,9 @@ from pydantic import AfterValidator, Field, model_validator
 from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState, DockerClient, DockerError, Replicas
 from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
-from checks.findings import Cause, Finding, alert_only, degraded, healthy, joined, unhealthy, unknown
+from checks.crash_loop import RestartWatch
+from checks.default_level import DefaultLevelOptions
+from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown
 from checks.network import Progress, Reason, TargetCheck
 from checks.tls_trust import TlsCheckOptions, explain_connect_error
 
@@ -40,7 +44,7 @@ def _validate_host(value: str) -> str:
     return value
 
 
-class DockerOptions(TlsCheckOptions):
+class DockerOptions(TlsCheckOptions, DefaultLevelOptions):
     """Options of `type: docker`."""
 
     container: Annotated[str, Field(pattern=f"^{_NAME}$")] | None = None
@@ -109,7 +113,7 @@ class DockerCheck(TargetCheck[DockerOptions]):
     asks: ClassVar[str] = "a Docker container, or the replicas of a Compose or Swarm service"
     example: ClassVar[str] = """\
 shop-container:
-  type: docker                       # liveness: running; readiness: its health check passes; deep: no restarts, expected image
+  type: docker                       # liveness: running; readiness: its health check passes, no crash loop; deep: no restart
   container: shop                    # or one of the next two keys
   #compose_service: shop/web         # PROJECT/SERVICE
   #swarm_service: shop_web           # the Docker Engine must be a manager
@@ -123,6 +127,7 @@ shop-container:
         super().__init__(level, options, "the Docker Engine")
         import_module(SDK_MODULE)  # a check is built in a worker or a thread, and no run has to wait for this
         self._restarts: int | None = None
+        self._watch = RestartWatch(level, options)
         self._engine = DockerClient(options.host, math.inf, options.client_tls)
 
     async def _probe_target(self, progress: Progress) -> Result:
@@ -140,24 +145,38 @@ shop-container:
         if container.state is ContainerState.RUNNING:  # restarts are reported only while it is running
             self._restarts = container.restarts
         finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
-        return finding.result(DockerFacts(container.state.value, container.health, container.restarts, container.image))
+        facts = DockerFacts(container.state.value, container.health, container.restarts, container.image)
+        return self._conclude(finding, {self.options.container: container}, facts)
+
+    def _conclude(self, finding: Finding, containers: Mapping[str, Container], facts: Facts) -> Result:
+        now_s = time.monotonic()
+        self._watch.update({name: container.restarts for name, container in containers.items()}, now_s)
+        findings = (*islice(self._watch.findings(now_s), 1), finding)
+        return conclude(findings, joined(findings), facts)
 
     async def _probe_service(self) -> Result:
         options = self.options
         name = options.compose_service or options.swarm_service or ""
-        replicas: Replicas | None
+        containers: Mapping[str, Container] = {}
         if options.compose_service is None:
             replicas = await self._engine.swarm_replicas(name)
         else:
-            replicas = await self._engine.compose_replicas(*name.split("/"))
-        if replicas is None or (options.compose_service is not None and not replicas.expected):
+            containers = await self._engine.compose_containers(*name.split("/"))
+            running = [container for container in containers.values() if container.state is ContainerState.RUNNING]
+            ready = [container for container in running if container.health not in ("starting", "unhealthy")]
+            replicas = Replicas(len(containers), len(running), len(ready)) if containers else None
+        if replicas is None:
             return unhealthy(Cause.NOT_FOUND, f"service {name} does not exist").result()
         is_liveness = self.level is Level.LIVENESS
         facts = ServiceFacts(replicas.running if is_liveness else replicas.ready, options.replicas or replicas.expected)
         sentence = f"{facts.running} of {facts.expected} replicas of {name} are {'running' if is_liveness else 'ready'}"
-        if facts.running >= facts.expected:
-            return healthy(sentence).result(facts)
-        return (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, sentence).result(facts)
+        if not facts.expected:
+            finding = unhealthy(Cause.TOO_FEW_REPLICAS, f"{name} has no tasks: it is scaled to 0, or no node meets its constraints")
+        elif facts.running >= facts.expected:
+            finding = healthy(sentence)
+        else:
+            finding = (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, sentence)
+        return self._conclude(finding, containers, facts)
 
 
 def _engine_failure(error: DockerError) -> Finding:

@@ -31,6 +31,7 @@ _SERVING = b"\x08\x01"
 _FRAME_HEADER_BYTES = 5
 _NOT_FOUND = "5"
 _UNIMPLEMENTED = "12"
+_PROXY_ERRORS = {"401": Cause.AUTHENTICATION_FAILED, "403": Cause.PERMISSION_DENIED, "404": Cause.ENDPOINT_NOT_FOUND}
 _ACCESS_ERRORS = {"7": Cause.PERMISSION_DENIED, "16": Cause.AUTHENTICATION_FAILED}
 
 
@@ -79,7 +80,7 @@ class GrpcCheck(TargetCheck[GrpcOptions]):
     asks: ClassVar[str] = "a gRPC server: what its standard health service reports"
     example: ClassVar[str] = """\
 orders:
-  type: grpc                         # needs the Python package h2: pip install 'quorate[grpc]'
+  type: grpc                         # needs the extra grpc
   address: 127.0.0.1:50051
   #service: shop.Orders              # default: the server as a whole
   tls: false
@@ -173,7 +174,11 @@ def evaluate(options: GrpcOptions, response: Response) -> Finding:
     subject = f"{options.service} on {address}" if options.service else address
     status = response.headers.get("grpc-status")
     if status is None:
-        return unhealthy(Cause.INVALID_RESPONSE, f"{address} sent HTTP status {clean(response.headers.get(':status', ''))} without gRPC")
+        http_status = response.headers.get(":status", "")
+        sentence = f"{address} sent HTTP status {clean(http_status)} without gRPC"
+        return (
+            unknown(_PROXY_ERRORS[http_status], sentence) if http_status in _PROXY_ERRORS else unhealthy(Cause.INVALID_RESPONSE, sentence)
+        )
     if status == _UNIMPLEMENTED:
         return unknown(Cause.ENDPOINT_NOT_FOUND, f"{address} has no health service; register grpc.health.v1.Health, or use a tcp check")
     if status == _NOT_FOUND:

@@ -1,4 +1,4 @@
-"""Check an HTTP endpoint with one request. Redirects are not followed, proxy variables are ignored, and the body is bounded.
+"""Check an HTTP endpoint with one request, and its redirects if they are wanted. Proxy variables are ignored, and the body is bounded.
 
 All levels send the same request. At deep, or without `level`, a slow response and an expiring certificate are also reported.
 """
@@ -10,8 +10,9 @@ import contextlib
 import json
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from time import time
 from typing import Annotated, ClassVar, Literal
@@ -26,7 +27,9 @@ from agent.toolkit.headers_file import HEADER_NAME, read_headers_file
 from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.http_session import fetch, open_session
 from agent.toolkit.option_types import Duration
+from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
+from agent.toolkit.tls import Tls
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, RunLog, Unit
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
@@ -35,6 +38,8 @@ from checks.http_client import CONNECTING, HttpUrl, StatusCodes, explain_client_
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, TargetCheck, join_some
 from checks.tls_trust import DAY_S, TlsCheckOptions, certificate_chain, context_for, not_after, time_left
 
+MAX_REDIRECTS = 10
+_REDIRECTS = (301, 302, 303, 307, 308)
 _PERCENT_ENCODED = re.compile(r"(?=.*%)(?:[\w.~:/?#\[\]@!$&'()*+,;=-]|%[0-9A-Fa-f]{2})+", re.ASCII)
 """Such a URL is sent as it is written, because it may be signed. aiohttp would decode some of it."""
 
@@ -54,6 +59,8 @@ class HttpOptions(TlsCheckOptions, BodyOptions, DefaultLevelOptions):
     method: Literal["GET", "HEAD", "OPTIONS", "POST"] = "GET"
     expect_status: StatusCodes = ("2xx",)
     """The HTTP status codes or classes that count as healthy."""
+    follow_redirects: bool = False
+    """Follow up to 10 redirects. Another origin gets no configured header, body or client certificate."""
     body: str | None = Field(default=None, max_length=64 << 10)
     """The body of a POST request. Its Content-Type is application/json if it is JSON, and otherwise text/plain."""
     headers: Annotated[dict[str, SecretStr], AfterValidator(_validate_headers)] = Field(default_factory=dict)
@@ -94,6 +101,15 @@ MEASUREMENTS: tuple[Measurement[HttpFacts], ...] = (
 )
 
 
+@dataclass(frozen=True, slots=True)
+class _Request:
+    method: str
+    url: URL
+    headers: Mapping[str, str]
+    body: str | None
+    tls: Tls
+
+
 class HttpCheck(TargetCheck[HttpOptions]):
     """Probes one URL."""
 
@@ -108,6 +124,7 @@ web:
   url: http://127.0.0.1:8080/health  # the URL to request, without credentials
   method: GET                        # GET, HEAD, OPTIONS or POST
   expect_status: [2xx]               # status codes or classes that count as healthy
+  follow_redirects: false            # up to 10; another origin gets no configured header, body or client certificate
   #expect_json: {status: UP}         # JMESPath expressions, each with the value that it must have
   #expect_text: Welcome              # must occur in the body, also as part of a word; prefer expect_json
   #expect_regex: 'version \\d+'       # must match somewhere in the body; RE2 syntax
@@ -127,78 +144,88 @@ web:
     def __init__(self, level: Level, options: HttpOptions) -> None:
         super().__init__(level, options, options.url)
         self._is_deep = level is Level.DEEP or options.has_default_level
-        self._url = URL(options.url, encoded=_PERCENT_ENCODED.fullmatch(options.url) is not None)
+        self._url = _parse_url(options.url)
         self._headers = {name: content.get_secret_value() for name, content in options.headers.items()}
         if options.body is not None:
             self._headers = _merged({"Content-Type": _content_type(options.body)}, self._headers)
-        self._session: aiohttp.ClientSession | None = None
-        """Kept between runs, to save the CPU time of building it. It keeps no connection."""
+        self._sessions: dict[Tls | None, aiohttp.ClientSession] = {}
+        """Kept between runs, to save the CPU time of building them. They keep no connection."""
         self._progress = Progress(RunLog())
         """That of the current run, for the session's callbacks."""
         self._transport: asyncio.Transport | None = None
         self._expires_wall_s: float | None = None
 
     async def close(self) -> None:
-        if self._session is not None:
-            await self._session.close()
-            self._session = None
+        while self._sessions:
+            await self._sessions.popitem()[1].close()
 
     async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
         from_file = {} if options.headers_file is None else await _read_headers(options.headers_file, progress)
-        if self._session is None:
-            context = context_for(options.client_tls) if self._url.scheme == "https" else None
-            self._session = open_session(context, resolve=self._resolve, keepalive_s=None, on_connected=self._on_connected)
-        progress.enter(CONNECTING)
+        request = _Request(options.method, self._url, _merged(self._headers, from_file), options.body, options.client_tls)
+        self._session_for(request)
+        self._expires_wall_s = None
         started_s = progress.elapsed_s
-        response = await self._send(self._session, _merged(self._headers, from_file, {"Accept-Encoding": "identity"}), progress)
+        response = await self._send(request, progress)
+        redirects = 0
+        while options.follow_redirects and _is_redirect(response):
+            redirects += 1
+            if redirects > MAX_REDIRECTS:
+                raise ProbeFailed(Reason.FAILED, f"{options.url} redirects more than {MAX_REDIRECTS} times", Cause.UNEXPECTED_STATUS)
+            request = _redirected(request, response)
+            response = await self._send(request, progress)
         facts = HttpFacts(response.status, len(response.body), progress.elapsed_s - started_s, self._expires_wall_s)
-        summary = f"{options.url} returned HTTP {response.status}"
+        summary = f"{self._name_of(request)} returned HTTP {response.status}"
         if not response.is_one_of(options.expect_status):
-            return unhealthy(Cause.UNEXPECTED_STATUS, f"{summary}, expected {' or '.join(options.expect_status)}").result(facts)
+            sentence = f"{summary}, expected {' or '.join(options.expect_status)}{_redirect_advice(request, response)}"
+            return unhealthy(Cause.UNEXPECTED_STATUS, sentence).result(facts)
         if unmet := tuple(body_findings(options, response.body, response.headers)):
             return conclude(unmet, f"{summary}, but {join_some((finding.sentence for finding in unmet), '; ', 3)}", facts)
         findings = (healthy(summary), *self._findings(facts, progress.timeout_s))
         return conclude(findings, joined(findings), facts)
 
-    async def _send(self, session: aiohttp.ClientSession, headers: Mapping[str, str], progress: Progress) -> HttpResponse:
-        options = self.options
+    def _name_of(self, request: _Request) -> str:
+        return self.options.url if request.url == self._url else f"{self.options.url} (redirected to {_shown(request.url)})"
+
+    def _session_for(self, request: _Request) -> aiohttp.ClientSession:
+        tls = request.tls if request.url.scheme == "https" else None
+        if tls not in self._sessions:
+            context = None if tls is None else context_for(tls)
+            self._sessions[tls] = open_session(context, resolve=self._resolve, keepalive_s=None, on_connected=self._on_connected)
+        return self._sessions[tls]
+
+    async def _send(self, request: _Request, progress: Progress) -> HttpResponse:
         self._progress = progress
+        name = self._name_of(request)
+        progress.enter(CONNECTING)
         try:
             return await fetch(
-                session,
-                options.method,
-                self._url,
-                BODY_LIMIT_BYTES if options.needs_body else 0,
+                self._session_for(request),
+                request.method,
+                request.url,
+                BODY_LIMIT_BYTES if self.options.needs_body else 0,
                 partial(note_status, progress),
-                headers=headers,
-                data=None if options.body is None else options.body.encode(),
-                middlewares=(self._send_once,),
+                headers=_merged(request.headers, {"Accept-Encoding": "identity"}),
+                data=None if request.body is None else request.body.encode(),
+                middlewares=(partial(_send_once, name),),
             )
         except aiohttp.ClientError as error:
-            raise explain_client_error(error, options.url) from None
+            raise explain_client_error(error, name) from None
         finally:
             if self._transport is not None:
                 abort(self._transport)  # closing a TLS connection would wait for the server
                 self._transport = None
-
-    async def _send_once(self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-        """Convert errors before aiohttp sees them, because it would repeat a request whose connection was closed."""
-        try:
-            return await send(request)
-        except aiohttp.ClientError as error:
-            raise explain_client_error(error, self.options.url) from None
 
     async def _resolve(self, host: str) -> list[str]:
         return await resolve_as_step(self._progress, RESOLVER, host)
 
     def _on_connected(self, transport: asyncio.Transport) -> None:
         note_connected(self._progress)
-        self._expires_wall_s = None
         if (connection := transport.get_extra_info("ssl_object")) is not None:
             self._transport = transport
             with contextlib.suppress(ValueError):
-                self._expires_wall_s = next(map(not_after, certificate_chain(connection, is_verified=False)), None)
+                own_expiry = map(not_after, islice(certificate_chain(connection, is_verified=False), 1))
+                self._expires_wall_s = min(filter(None, (self._expires_wall_s, *own_expiry)), default=None)
 
     def _findings(self, facts: HttpFacts, timeout_s: float) -> Iterator[Finding]:
         options = self.options
@@ -212,6 +239,56 @@ web:
             if remaining_s < limit_s:
                 message = f"its certificate expires in {time_left(remaining_s)} (degraded_before_expiry: {time_left(limit_s)})"
                 yield degraded(Cause.CERTIFICATE_EXPIRES_SOON, message)
+
+
+async def _send_once(name: str, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """Convert errors before aiohttp sees them, because it would repeat a request whose connection was closed."""
+    try:
+        return await send(request)
+    except aiohttp.ClientError as error:
+        raise explain_client_error(error, name) from None
+
+
+def _parse_url(text: str) -> URL:
+    return URL(text, encoded=_PERCENT_ENCODED.fullmatch(text) is not None)
+
+
+def _shown(url: URL) -> str:
+    """Return a URL from a server for a message, without its query, which may have a token."""
+    return clean(str(url.with_query(None).with_fragment(None)), 100)
+
+
+def _is_redirect(response: HttpResponse) -> bool:
+    return response.status in _REDIRECTS and "Location" in response.headers
+
+
+def _location(request: _Request, response: HttpResponse) -> URL | None:
+    """Return the target of a redirect without credentials, or None if it is not an HTTP URL."""
+    with contextlib.suppress(ValueError):
+        url = request.url.join(_parse_url(response.headers["Location"]))
+        if url.scheme in ("http", "https") and url.host and url.port:
+            return url.with_user(None)
+    return None
+
+
+def _redirected(request: _Request, response: HttpResponse) -> _Request:
+    """Return the request that follows a redirect. aiohttp would send every header but Authorization to another origin."""
+    url = _location(request, response)
+    if url is None:
+        raise ProbeFailed(Reason.GARBAGE, f"{_shown(request.url)} redirects to something that is not an HTTP URL")
+    if request.method == "POST" and response.status not in (307, 308):
+        headers = {name: value for name, value in request.headers.items() if name.lower() != "content-type"}
+        request = replace(request, method="GET", headers=headers, body=None)
+    if (url.scheme, url.raw_host, url.port) == (request.url.scheme, request.url.raw_host, request.url.port):
+        return replace(request, url=url)
+    if request.body is not None:
+        raise ProbeFailed(Reason.LOCAL, f"the body is not sent on to {_shown(url)}, which is another origin; use that URL in the check")
+    return _Request(request.method, url, {}, None, replace(request.tls, cert=None, key=None, server_name=None))
+
+
+def _redirect_advice(request: _Request, response: HttpResponse) -> str:
+    url = _location(request, response) if _is_redirect(response) else None
+    return "" if url is None else f". It redirects to {_shown(url)}; set follow_redirects: true, or add {response.status} to expect_status"
 
 
 def _merged(*sources: Mapping[str, str]) -> dict[str, str]:

@@ -17,6 +17,7 @@ from pydantic_core import SchemaError, SchemaValidator, core_schema
 from agent.toolkit.text import clean
 from checks.base import CheckOptions
 from checks.findings import Cause, Finding, unhealthy, unknown
+from checks.json_conditions import has_field, suspected_literals
 from checks.network import ProbeFailed, Reason, validated_by
 
 BODY_LIMIT_BYTES = 1 << 20
@@ -134,6 +135,10 @@ def _json_findings(conditions: Mapping[str, JsonValue], text: str, *, is_cut_off
             yield unhealthy(Cause.UNEXPECTED_CONTENT, "the body is not JSON")
         return
     for expression, expected in conditions.items():
+        if literal := next((literal for name, literal in suspected_literals(expression) if not has_field(document, name)), None):
+            sentence = f"{clean(expression)} compares with a field that the body lacks; for a value, write {clean(literal)}"
+            yield unknown(Cause.CONFIGURATION_ERROR, sentence)
+            continue
         try:
             actual = jmespath.search(expression, document)
         except (jmespath.exceptions.JMESPathTypeError, TypeError, RecursionError):

@@ -46,6 +46,8 @@ class Reason(StrEnum):
     FAILED = "failed"
     """The target responded with an error."""
     READ_ONLY = "read_only"
+    QUERY = "query"
+    """The user's own query did not finish, although the server had just responded."""
     UNRESOLVED = "unresolved"
     LOGIN = "login"
     NO_DATABASE = "no_database"
@@ -58,7 +60,7 @@ class Reason(StrEnum):
     """A problem of this host or of the options, such as no free file descriptors or an unreadable file."""
 
 
-ALERT_ONLY = frozenset({Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.TLS, Reason.NO_DATABASE})
+ALERT_ONLY = frozenset({Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.TLS, Reason.NO_DATABASE, Reason.QUERY})
 """Clients probably fail in the same way, although the target may be running.
 
 Every failed lookup counts. Docker forwards the name of a dead container to the host's name servers, so the result may be NXDOMAIN,
@@ -83,6 +85,7 @@ CAUSES = {
     Reason.FULL: Cause.CONNECTIONS_EXHAUSTED,
     Reason.FAILED: Cause.SERVER_ERROR,
     Reason.READ_ONLY: Cause.READ_ONLY,
+    Reason.QUERY: Cause.TIMEOUT,
     Reason.UNRESOLVED: Cause.NAME_NOT_RESOLVED,
     Reason.LOGIN: Cause.AUTHENTICATION_FAILED,
     Reason.NO_DATABASE: Cause.DATABASE_NOT_FOUND,

@@ -1,28 +1,32 @@
 """Check that a systemd unit is active or, if no unit is named, that no unit on this host has failed.
 
-All levels make the same query; deep also reports a restart since the last run. A unit that was stopped on purpose is unhealthy, because it
-does not serve. A masked or missing unit, or an unresponsive systemd, is unknown. A unit that only groups the instances of its template,
-such as Debian's postgresql.service, is always active, so the instances determine its status.
+From readiness on it reports a crash loop, and at deep any restart since the last run. A unit that was stopped on purpose is unhealthy,
+because it does not serve. A unit that only groups the instances of its template, such as Debian's postgresql.service, is always active, so
+the instances determine its status.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import time
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import Annotated, ClassVar
 
 from pydantic import Field
 
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.command import output_of
-from checks.findings import Cause, Finding, alert_only, degraded, healthy, unhealthy, unknown
+from checks.crash_loop import RestartWatch
+from checks.default_level import DefaultLevelOptions
+from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown
 from checks.network import Progress, TargetCheck, join_some
 
 PROPERTIES = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts", "ConsistsOf")
 MAX_LISTED = 3
 
 
-class SystemdOptions(CheckOptions):
+class SystemdOptions(DefaultLevelOptions):
     """Options of `type: systemd`."""
 
     unit: Annotated[str, Field(pattern=r"^[A-Za-z0-9:_.@\\-]+\.[a-z]+$")] | None = None
@@ -84,21 +88,32 @@ exporter:
     def __init__(self, level: Level, options: SystemdOptions) -> None:
         super().__init__(level, options, "systemd")
         self._restarts: int | None = None
+        self._watch = RestartWatch(level, options)
 
     async def _probe_target(self, progress: Progress) -> Result:
         unit = self.options.unit
         if unit is None:
             output = await _systemctl(progress, "list-units", "--failed", "--plain", "--no-legend", "--no-pager")
-            return _host_result(tuple(line.split()[0] for line in output.splitlines() if line.strip()))
+            failed = tuple(line.split()[0] for line in output.splitlines() if line.strip())
+            services = await _show(progress, ("Id", "NRestarts"), "*.service") if self._watch.is_enabled else []
+            return self._conclude(_host_finding(failed), services, HostFacts(failed))
         properties = (await _show(progress, PROPERTIES, unit))[0]
         restarts = int(properties.get("NRestarts") or 0)
         previous_restarts = self._restarts
         self._restarts = restarts
         finding = evaluate(unit, self.level, properties, 0 if previous_restarts is None else restarts - previous_restarts)
         instances = [name for name in properties.get("ConsistsOf", "").split() if name.startswith(f"{unit.removesuffix('.service')}@")]
+        units = [properties | {"Id": unit}]
         if finding.status is Status.HEALTHY and properties.get("SubState") == "exited" and instances:
-            finding = _instances_finding(unit, await _show(progress, ("Id", "ActiveState"), *sorted(instances)))
-        return finding.result(SystemdFacts(properties.get("ActiveState", ""), properties.get("SubState", ""), restarts))
+            units = await _show(progress, ("Id", "ActiveState", "NRestarts"), *sorted(instances))
+            finding = _instances_finding(unit, units)
+        return self._conclude(finding, units, SystemdFacts(properties.get("ActiveState", ""), properties.get("SubState", ""), restarts))
+
+    def _conclude(self, finding: Finding, units: Iterable[Mapping[str, str]], facts: Facts) -> Result:
+        now_s = time.monotonic()
+        self._watch.update({unit.get("Id", ""): int(unit.get("NRestarts") or 0) for unit in units}, now_s)
+        findings = (*islice(self._watch.findings(now_s), MAX_LISTED), finding)
+        return conclude(findings, joined(findings), facts)
 
 
 async def _systemctl(progress: Progress, *arguments: str) -> str:
@@ -144,7 +159,7 @@ def evaluate(unit: str, level: Level, properties: Mapping[str, str], new_restart
     return healthy(f"{unit} is active ({sub})")
 
 
-def _host_result(failed: tuple[str, ...]) -> Result:
+def _host_finding(failed: tuple[str, ...]) -> Finding:
     if not failed:
-        return Result(Status.HEALTHY, "no unit on this host has failed", facts=HostFacts(failed))
-    return unhealthy(Cause.NOT_RUNNING, f"failed units: {join_some(failed, limit=MAX_LISTED)}").result(HostFacts(failed))
+        return healthy("no unit on this host has failed")
+    return unhealthy(Cause.NOT_RUNNING, f"failed units: {join_some(failed, limit=MAX_LISTED)}")

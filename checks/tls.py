@@ -10,9 +10,7 @@ import asyncio
 import ssl
 from dataclasses import dataclass, replace
 from time import time
-from typing import Any, ClassVar, Literal, NamedTuple, Self
-
-from pydantic import model_validator
+from typing import Any, ClassVar, Literal, NamedTuple
 
 from agent.toolkit.connections import abort
 from agent.toolkit.option_types import Duration
@@ -36,12 +34,6 @@ class TlsOptions(TlsCheckOptions):
     """Report degraded this long before a certificate expires."""
     unhealthy_before_expiry: Duration = 3 * DAY_S
     """Report unhealthy this long before a certificate expires."""
-
-    @model_validator(mode="after")
-    def _require_verify(self) -> Self:
-        if not self.verify:
-            raise ValueError("this check requires verify: true; use `ca` to trust a private CA or a self-signed certificate")
-        return self
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +79,7 @@ certificate:
   address: db.example.test:5432
   #names: [db.example.test]            # the names that need a valid certificate; default: the host in address
   protocol: postgres                   # postgres negotiates TLS as a PostgreSQL client does; tls is a direct handshake
-  #ca: /etc/quorate/tls/ca.pem         # and the other TLS keys, as for http, except verify
+  #ca: /etc/quorate/tls/ca.pem         # and the other TLS keys, as for http; with verify: false, only the expiry is checked
   degraded_before_expiry: 336h         # degraded this long before the certificate expires
   unhealthy_before_expiry: 72h
 """
@@ -112,7 +104,7 @@ certificate:
         """Return when the chain for this name stops being valid. Raises ProbeFailed if clients would reject it now."""
         progress.enter(f"connecting to {address} port {self._port} for the certificate of {name}")
         try:
-            chain = await self._verified_chain(name, address, context)
+            chain = await self._chain(name, address, context)
         except ssl.SSLCertVerificationError as error:
             problems = {HOSTNAME_MISMATCH: "is not valid for this name", EXPIRED: "has expired, or a CA certificate in its chain has"}
             problem = problems.get(error.verify_code, f"is not trusted: {clean(error.verify_message)}")
@@ -125,7 +117,7 @@ certificate:
         subject = ", ".join(value for part in first["subject"] for _, value in part)
         return Expiry(name, not_after(first), "" if first is chain[0] else f'"{clean(subject, 80)}"')
 
-    async def _verified_chain(self, name: str, address: str, context: ssl.SSLContext) -> list[dict[str, Any]]:
+    async def _chain(self, name: str, address: str, context: ssl.SSLContext) -> list[dict[str, Any]]:
         reader, writer = await asyncio.open_connection(address, self._port)
         try:
             if self.options.protocol == "postgres":
@@ -135,7 +127,8 @@ certificate:
                     problem = "does not support TLS (ssl = off)" if reply == b"N" else "did not send a valid Postgres response"
                     raise ProbeFailed(Reason.FAILED, f"{self.options.address} {problem}", Cause.TLS_ERROR)
             await writer.start_tls(context, server_hostname=name)
-            return list(certificate_chain(writer.get_extra_info("ssl_object"), is_verified=True))
+            chain = list(certificate_chain(writer.get_extra_info("ssl_object"), is_verified=self.options.verify))
+            return chain if self.options.verify else chain[:1]  # clients may not need the others
         finally:
             abort(writer.transport)
 
@@ -143,6 +136,8 @@ certificate:
 def evaluate(options: TlsOptions, name: str, remaining_s: float, ca: str = "") -> Finding:
     """Return the finding for a certificate that expires in `remaining_s`. Pure."""
     subject = f"the CA certificate {ca} in the chain of {name}" if ca else f"the certificate of {name}"
+    if remaining_s <= 0:
+        return unhealthy(Cause.CERTIFICATE_EXPIRED, f"{subject} has expired")
     sentence = f"{subject} expires in {time_left(remaining_s)}"
     if remaining_s < options.unhealthy_before_expiry:
         return unhealthy(

@@ -85,6 +85,7 @@ class Container:
     """It was killed by the OOM killer."""
     image: str = ""
     """The image name with which it was created."""
+    name: str = ""
 
     @property
     def has_processes(self) -> bool:
@@ -143,18 +144,16 @@ class DockerClient:
                     raise
         return Container(ContainerState.MISSING)
 
-    async def compose_replicas(self, project: str, service: str) -> Replicas:
-        """Count the containers of a Compose service, except those of `docker compose run`."""
+    async def compose_containers(self, project: str, service: str) -> dict[str, Container]:
+        """Return the containers of a Compose service by name, except those of `docker compose run`."""
         labels = [f"com.docker.compose.{label}" for label in (f"project={project}", f"service={service}", "oneoff=False")]
 
-        def states(**filters: list[str]) -> Callable[[Client], list[object]]:
-            return lambda api: [found.get("State") for found in api.containers(all=True, filters={"label": labels, **filters})]
+        def list_ids(api: Client) -> list[str]:
+            return [str(found["Id"]) for found in api.containers(all=True, filters={"label": labels})]
 
         with self._explaining():
-            existing = await self._request("list the replicas", states())
-            ready = await self._request("list the replicas", states(status=["running"], health=["healthy", "none"]))
-        running = existing.count(ContainerState.RUNNING)
-        return Replicas(len(existing), running, min(len(ready), running))
+            containers = [await self.inspect(identity) for identity in await self._request("list the replicas", list_ids)]
+        return {container.name: container for container in containers if container.state is not ContainerState.MISSING}
 
     async def swarm_replicas(self, service: str) -> Replicas | None:
         """Count the tasks of a Swarm service, or return None if it does not exist. Only a manager can, from Docker 20.10 on."""
@@ -330,4 +329,5 @@ def _parse_container(details: Any) -> Container:
         int(state.get("ExitCode") or 0),
         bool(state.get("OOMKilled")),
         str((details.get("Config") or {}).get("Image") or ""),
+        str(details.get("Name") or "").removeprefix("/"),
     )

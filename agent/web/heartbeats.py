@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import re
+from collections.abc import Iterable, Iterator
+from urllib.parse import unquote_plus
 
 from aiohttp import web
+from pydantic_core import from_json
 
 from agent.web.api import json_response
 from agent.web.source import HeartbeatSource
+
+MAX_BODY_BYTES = 1 << 20
+FAILURE_WORDS = frozenset({"down", "error", "fail", "failed", "failure", "false"})
+_FIELD = r"(?i:exit[_-]?code|status|success|ok)"
+_FORM_FIELD = re.compile(rf"(?:\A|&)({_FIELD})=([^&\r\n]*)")
+_MULTIPART_FIELD = re.compile(rf'form-data; name="?({_FIELD})"?\r\n(?:[^\r]+\r\n){{0,3}}\r\n([^\r\n]*)')
 
 
 async def receive(heartbeats: HeartbeatSource, request: web.Request) -> web.Response:
@@ -18,11 +29,37 @@ async def receive(heartbeats: HeartbeatSource, request: web.Request) -> web.Resp
     if not heartbeats.accepts(check, _token(request)):
         sentence = "expected this check's token, as a Bearer token or in the parameter `token`"
         raise web.HTTPUnauthorized(text=sentence, headers={"WWW-Authenticate": "Bearer"})
-    exit_code = request.query.get("exit_code", "0")
-    if request.query.keys() - {"token", "exit_code"} or not re.fullmatch("[0-9]{1,3}", exit_code):
-        raise web.HTTPBadRequest(text="expected only the parameters `token` and `exit_code`, which is a number from 0 to 999")
-    await heartbeats.record(check, int(exit_code))
-    return json_response({"check": check, "exit_code": int(exit_code)})
+    if request.query.keys() - {"token", "exit_code"}:
+        raise web.HTTPBadRequest(text="expected only the parameters `token` and `exit_code`")
+    body = bytearray()
+    while len(body) <= MAX_BODY_BYTES and (part := await request.content.readany()):
+        body += part
+    if len(body) > MAX_BODY_BYTES and "exit_code" not in request.query and request.content_type != "text/plain":
+        raise web.HTTPBadRequest(text="a body of over 1 MiB may hide a failure; send it as text/plain, or add the parameter `exit_code`")
+    fields = (*request.query.items(), *await asyncio.to_thread(lambda: tuple(_fields_of(body.decode("utf-8-sig", "replace")))))
+    exit_code = max(_exit_codes(fields), default=0)
+    await heartbeats.record(check, exit_code)
+    return json_response({"check": check, "exit_code": exit_code})
+
+
+def _fields_of(body: str) -> Iterator[tuple[str, str]]:
+    """Yield the fields that may report a result. The content type is ignored, because curl calls everything a form."""
+    with contextlib.suppress(ValueError):
+        if isinstance(document := from_json(body), dict):
+            yield from ((name, str(value)) for name, value in document.items() if re.fullmatch(_FIELD, name))
+            return
+    for pattern in (_FORM_FIELD, _MULTIPART_FIELD):
+        yield from ((name, unquote_plus(value)) for name, value in pattern.findall(body))
+
+
+def _exit_codes(fields: Iterable[tuple[str, str]]) -> Iterator[int]:
+    for name, value in fields:
+        if name.lower().startswith("exit"):
+            if not re.fullmatch("[0-9]{1,3}", value.strip()):
+                raise web.HTTPBadRequest(text="exit_code: expected a number from 0 to 999")
+            yield int(value)
+        elif name != "token" and value.strip().lower() in FAILURE_WORDS:
+            yield 1
 
 
 def _token(request: web.Request) -> str:

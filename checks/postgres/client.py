@@ -195,6 +195,9 @@ _FAILURE_PATTERNS: tuple[tuple[str, Reason, str], ...] = (
     (r"database system is not accepting", Reason.STARTING, "is in recovery and does not accept connections"),
     (r"database system is shutting down|terminating connection due to", Reason.STOPPING, "is shutting down"),
     (r"too many clients|remaining connection slots|too many connections|max_wal_senders", Reason.FULL, "has no free connection slots"),
+    (r"no more connections allowed|client connections exceeded", Reason.FULL, "has no free connection slots: {detail}"),  # PgBouncer
+    (r'no such database|database ".*" is disabled|database does not allow', Reason.NO_DATABASE, "refuses every client: {detail}"),
+    (r"bouncer config error", Reason.NO_DATABASE, "refuses every client: {detail}"),
     (r"password authentication failed|no password supplied", Reason.LOGIN, "rejected the login: wrong or missing password"),
     (r"authentication failed|no pg_hba.conf entry|pg_hba.conf rejects", Reason.LOGIN, "rejected the login: {detail}"),
     (r"could not (access file|load library)|access to library", Reason.LOGIN, "refuses new sessions: {detail}"),
@@ -230,6 +233,8 @@ _FAILURES_BY_SQLSTATE: dict[str, tuple[Reason, str]] = {
     "28000": (Reason.LOGIN, "rejected the login"),
     "42501": (Reason.LOGIN, "denied the query ({detail}); grant pg_monitor to the role"),
 }
+_NOT_SUPPORTED = ("0A000", "42703", "42883", "42P01")
+"""An unsupported feature, or an unknown column, function or view. Managed services and other implementations omit some."""
 
 
 def explain_text(text: str, name: str) -> Failure | None:
@@ -255,6 +260,8 @@ def explain_query(error: psycopg.Error, name: str) -> Failure:
         return Failure(
             known[0], f"{name} {known[1].format(detail=message)}", Cause.PERMISSION_DENIED if error.sqlstate == "42501" else None
         )
+    if error.sqlstate in _NOT_SUPPORTED:
+        return Failure(Reason.LOCAL, f"{name} lacks something that this level needs ({message}); set a lower level", Cause.NOT_SUPPORTED)
     if error.sqlstate is None:
         return explain_text(str(error), name) or Failure(Reason.CLOSED, f"{name} closed the connection: {message}")
     return Failure(Reason.FAILED, f"{name} returned an error: {message}")

@@ -13,12 +13,15 @@ from agent.toolkit.postgres_queries import run_bounded
 from agent.toolkit.text import clean
 from checks.base import Measurement, Unit
 from checks.findings import Cause, Finding, healthy, unhealthy, unknown
-from checks.network import Progress
+from checks.network import Failure, Progress, Reason
 from checks.postgres.client import Connection, bounded_sql, explain_query
 from checks.thresholds import Thresholds, ValueFacts
 
 QUERY_VALUE: Measurement[ValueFacts] = Measurement("query_value", Unit.NONE, "The result of `query`.", lambda f: f.value, title="query")
-_CLASSES_OF_OWN_ERRORS = ("0A", "21", "22", "25", "2F", "38", "3F", "42", "55", "P0")
+SERVER_SHARE = 0.8
+CLIENT_SHARE = 0.9
+"""The shares of the remaining time after which the server, and then the check, ends the query. A run that timed out blames the server."""
+_CLASSES_OF_OWN_ERRORS = ("0A", "21", "22", "25", "2F", "38", "3F", "40", "42", "54", "55", "P0")
 """The SQLSTATE classes of errors that say something about the query, and nothing about the server's health."""
 
 
@@ -27,9 +30,19 @@ async def run_query(
 ) -> tuple[Finding, float | None]:
     """Run the query, and return the finding and its value. Raises ProbeFailed if the server fails."""
     progress.enter("running the query")
+    left_s = progress.timeout_s - progress.elapsed_s
+    too_slow = Failure(
+        Reason.QUERY,
+        f"the query did not finish within the check's timeout of {progress.timeout_s:g} s, or waited for a lock",
+        Cause.SLOW_QUERY,
+    )
     try:
-        rows = await run_bounded(connection, _fetch(connection, query, progress.timeout_s))
+        rows = await run_bounded(connection, _fetch(connection, query, SERVER_SHARE * left_s), CLIENT_SHARE * left_s)
+    except TimeoutError:
+        raise too_slow.error from None
     except psycopg.Error as error:
+        if isinstance(error, psycopg.errors.QueryCanceled | psycopg.errors.LockNotAvailable):
+            return too_slow.finding, None
         if (error.sqlstate or "").startswith(_CLASSES_OF_OWN_ERRORS) or isinstance(error, psycopg.DataError):
             return unknown(Cause.QUERY_FAILED, f"the query failed: {clean(error.diag.message_primary or str(error))}"), None
         raise explain_query(error, name).error from None

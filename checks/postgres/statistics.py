@@ -101,7 +101,7 @@ _LONGEST = """greatest(0, max(extract(epoch FROM statement_timestamp() - {})) FI
 _IDLE_IN_TRANSACTION = "state LIKE 'idle in transaction%'"
 _ACTIVITY = f"""
 SELECT json_build_object(
-  'longest_query_s', {_LONGEST.format("query_start", "state = 'active'")},
+  'longest_query_s', {_LONGEST.format("query_start", "state = 'active' AND application_name <> 'pg_dump'")},
   'longest_transaction_s', {_LONGEST.format("xact_start", "true")},
   'longest_idle_in_transaction_s', {_LONGEST.format("state_change", _IDLE_IN_TRANSACTION)},
   'connections', count(*),

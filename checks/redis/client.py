@@ -90,7 +90,7 @@ class Refused(ProbeFailed):
     """The server replied with an error. `code` is its first word, such as MISCONF or ERR; `text` is its text."""
 
     def __init__(self, failure: Failure, code: str, text: str = "") -> None:
-        super().__init__(failure.reason, failure.sentence, _CAUSES.get(code))
+        super().__init__(failure.reason, failure.sentence, failure.cause or _CAUSES.get(code))
         self.code = code
         self.text = text
 
@@ -231,6 +231,9 @@ def explain(error: Exception, name: str, hint: str = "") -> ProbeFailed:
 def _explain_error_reply(error: ErrorReply, name: str) -> Refused:
     reply = clean(str(error))
     text = str(error).removeprefix("ERR ").removeprefix("NOPERM ")
+    if re.match("unknown (sub)?command", text, re.IGNORECASE):
+        sentence = f"{name} has renamed or lacks a command that this level needs ({clean(text)}); set a lower level"
+        return Refused(Failure(Reason.LOCAL, sentence, Cause.NOT_SUPPORTED), error.code, text)
     for pattern, reason, sentence in _FAILURE_PATTERNS:
         if re.search(pattern, reply, re.IGNORECASE):
             return Refused(Failure(reason, f"{name} {sentence.format(detail=clean(text))}"), error.code, text)

@@ -127,9 +127,9 @@ def test_the_reference_lists_the_causes_that_each_check_type_reports() -> None:
     common = listed("Causes of a failed probe")
     assert common == reported("checks/network.py", "checks/tls_trust.py") | {Cause.PERMISSION_DENIED}
     for kind in check_types():
-        assert listed(kind.kind) - common == reported(f"checks/{kind.kind}.py", f"checks/{kind.kind}/", f"checks/{kind.kind}_") - common, (
-            kind.kind
-        )
+        shared = ["checks/crash_loop.py"] if kind.kind in ("docker", "systemd") else []
+        own = reported(f"checks/{kind.kind}.py", f"checks/{kind.kind}/", f"checks/{kind.kind}_", *shared)
+        assert listed(kind.kind) - common == own - common, kind.kind
     assert set().union(*map(listed, sections)) == set(Cause)
 
 

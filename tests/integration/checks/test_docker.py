@@ -98,3 +98,24 @@ async def test_replicas_of_a_compose_service_are_counted(engine: DockerServer) -
     assert await state(Level.READINESS) == (Status.DEGRADED, too_few, ServiceFacts(1, 2))
     engine.cli("stop", "--signal=KILL", "shop-web-1", "shop-web-2")
     assert await state() == (Status.UNHEALTHY, too_few, ServiceFacts(0, 2))
+
+
+async def test_compose_service_in_a_crash_loop_is_unhealthy(engine: DockerServer) -> None:
+    labels = (f"--label=com.docker.compose.{label}" for label in ("project=shop", "service=worker", "oneoff=False"))
+    engine.create("shop-worker-1", "sleep 1; exit 3", "--restart=always", *labels)
+    engine.cli("start", "shop-worker-1")
+    check = DockerCheck(Level.READINESS, DockerOptions(compose_service="shop/worker", host=engine.host))
+
+    async def result_while_it_runs() -> Result | None:
+        result = await probe(check)
+        return result if result.causes == ("crash_loop",) else None
+
+    result = await eventually_async(result_while_it_runs)
+    assert (result.status, result.is_alert_only, result.facts) == (Status.UNHEALTHY, True, ServiceFacts(1, 1))
+
+
+async def test_swarm_service_without_tasks_is_unhealthy(engine: DockerServer) -> None:
+    engine.cli("swarm", "init", "--advertise-addr=127.0.0.1", "--listen-addr=127.0.0.1")
+    engine.cli("service", "create", "--detach", "--no-resolve-image", "--name=web", "--replicas=0", IMAGE, "sleep", "600")
+    result = await probe(DockerCheck(Level.LIVENESS, DockerOptions(swarm_service="web", host=engine.host)))
+    assert (result.status, result.causes, result.facts) == (Status.UNHEALTHY, ("too_few_replicas",), ServiceFacts(0, 0))

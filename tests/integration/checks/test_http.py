@@ -55,10 +55,18 @@ async def handle(request: web.Request) -> web.StreamResponse:
             raise web.HTTPServiceUnavailable
 
 
+async def redirect(request: web.Request) -> web.Response:
+    return web.Response(status=int(request.query.get("status", "302")), headers={"Location": request.query["to"]})
+
+
+async def echo_request(request: web.Request) -> web.Response:
+    return web.json_response({"method": request.method, "key": request.headers.get("X-Key"), "body": await request.text()})
+
+
 @asynccontextmanager
 async def serving(tls_context: ssl.SSLContext | None = None) -> AsyncIterator[str]:
     app = web.Application()
-    app.router.add_route("*", "/{path:.*}", handle)
+    app.add_routes([web.route("*", "/redirect", redirect), web.route("*", "/echo", echo_request), web.route("*", "/{path:.*}", handle)])
     runner = web.AppRunner(app, shutdown_timeout=0.1, handler_cancellation=True)
     await runner.setup()
     site = web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls_context)
@@ -125,6 +133,35 @@ async def test_a_redirect_is_not_followed() -> None:
     async with serving() as server:
         assert (await probe(f"{server}/moved")).status is Status.UNHEALTHY
         assert (await probe(f"{server}/moved", expect_status=302)).status is Status.HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("status", "is_other_origin", "echo"),
+    [
+        (307, False, {"method": "POST", "key": "secret", "body": "text"}),
+        (302, False, {"method": "GET", "key": "secret", "body": ""}),
+        (303, True, {"method": "GET", "key": None, "body": ""}),
+        (308, True, None),
+    ],
+)
+async def test_another_origin_receives_neither_headers_nor_body(
+    tmp_path: Path, status: int, is_other_origin: bool, echo: dict | None
+) -> None:
+    ca, context = make_ca(tmp_path)
+    async with serving() as server, serving(context) as other:
+        options = {"method": "POST", "body": "text", "headers": {"X-Key": "secret"}, "ca": ca, "expect_json": {"@": echo}}
+        result = await probe(
+            f"{server}/redirect?status={status}&to={other if is_other_origin else ''}/echo", follow_redirects=True, **options
+        )
+    assert (result.status, result.causes) == ((Status.HEALTHY, ()) if echo else (Status.UNKNOWN, ("probe_failed",)))
+
+
+async def test_redirects_end_after_ten_or_at_another_scheme() -> None:
+    requests, result = await requests_of(1, b"HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n", "/", follow_redirects=True)
+    assert (len(requests), result.status, result.causes) == (11, Status.UNHEALTHY, ("unexpected_status",))
+    async with serving() as server:
+        for target in ("file:///etc/passwd", "http://[", "http://a:b/"):
+            assert (await probe(f"{server}/redirect?to={target}", follow_redirects=True)).causes == ("invalid_response",)
 
 
 async def requests_of(runs: int, response: bytes, path: str, **options: object) -> tuple[list[list[str]], Result]:

@@ -91,3 +91,23 @@ async def test_umbrella_unit_has_the_status_of_its_instances(host: SystemdServer
     assert (result.status, result.sentence) == (Status.DEGRADED, "db.service is active, but db@a.service is inactive")
     host.systemctl("stop", "db@b.service")
     assert (await probe(make_check("db.service"))).status is Status.UNHEALTHY
+
+
+@pytest.mark.parametrize("unit", ["loop.service", None])
+async def test_unit_that_runs_at_every_probe_but_keeps_crashing_is_unhealthy(host: SystemdServer, unit: str | None) -> None:
+    host.write("loop.service", "StartLimitIntervalSec=0\n[Service]\nExecStart=/bin/sleep 600\nRestart=always\nRestartSec=100ms\n")
+    host.systemctl("start", "loop.service")
+    check = make_check(unit, Level.READINESS)
+    results = [await probe(check)]
+    for restarts in (1, 2, 3):
+        host.systemctl("kill", "--signal=KILL", "loop.service")
+        running = [f"NRestarts={restarts}", "SubState=running"]
+        await eventually_async(
+            lambda running=running: host.systemctl("show", "--property=NRestarts,SubState", "loop.service").split() == running
+        )
+        results.append(await probe(check))
+    host.systemctl("stop", "loop.service")
+    host.systemctl("start", "loop.service")
+    results.append(await probe(check))
+    host.systemctl("stop", "loop.service")
+    assert [(result.causes, result.is_alert_only) for result in results] == [((), False)] * 3 + [(("crash_loop",), True), ((), False)]

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from agent.demo.throwaway_postgres import free_port
-from checks.base import AnyCheck, Level, RunLog, Status
+from checks.base import AnyCheck, Level, Result, RunLog, Status
 from checks.measuring import measure
 from checks.postgres.check import PostgresCheck, PostgresOptions
 from checks.redis.check import RedisCheck, RedisOptions
 from tests.plugins.left_out import require_part
-from tests.polling import eventually
+from tests.polling import eventually, eventually_async
+from tests.servers.pgbouncer import DATABASE, PgBouncerServer
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 from tests.servers.redis import RedisServer
 
@@ -72,10 +74,49 @@ async def test_query_is_evaluated_and_changes_nothing(postgres: PostgresServer, 
     assert postgres.psql("SELECT count(*) FROM jobs") == "5"
 
 
-async def test_slow_query_times_out_and_stops_on_the_server(postgres: PostgresServer) -> None:
-    check = postgres_check(postgres, query="SELECT 1 FROM pg_sleep(600)")
-    assert await outcome(check, "quorate_postgres_query_value", 1.0) == (Status.UNHEALTHY, ("timeout",), None)
-    eventually(lambda: postgres.psql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == "0")
+@pytest.mark.parametrize("query", ["SELECT 1 FROM pg_sleep(600)", "SELECT count(*) FROM jobs"])
+async def test_slow_or_blocked_query_is_alert_only_and_stops_on_the_server(postgres: PostgresServer, query: str) -> None:
+    check = postgres_check(postgres, query=query)
+    with psycopg.connect(f"host=127.0.0.1 port={postgres.port} user=quorate dbname=postgres password={PASSWORDS['quorate']}") as migration:
+        migration.execute("LOCK TABLE jobs")
+
+        async def has_reached_the_query() -> Result | None:
+            result = await check.probe(1.0, RunLog())
+            return result if "running the query" in " ".join(result.log) else None
+
+        result = await eventually_async(has_reached_the_query)
+        await check.close()
+        eventually(lambda: postgres.psql("SELECT count(*) FROM pg_stat_activity WHERE wait_event IN ('PgSleep', 'relation')") == "0")
+    assert (result.status, result.causes, result.is_alert_only) == (Status.UNHEALTHY, ("slow_query",), True)
+
+
+async def test_server_that_lacks_a_function_is_unknown_at_the_level_that_needs_it(postgres: PostgresServer) -> None:
+    postgres.psql("ALTER FUNCTION pg_control_checkpoint RENAME TO absent")
+    try:
+        outcomes = [(await outcome(postgres_check(postgres, level), ""))[:2] for level in (Level.READINESS, Level.DEEP)]
+    finally:
+        postgres.psql("ALTER FUNCTION absent RENAME TO pg_control_checkpoint")
+    assert outcomes == [(Status.HEALTHY, ()), (Status.UNKNOWN, ("not_supported",))]
+
+
+@pytest.mark.extended
+async def test_pgbouncer_that_refuses_every_client_is_unhealthy(postgres: PostgresServer) -> None:
+    with PgBouncerServer(require_part("PgBouncer"), {"pg1": postgres.port}) as bouncer:
+        bouncer.settings = "max_client_conn = 3\n"
+        bouncer.start()
+
+        async def state(database: str = DATABASE) -> tuple[object, ...]:
+            return (await outcome(postgres_check(postgres, dsn=f"host=127.0.0.1 port={bouncer.port} user=quorate dbname={database}"), ""))[
+                :2
+            ]
+
+        assert await state() == (Status.HEALTHY, ())
+        assert await state("absent") == (Status.UNHEALTHY, ("database_not_found",))
+        bouncer.console(f'DISABLE "{DATABASE}"')
+        assert await state() == (Status.UNHEALTHY, ("database_not_found",))
+        bouncer.console(f'ENABLE "{DATABASE}"')
+        with bouncer.connect(), bouncer.connect(), bouncer.connect():
+            assert await state() == (Status.UNHEALTHY, ("connections_exhausted",))
 
 
 async def test_deep_check_with_a_query_keeps_its_own_conditions_and_measurements(postgres: PostgresServer) -> None:
@@ -105,6 +146,13 @@ async def test_length_of_each_kind_of_queue() -> None:
         }
     too_long = dict.fromkeys(("list", "zset", "set", "hash", "stream"), (Status.DEGRADED, ("value_too_high",), 2))
     assert outcomes == {**too_long, "missing": (Status.HEALTHY, (), 0), "text": FAILED}
+
+
+async def test_renamed_command_is_unknown_at_the_level_that_needs_it() -> None:
+    with RedisServer(require_part("Redis"), settings={"rename-command": "INFO hidden"}) as server:
+        server.start()
+        outcomes = [(await outcome(redis_check(server, level), ""))[:2] for level in (Level.LIVENESS, Level.READINESS)]
+    assert outcomes == [(Status.HEALTHY, ()), (Status.UNKNOWN, ("not_supported",))]
 
 
 async def test_cluster_with_unserved_slots_is_reported() -> None:

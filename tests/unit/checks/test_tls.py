@@ -119,3 +119,9 @@ async def test_real_postgres_is_checked_through_its_own_tls_negotiation(
 def test_remaining_validity_determines_the_status() -> None:
     options = TlsOptions(address="db:5432", degraded_before_expiry=10 * DAY_S, unhealthy_before_expiry=DAY_S)
     assert [evaluate(options, "db", days * DAY_S)[0] for days in (11, 9, 0.5)] == [Status.HEALTHY, Status.DEGRADED, Status.UNHEALTHY]
+
+
+@pytest.mark.parametrize(("days", "causes"), [(90, ()), (10, ("certificate_expires_soon",)), (-1, ("certificate_expired",))])
+async def test_only_the_expiry_counts_without_verification(tmp_path: Path, days: int, causes: tuple[str, ...]) -> None:
+    async with serving(trustme.CA(), "other.example.test", days=days) as port:
+        assert (await probe(port, tmp_path, ca=None, verify=False)).causes == causes

@@ -40,16 +40,23 @@ class RunningRedis:
 
 
 def running_redis() -> tuple[RunningRedis, ...]:
-    """Return the Redis servers and Sentinels on this host, sorted by port."""
+    """Return the Redis servers and Sentinels on this host, sorted by port. Those in containers with their own network are omitted."""
     servers = []
     for pid in all_pids():
         if title := TITLE.fullmatch(title_of(pid)):
             with contextlib.suppress(OSError):
+                if _network_inode(pid) != _network_inode("self"):
+                    continue
                 owner = Path(f"/proc/{pid}").stat().st_uid
                 directory = Path(f"/proc/{pid}/cwd")
                 data_dir = directory.readlink() if os.access(directory, os.X_OK) else None
                 servers.append(RunningRedis(LOOPBACK_FOR_WILDCARD.get(title[1], title[1]), int(title[2]), bool(title[3]), owner, data_dir))
     return tuple(sorted(servers, key=lambda server: server.port))
+
+
+def _network_inode(pid: int | str) -> int:
+    """Return a number that identifies the process's network namespace. Unlike /proc/PID/ns/net, any user can read it."""
+    return Path(f"/proc/{pid}/net/dev").stat().st_ino
 
 
 def read_redis(server: RunningRedis, node: str, address: str | None) -> ImportResult:

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from agent.setup.compose import traefik
 from agent.setup.compose.databases import database_check
+from agent.setup.compose.disks import add_disk_checks
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.project import Project, Service, mapping
 from agent.setup.import_result import Keys
@@ -25,6 +26,7 @@ IMAGE_PORTS = {
 }
 """The ports of images whose port a Compose file seldom declares."""
 _ONE_TIME_NAME = re.compile(r"(?:^|[-_.])(?:init|setup|seed|migrat\w*|bootstrap|create\w*|configurator|install)(?:$|[-_.])", re.IGNORECASE)
+_KNOWN_NAME = re.compile(r"(postgres|redis|traefik)(?:ql)?")
 _TEST_NAME = re.compile(r"(?:^|[-_.])(?:tests?|e2e|playwright|cypress)$", re.IGNORECASE)
 _PLAIN_REQUEST = re.compile(
     r"(?P<program>curl|wget)(?P<before>(?: +-[^ ]+| +/dev/null| +[0-9]+| +-)*)"
@@ -43,12 +45,16 @@ def draft_checks(project: Project) -> StackDraft:
     for service in project.services.values():
         if service.replicas == 0:
             draft.remark(service.name, "not monitored, because it has no replicas")
+        elif "provider" in service.definition:
+            draft.remark(service.name, "not monitored, because a provider runs it without a container")
         elif service.name in awaited or _looks_like_a_job(service):
             draft.remark(service.name, "not monitored, because it seems to run once and exit; if it keeps running, set `restart`")
         else:
             services.append(service)
     names = {service.name: _add_service(draft, service) for service in services}
     traefik.add_route_checks(draft, services, names)
+    for service in services:
+        add_disk_checks(draft, project, service)
     return draft
 
 
@@ -79,9 +85,17 @@ def _add_service(draft: StackDraft, service: Service) -> str:
         return draft.add_container_check(service, service.name)
     name = draft.add_network_check(service, service.name, check)
     has_untested_healthcheck = bool(service.healthcheck) and check["type"] == "tcp"
-    if service.replicas > 1 or has_untested_healthcheck:
+    if service.replicas > 1 or has_untested_healthcheck or _is_restarted(service):
         draft.add_container_check(service, f"{service.name}-containers", requires=name)
     return name
+
+
+def _is_restarted(service: Service) -> bool:
+    """Return whether Docker restarts the service after a crash. A crash loop may then be too quick for a check of its port."""
+    policy = mapping(mapping(service.definition.get("deploy")).get("restart_policy"))
+    return str(service.definition.get("restart") or "no").lower() not in ("no", "false") or bool(
+        policy and policy.get("condition") != "none"
+    )
 
 
 def _network_check(draft: StackDraft, service: Service) -> Keys | None:
@@ -89,6 +103,10 @@ def _network_check(draft: StackDraft, service: Service) -> Keys | None:
         return check
     if traefik.is_traefik(service):
         return traefik.traefik_check(draft, service)
+    if "build" in service.definition and (guess := _KNOWN_NAME.fullmatch(service.name)):
+        draft.remark(service.name, f"its Dockerfile does not show that it is {guess[1]}; if it is, add a check of that type")
+    if 443 in service.ports:
+        draft.remark(service.name, "its certificate is not checked, because its host name is unknown; add a check of type tls")
     routed_ports = traefik.backend_ports(service)
     if (request := health_request(service, (*service.ports, *routed_ports))) is not None:
         port, path = request

@@ -21,15 +21,18 @@ def database_check(draft: StackDraft, service: Service) -> Keys | None:
     """Return the check for the service if it is a database that quorate knows."""
     if is_postgres(service):
         return _postgres_check(draft, service)
-    if _REDIS_IMAGE.fullmatch(service.image_name) or _REDIS_PROGRAM.search(" ".join(service.command)):
-        return _redis_check(draft, service)
-    return None
+    return _redis_check(draft, service) if is_redis(service) else None
+
+
+def is_redis(service: Service) -> bool:
+    """Return whether the service has the image or the command of Redis, Valkey or Sentinel."""
+    return bool(_REDIS_IMAGE.fullmatch(service.image_name) or _REDIS_PROGRAM.search(" ".join(service.command)))
 
 
 def is_postgres(service: Service) -> bool:
     """Return whether the service runs a Postgres server. Its image is also used for clients, such as backup jobs."""
-    command = " ".join(service.command)
-    runs_server = not command or command.startswith("-") or re.search(r"(?:^|[ /;])postgres(?: +-|\s*$)", command) is not None
+    command = re.sub(r"^\S*entrypoint\S* ?", "", " ".join(service.command))
+    runs_server = not service.command or command.startswith("-") or re.search(r"(?:^|[ /;])postgres(?: +-|\s*$)", command) is not None
     is_custom_image = "pg_isready" in service.healthcheck and _variable(service, "PASSWORD") + _variable(service, "PASSWORD_FILE") != ""
     return runs_server and (_POSTGRES_IMAGE.fullmatch(service.image_name) is not None or is_custom_image)
 

@@ -22,16 +22,23 @@ class StackDraft:
     compose_secrets: set[str] = field(default_factory=set)
     """The project's own secrets that the sidecar reads."""
     networks: set[str] = field(default_factory=set)
+    mounts: dict[str, str] = field(default_factory=dict)
+    """The path in the sidecar of each volume or directory whose file system it measures."""
     remarks: list[Remark] = field(default_factory=list)
 
     def remark(self, service: str, sentence: str) -> None:
         self.remarks.append(Remark(service, sentence))
 
+    def mount(self, source: str, service: Service) -> str:
+        """Give the sidecar a volume or directory of the service, and return its path there."""
+        candidates = (f"/mnt/{to_name(service.name)}{'' if number == 1 else -number}" for number in count(1))
+        return self.mounts.setdefault(source, next(path for path in candidates if path not in self.mounts.values()))
+
     def add_network_check(self, target: Service, name: str, check: Keys) -> str:
         """Add a check that connects to the service, and return its name."""
         if not self.networks & set(target.networks):
             self.networks.add(target.networks[0])
-        return self._add(name, {key: _escaped(value) for key, value in check.items()})
+        return self.add(name, {key: _escaped(value) for key, value in check.items()})
 
     def add_container_check(self, service: Service, name: str, requires: str = "") -> str:
         """Add a check that asks Docker about the service's containers and their healthchecks, and return its name."""
@@ -41,9 +48,10 @@ class StackDraft:
             check["replicas"] = service.replicas
         if requires:
             check["requires"] = [requires]
-        return self._add(name, check)
+        return self.add(name, check)
 
-    def _add(self, name: str, check: Keys) -> str:
+    def add(self, name: str, check: Keys) -> str:
+        """Add a check under this name or, if it is taken, with a number. Return the name."""
         candidates = (to_name(name) if number == 1 else f"{to_name(name)[:58]}-{number}" for number in count(1))
         unique = next(candidate for candidate in candidates if candidate not in self.checks)
         self.checks[unique] = check

@@ -15,6 +15,7 @@ SIDECAR = "quorate"
 """The name of the monitoring sidecar's service, and of its node."""
 API_PORT = 8480
 DOCKER_SOCKET = "/var/run/docker.sock"
+STATE_DIR = "/var/lib/quorate"
 MOUNT_POINT = "/etc/quorate/stack"
 SECRETS_DIR = "/etc/quorate/secrets"
 """Where the sidecar has its copies of the secrets."""
@@ -54,7 +55,7 @@ def agent_service(layout: Layout, node: str, state_volume: str) -> Definition:
             "QUORATE_TOKEN_FILE": f"{SECRETS_DIR}/operator.token",
             "COMPOSE_PROJECT_NAME": "${COMPOSE_PROJECT_NAME:-}",
         },
-        "volumes": [f"{layout.directory}:{MOUNT_POINT}:ro,z", f"{state_volume}:/var/lib/quorate"],
+        "volumes": [f"{layout.directory}:{MOUNT_POINT}:ro,z", f"{state_volume}:{STATE_DIR}"],
         "restart": "unless-stopped",
     }
 

@@ -13,6 +13,7 @@ from pathlib import Path, PurePosixPath
 from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
 from agent.setup.compose.command import DockerError, is_compose_available, run_compose
+from agent.setup.compose.dockerfile import BuiltImage, parse_dockerfile
 from agent.setup.compose.files import (
     ComposeFiles,
     habitual_files,
@@ -55,6 +56,7 @@ class Service:
     name: str
     definition: Mapping[str, Tree]
     image: str
+    """The image that it runs or, if that is built, the one that its Dockerfile builds on."""
     command: tuple[str, ...]
     """The entry point and its arguments."""
     environment: Mapping[str, str]
@@ -68,7 +70,8 @@ class Service:
     replicas: int
     mounts: tuple[Mount, ...]
     inline_files: Mapping[str, str]
-    """The content of each of its `configs` that is written in the Compose file, by its path in the container."""
+    """The content of each of its `configs` that is written in the Compose file, and of each configuration file that its
+    Dockerfile copies, by its path in the container."""
     secrets: Mapping[str, str]
     """The name of each of its secrets, by its path in the container."""
 
@@ -84,6 +87,18 @@ class Service:
                 with contextlib.suppress(ConfigurationError):
                     return read_text(Path(mount.source, PurePosixPath(path).relative_to(mount.target)), errors="replace")
         return self.inline_files.get(path)
+
+    def files_in(self, directory: str) -> list[str]:
+        """Return the paths of the files that are known to be in a directory of the container."""
+        paths = [*self.inline_files, *(str(mount.target) for mount in self.mounts)]
+        for mount in self.mounts:
+            if mount.is_bind and PurePosixPath(directory).is_relative_to(mount.target):
+                with contextlib.suppress(OSError):
+                    paths += (
+                        f"{directory}/{file.name}"
+                        for file in Path(mount.source, PurePosixPath(directory).relative_to(mount.target)).iterdir()
+                    )
+        return sorted(path for path in paths if PurePosixPath(path).parent == PurePosixPath(directory))[:MAX_MOUNTED_FILES]
 
     def file_texts(self) -> Iterator[str]:
         """Yield the text of each single file that is put into the container."""
@@ -222,11 +237,14 @@ def _service(
         if (file := mapping(configs.get(config)).get("file"))
     )
     volumes = {mount.target: mount for entry in _items(definition.get("volumes")) if (mount := _mount(entry, directory))}
+    built = _built_image(definition.get("build"), directory, inherited)
+    entrypoint = _words(definition.get("entrypoint"))
+    command = _words(definition.get("command")) or (() if entrypoint else built.command)
     return Service(
         name=name,
         definition=definition,
-        image=str(definition.get("image") or ""),
-        command=(*_words(definition.get("entrypoint")), *_words(definition.get("command"))),
+        image=built.base or str(definition.get("image") or ""),
+        command=(*(entrypoint or built.entrypoint), *command),
         environment=environment | _assignments(definition.get("environment"), inherited),
         labels=_assignments(deploy.get("labels"), {}) | _assignments(definition.get("labels"), {}),
         ports=tuple(dict.fromkeys(filter(None, map(_container_port, ports)))),
@@ -235,9 +253,20 @@ def _service(
         networks=() if definition.get("network_mode") else tuple(map(str, networks if isinstance(networks, dict) else _items(networks))),
         replicas=int(replicas) if re.fullmatch("[0-9]{1,4}", replicas) else 1,
         mounts=(*volumes.values(), *config_mounts),
-        inline_files={path: str(mapping(configs.get(config)).get("content") or "") for path, config in config_files.items()},
+        inline_files=dict(built.files)
+        | {path: str(mapping(configs.get(config)).get("content") or "") for path, config in config_files.items()},
         secrets=_references(definition.get("secrets"), "/run/secrets"),
     )
+
+
+def _built_image(build: Tree, directory: Path, inherited: Mapping[str, str]) -> BuiltImage:
+    options = {"context": build} if isinstance(build, str) else mapping(build)
+    context = directory / str(options.get("context") or ".")
+    with contextlib.suppress(ConfigurationError, ValueError):
+        if options:
+            text = options.get("dockerfile_inline") or read_text(context / str(options.get("dockerfile") or "Dockerfile"), errors="replace")
+            return parse_dockerfile(str(text), context, _assignments(options.get("args"), inherited), str(options.get("target") or ""))
+    return BuiltImage()
 
 
 def mapping(value: Tree) -> dict[str, Tree]:

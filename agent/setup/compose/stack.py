@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import os
 from collections.abc import Iterator, Mapping
@@ -16,7 +17,7 @@ from agent.setup.assembly import overlay
 from agent.setup.atomic_files import has_text, make_public_directory, write_atomically, write_if_changed
 from agent.setup.compose import group, image
 from agent.setup.compose.adoption import data_mount
-from agent.setup.compose.command import DockerError, run_compose
+from agent.setup.compose.command import DockerError, run_compose, run_docker
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.group import Adoption
 from agent.setup.compose.interpolation import escape
@@ -187,6 +188,8 @@ def _override(project: Project, draft: StackDraft, output: Path, files: StackFil
     state_volume = "quorate-state" if adoption is None else f"{adoption.group}-witness-state"
     socket = _docker_socket(project) if files.uses_docker_socket else None
     sidecar = sidecar_service(layout, state_volume, draft.networks, draft.compose_secrets, files.port, socket)
+    for source, path in draft.mounts.items():
+        sidecar["volumes"].append(f"{_relative(project, Path(source)) if source.startswith('/') else source}:{path}:ro")
     sections: dict[str, Definition] = {"services": {SIDECAR: sidecar}, "volumes": {state_volume: {}}}
     if adoption is not None:
         original = project.services.get(adoption.service)
@@ -223,5 +226,9 @@ def _docker_socket(project: Project) -> str:
     """Return the socket that the project itself mounts, or else that of the Docker CLI."""
     mounts = (mount for service in project.services.values() for mount in service.mounts)
     host = os.environ.get("DOCKER_HOST", "")
+    if not host and project.is_resolved:
+        with contextlib.suppress(DockerError):
+            host = run_docker("context", "inspect", "--format", "{{.Endpoints.docker.Host}}").strip()
+        host = host if host.startswith("unix:///run/user/") else ""  # rootless; Docker Desktop's socket cannot be mounted
     default = host.removeprefix("unix://") if host.startswith("unix://") else DOCKER_SOCKET
     return escape(next((mount.source for mount in mounts if mount.is_bind and str(mount.target) == DOCKER_SOCKET), default))

@@ -1,4 +1,4 @@
-"""Recognises Traefik in a Compose project, and the routes that the labels of the other services define."""
+"""Recognises Traefik in a Compose project, and the routes and certificates that labels and its own files define."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import contextlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
+from typing import NamedTuple
 
 from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
 from agent.setup.compose.draft import StackDraft
@@ -14,6 +15,9 @@ from agent.setup.import_result import Keys
 from agent.toolkit.masking import mask
 
 CONFIG_FILES = ("/etc/traefik/traefik.yml", "/etc/traefik/traefik.yaml", "/traefik.yml", "/traefik.yaml")
+PUBLIC_ACME_SERVER = "https://acme-v02.api.letsencrypt.org/directory"
+_HOST_NAME = r"[A-Za-z0-9][A-Za-z0-9.-]*"
+_HOSTS = re.compile(r"(?<![!\w])Host\(([^)]*)\)")
 _MATCHER = re.compile(r"(!?\w+)\(\s*[`\"]([^`\"]*)[`\"][^)]*\)")
 _BACKEND_PORT = re.compile(r"traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port")
 _RULE = re.compile(r"traefik\.http\.routers\.([^.]+)\.rule")
@@ -45,39 +49,75 @@ def traefik_check(draft: StackDraft, service: Service) -> Keys | None:
 
 
 def add_route_checks(draft: StackDraft, services: Sequence[Service], names: Mapping[str, str]) -> None:
-    """Add a request through Traefik for each router. `names` has the main check of each service."""
+    """Add a request through Traefik for each router, and a check for each certificate. `names` has the main check of each service."""
     proxy = next((service for service in services if is_traefik(service) and service.networks), None)
     for service in services:
-        labels = _labels(service)
-        routers = [match[1] for key in labels if (match := _RULE.fullmatch(key))]
-        if not routers or service is proxy or labels.get("traefik.enable", "").lower() == "false":
-            continue
+        labels = {} if _labels(service).get("traefik.enable", "").lower() == "false" else _labels(service)
+        from_files = _dynamic_settings(service) if service is proxy else {}
+        routers = [match[1] for key in labels | from_files if (match := _RULE.fullmatch(key))]
         if proxy is None:
-            draft.remark(service.name, "its routes are not checked, because Traefik is not a service of this project")
+            if routers:
+                draft.remark(service.name, "its routes are not checked, because no service of this project was recognised as Traefik")
             continue
         for router in routers:
-            check = _route_check(proxy, labels, router, draft.checks[names[service.name]])
+            _add_certificate_checks(draft, proxy, labels | from_files, router, names[proxy.name])
+            if service is proxy and f"traefik.http.routers.{router}.rule" not in from_files:  # its dashboard, or a redirection
+                continue
+            check = _route_check(proxy, labels | from_files, router, draft.checks[names[service.name]])
             if check is None:
                 draft.remark(service.name, f"the router {router} is not checked, because its rule or entry point was not understood")
             else:
-                check["requires"] = [names[proxy.name], names[service.name]]
+                check["requires"] = list(dict.fromkeys((names[proxy.name], names[service.name])))
                 draft.add_network_check(proxy, f"{router}-route", check)
+
+
+class _EntryPoint(NamedTuple):
+    name: str
+    port: int
+    uses_tls: bool
+
+
+def _entry_point_of(proxy: Service, labels: Mapping[str, str], router: str) -> _EntryPoint | None:
+    """Return the entry point through which a router is checked: of several, the one on port 443 if the router has TLS."""
+    prefix = f"traefik.http.routers.{router}."
+    settings = _settings(proxy)
+    ports = {name: port for name, port in _entry_points(settings).items() if name != "traefik"} or {"http": 80}
+    has_tls = labels.get(f"{prefix}tls", "true").lower() != "false" and any(key.startswith(f"{prefix}tls") for key in labels)
+    listed = [name.strip().lower() for name in labels.get(f"{prefix}entrypoints", "").split(",") if name.strip()]
+    name = next((name for name in listed or ports if (ports.get(name) == 443) == has_tls), next(iter(listed), ""))
+    if name not in ports:
+        return None
+    return _EntryPoint(name, ports[name], has_tls or any(key.startswith(f"entrypoints.{name}.http.tls") for key in settings))
+
+
+def _add_certificate_checks(draft: StackDraft, proxy: Service, labels: Mapping[str, str], router: str, proxy_check: str) -> None:
+    """Add a check for each host name of an HTTPS router. Only a certificate from a public ACME server is expected to be trusted."""
+    entry_point = _entry_point_of(proxy, labels, router)
+    if entry_point is None or not entry_point.uses_tls:
+        return
+    prefix = f"traefik.http.routers.{router}."
+    settings = _settings(proxy)
+    resolver = labels.get(f"{prefix}tls.certresolver") or settings.get(f"entrypoints.{entry_point.name}.http.tls.certresolver")
+    server = settings.get(f"certificatesresolvers.{resolver}.acme.caserver".lower(), PUBLIC_ACME_SERVER)
+    hosts = (host for match in _HOSTS.finditer(labels[f"{prefix}rule"]) for host in re.findall(r"[`\"]([^`\"]*)[`\"]", match[1]))
+    for host in hosts:
+        is_known = any(check.get("names") == [host] for check in draft.checks.values())
+        if not is_known and re.fullmatch(_HOST_NAME, host) and not host.endswith("localhost") and mask(host) == host:
+            check: Keys = {"type": "tls", "address": f"{proxy.name}:{entry_point.port}", "names": [host], "every": "30s"}
+            check |= {} if resolver and server == PUBLIC_ACME_SERVER else {"verify": False}
+            draft.add_network_check(proxy, f"{host[-51:]}-certificate", check | {"requires": [proxy_check]})
 
 
 def _route_check(proxy: Service, labels: Mapping[str, str], router: str, backend_check: Keys) -> Keys | None:
     prefix = f"traefik.http.routers.{router}."
     matchers = dict(_MATCHER.findall(labels[f"{prefix}rule"].partition("||")[0]))
-    settings = _settings(proxy)
-    entry_points = {name: port for name, port in _entry_points(settings).items() if name != "traefik"} or {"http": 80}
-    entry_point = labels.get(f"{prefix}entrypoints", "").partition(",")[0].strip().lower()
-    uses_tls = labels.get(f"{prefix}tls", "true").lower() != "false" and any(key.startswith(f"{prefix}tls") for key in labels)
-    entry_point = entry_point or next((name for name, port in entry_points.items() if (port == 443) == uses_tls), "")
-    if not matchers or not matchers.keys() <= {"Host", "Path", "PathPrefix"} or entry_point not in entry_points:
+    entry_point = _entry_point_of(proxy, labels, router)
+    if not matchers or not matchers.keys() <= {"Host", "Path", "PathPrefix"} or entry_point is None:
         return None
-    uses_tls = uses_tls or any(key.startswith(f"entrypoints.{entry_point}.http.tls") for key in settings)
+    uses_tls = entry_point.uses_tls
     host = matchers.get("Host", "localhost")
     path = matchers.get("Path") or matchers.get("PathPrefix") or "/"
-    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", host) or not re.fullmatch(r"/[\w./~-]*", path) or mask(host + path) != host + path:
+    if not re.fullmatch(_HOST_NAME, host) or not re.fullmatch(r"/[\w./~-]*", path) or mask(host + path) != host + path:
         return None
     health_path = "/" + str(backend_check.get("url", "")).partition("//")[2].partition("/")[2]
     is_known = backend_check["type"] == "http" and "Path" not in matchers and health_path.startswith(path)
@@ -85,7 +125,7 @@ def _route_check(proxy: Service, labels: Mapping[str, str], router: str, backend
     check: Keys = {
         "type": "http",
         "level": "liveness",
-        "url": f"{'https' if uses_tls else 'http'}://{proxy.name}:{entry_points[entry_point]}{health_path if is_known else path}",
+        "url": f"{'https' if uses_tls else 'http'}://{proxy.name}:{entry_point.port}{health_path if is_known else path}",
         "headers": {"Host": host},
         # Without a path that is known to work, only a server error proves a fault.
         "expect_status": ["2xx", "3xx"] if is_known else ["2xx", "3xx", "4xx"],
@@ -110,10 +150,25 @@ def _settings(service: Service) -> dict[str, str]:
     return flags or {key.removeprefix("traefik_").replace("_", "."): value for key, value in variables.items()}
 
 
+def _dynamic_settings(proxy: Service) -> dict[str, str]:
+    """Return what Traefik's file provider reads, in the form of labels."""
+    settings = _settings(proxy)
+    directory = settings.get("providers.file.directory")
+    paths = [settings.get("providers.file.filename", "")] if directory is None else proxy.files_in(str(PurePosixPath("/", directory)))
+    labels: dict[str, str] = {}
+    for path in paths:
+        if path.endswith((".yml", ".yaml")) and (text := proxy.read_file(str(PurePosixPath("/", path)))):
+            with contextlib.suppress(UnreadableDocument):
+                labels |= _flatten(read_foreign_document(text), "traefik")
+    return labels
+
+
 def _flatten(tree: Tree, key: str) -> Iterator[tuple[str, str]]:
     if isinstance(tree, dict) and tree:
         for name, child in tree.items():
             yield from _flatten(child, f"{key}.{name.lower()}".lstrip("."))
+    elif isinstance(tree, list):
+        yield key, ",".join(item for item in tree if isinstance(item, str))
     else:
         yield key, tree if isinstance(tree, str) else "true"
 

@@ -109,3 +109,63 @@ def test_files_of_compose_file_are_merged_without_compose(tmp_path: Path) -> Non
     project = read_project([tmp_path / "compose.yaml"])
     assert draft_checks(project).checks["db"]["dsn"] == "host=db port=5433 user=shop dbname=postgres"
     assert project.files.command_text == "docker compose -f compose.yaml -f prod.yaml -f compose.quorate.yaml"
+
+
+def checks_of(directory: Path, services: dict, files: dict[str, str], volumes: dict | None = None) -> dict:
+    for name, text in {**files, "compose.yaml": json.dumps({"services": services, "volumes": volumes or {}})}.items():
+        (directory / name).parent.mkdir(exist_ok=True)
+        (directory / name).write_text(text)
+    init(directory / "compose.yaml")
+    return yaml.safe_load((directory / "quorate/quorate.yaml").read_text())["checks"]
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "build", "kind"),
+    [
+        ("\ufeff# syntax=docker/dockerfile:1\r\nfrom --platform=linux/amd64 \\\r\n  docker.io/postgres:16\r\n", {}, "postgres"),
+        ("ARG BASE=python\nFROM ${BASE}:7 AS base\nFROM golang AS tools\nFROM base\n", {"args": {"BASE": "postgres"}}, "postgres"),
+        ('FROM postgres AS db\nENTRYPOINT ["/my-entrypoint.sh"]\nCMD ["postgres"]\nFROM python\n', {"target": "db"}, "postgres"),
+        ('FROM postgres\nCMD ["cron", "-f"]\n', {}, "docker"),
+        ("FROM postgres AS client\nFROM python\n", {}, "docker"),
+        ("FROM redis:7\nCOPY redis.conf /etc/redis/\nCMD redis-server /etc/redis/redis.conf\n", {}, "redis"),
+    ],
+)
+def test_built_image_is_recognised_by_its_dockerfile(tmp_path: Path, dockerfile: str, build: dict, kind: str) -> None:
+    service = {"build": {"context": "db", **build}, "image": "shop_production_db", "environment": {"POSTGRES_PASSWORD": "secret"}}
+    assert (
+        checks_of(tmp_path, {"db": service}, {"db/Dockerfile": dockerfile, "db/redis.conf": "requirepass secret\n"})["db"]["type"] == kind
+    )
+
+
+def test_each_https_host_gets_a_certificate_check_that_expects_trust_only_from_a_public_ca(tmp_path: Path) -> None:
+    def router(rule: str, tls: dict) -> dict:
+        return {"rule": rule, "entryPoints": ["web", "secure"], "tls": tls}
+
+    settings = {
+        "entryPoints": {"web": {"address": ":80"}, "secure": {"address": ":443"}},
+        "providers": {"file": {"filename": "/etc/traefik/traefik.yml"}},
+        "certificatesResolvers": {"Staging": {"acme": {"caServer": "https://acme.example.test/"}}},
+        "http": {"routers": {"a": router("Host(`a.test`) || Host(`b.test`)", {"certResolver": "le"}), "b": router("Host(`c.test`)", {})}},
+    }
+    labels = ["traefik.http.routers.d.rule=Host(`d.test`, `a.test`, `d.localhost`)", "traefik.http.routers.d.tls.certresolver=Staging"]
+    files = {"Dockerfile": "FROM traefik:3.4\nCOPY ./proxy.yml /etc/traefik/traefik.yml\n", "proxy.yml": json.dumps(settings)}
+    checks = checks_of(tmp_path, {"proxy": {"build": "."}, "app": {"image": "shop", "labels": labels}}, files)
+    certificates = {check["names"][0]: (check["address"], check.get("verify", True)) for check in checks.values() if check["type"] == "tls"}
+    assert certificates == {f"{name}.test": ("proxy:443", name in "ab") for name in "abcd"}
+    assert [checks[f"{name}-route"]["url"] for name in "abd"] == ["https://proxy:443/"] * 3
+
+
+def test_each_file_system_of_a_database_and_each_restarted_container_is_checked(tmp_path: Path) -> None:
+    services = {
+        "db": {"image": "postgres:18", "volumes": ["data:/var/lib/postgresql", "./init:/docker-entrypoint-initdb.d"], "restart": "always"},
+        "cache": {"image": "redis", "volumes": ["cache:/data"], "restart": "no", "ports": [6379]},
+        "orders": {"image": "mysql", "volumes": ["nfs:/var/lib/mysql"]},
+        "documents": {"image": "mongo", "volumes": ["./documents:/data/db"]},
+        "model": {"provider": {"type": "model"}},
+    }
+    checks = checks_of(tmp_path, services, {}, {"data": {}, "cache": {}, "nfs": {"driver_opts": {"type": "nfs"}}})
+    paths = {name: check["path"] for name, check in checks.items() if check["type"] == "storage"}
+    assert paths == {"docker-disk": "/var/lib/quorate", "orders-disk": "/mnt/orders", "documents-disk": "/mnt/documents"}
+    assert [name for name, check in checks.items() if check["type"] == "docker"] == ["db-containers"]
+    volumes = yaml.safe_load((tmp_path / "compose.override.yaml").read_text())["services"]["quorate"]["volumes"]
+    assert volumes[-2:] == ["nfs:/mnt/orders:ro", "./documents:/mnt/documents:ro"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from agent.configuration.document import Path, Problem
 
@@ -38,4 +38,18 @@ def labels_of(labels: object) -> dict[str, str]:
     """Return the labels as text, or none if the value is a plugin's own option of another form."""
     if not isinstance(labels, dict) or any(label_problems((), labels)):
         return {}
-    return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in labels.items()}
+    return {name: label_text(value) for name, value in labels.items()}
+
+
+def label_text(value: str | int) -> str:
+    """Return a label's value as YAML spells it."""
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def parse_label_filter(pairs: Collection[str]) -> dict[str, str]:
+    """Parse texts such as `team=shop`, all of which a check must have. Raises ValueError."""
+    matches = [re.fullmatch(f"({NAME_PATTERN})=(.{{1,{MAX_VALUE_LENGTH}}})", pair) for pair in pairs]
+    labels = {match[1]: match[2] for match in matches if match is not None}
+    if len(labels) < len(pairs) or len(labels) > MAX_LABELS:
+        raise ValueError(f"expected NAME=VALUE, such as team=shop, for up to {MAX_LABELS} different names")
+    return labels

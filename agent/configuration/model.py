@@ -30,6 +30,7 @@ from agent.configuration.drills import Drills, Objectives
 from agent.configuration.gates import Gate, Ha
 from agent.configuration.maintenance import MaintenanceWindow
 from agent.configuration.notifications import Channel
+from agent.configuration.objective import OBJECTIVE_SCHEMA
 from agent.configuration.preconditions import Preconditions
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.routing_kinds import Dns, with_kinds
@@ -157,7 +158,7 @@ class CheckEntry(OpenSection):
     """Consecutive failed runs before the check is unhealthy. Default: `defaults.fall`."""
     requires: tuple[Name, ...] = ()
     """Checks that this one depends on. While one of them is unhealthy, this check is unknown."""
-    # The next two are validated with the type's options, because a plugin may have an option of either name from before the key existed.
+    # The next three are validated with the type's options, because a plugin may have an option of that name from before the key existed.
     severity: Annotated[Any, WithJsonSchema({"type": "string", "enum": [severity.value for severity in Severity]})] = (
         Severity.CRITICAL.value
     )
@@ -165,7 +166,9 @@ class CheckEntry(OpenSection):
     labels: Annotated[Any, WithJsonSchema({"type": "object", "additionalProperties": {"type": ["string", "integer", "boolean"]}})] = Field(
         default={}
     )
-    """Labels for the check's metrics and alerts, such as {team: shop}."""
+    """Labels for the check's metrics, alerts and notifications, such as {team: shop}."""
+    objective: Annotated[Any, OBJECTIVE_SCHEMA] = None
+    """Objective for its availability, such as 99.9%. `quorate uptime` shows the error budget. Default: none."""
     _options: CheckOptions | None = PrivateAttr(None)
 
     @property
@@ -336,7 +339,7 @@ class Group(Section):
     backups: Backups | None = None
     """Scheduled backups. Default: none."""
     objectives: Objectives = Objectives()
-    """Recovery objectives (RTO and RPO)."""
+    """Objectives for availability and recovery (RTO and RPO)."""
     drills: Drills | None = None
     """Settings and schedules of drills. Default: drills run only by command."""
     postgres: EngineSection | None = None
@@ -410,6 +413,10 @@ class Configuration(Section):
     def groups_with_a_lease(self) -> dict[str, Group]:
         """The groups that quorate fails over itself."""
         return {name: group for name, group in self.groups.items() if not group.has_external_failover}
+
+    def page_of(self, node: str) -> str:
+        """Return the URL of a node's web UI."""
+        return f"{'http' if self.api.tls is None else 'https'}://{self.nodes[node].api}/"
 
     def in_site(self, site: str | None) -> Configuration:
         """Return the variant of the configuration in which checks and client routing inherit the connection to this site's coordinator."""

@@ -12,7 +12,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.notifications import EVENTS, Channel, Webhook
 
 MIN_HEARTBEAT_INTERVAL_S = 1.0
-EVENT_ONLY_KEYS = ("urls_file", "events", "after", "repeat", "at_most")
+EVENT_ONLY_KEYS = ("urls_file", "events", "severity", "labels", "after", "repeat", "at_most")
 _URL = re.compile(r"https?://[^\s/@?#{}]+([/?][^\s{}]*)?", re.ASCII)
 _PROXY = re.compile(r"http://([^\s/@?#]+@)?(\[[0-9A-Fa-f:.]+\]|[\w.-]+)(:[0-9]{1,5})?/?", re.ASCII)
 

@@ -5,12 +5,15 @@ Messages never include a URL, because the URL alone grants access to the channel
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Annotated
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field, WithJsonSchema
 
+from agent.configuration.check_labels import MAX_LABELS, label_text
 from agent.configuration.section import Secret, Section
 from agent.decision.event_kind import ConditionKind, EventKind
+from agent.decision.severity import Severity
 from agent.toolkit.option_types import AbsolutePath, Duration
 from agent.toolkit.tls_options import TlsOptions
 
@@ -18,6 +21,20 @@ DEFAULT_EVENTS = (
     *("group.*", "leader.changed", "check.changed", "gate.changed", "traffic.outage", "traffic.at_risk"),
     *("remediation.asks", "remediation.ended", "job.failed", "notification.failed"),
 )
+
+
+def _as_texts(value: object) -> object:
+    values = value if isinstance(value, list | tuple) else [value]
+    return [label_text(item) if isinstance(item, str | int) else item for item in values]
+
+
+LabelName = Annotated[str, Field(max_length=63)]
+LabelValues = Annotated[
+    tuple[str, ...],
+    BeforeValidator(_as_texts),
+    Field(min_length=1, max_length=100),
+    WithJsonSchema({"type": ["string", "integer", "boolean", "array"], "items": {"type": ["string", "integer", "boolean"]}}),
+]
 
 
 class Webhook(TlsOptions):
@@ -46,11 +63,15 @@ class Channel(Section):
     webhook: Webhook | None = None
     """Send JSON requests. Requires no extra package."""
     urls_file: AbsolutePath | None = None
-    """File of Apprise URLs, one per line. Requires pip install 'quorate[notify]'."""
+    """File of Apprise URLs, one per line. Requires the extra `notify`."""
     proxy: Secret | None = None
     """HTTP proxy for this channel: http://HOST:PORT, optionally with USER:PASSWORD@. Proxy variables are ignored."""
     events: Annotated[tuple[Annotated[str, Field(min_length=1, max_length=100)], ...], Field(min_length=1, max_length=100)] = DEFAULT_EVENTS
     """Events to notify about. Patterns such as group.* are allowed."""
+    severity: Severity = Severity.INFO
+    """The lowest severity to notify about: critical, warning or info."""
+    labels: Annotated[dict[LabelName, LabelValues], Field(max_length=MAX_LABELS)] = Field(default={})
+    """Notify only about checks with all these labels, such as {team: shop}. A list allows any of its values."""
     after: Duration = 10.0
     """How long a write outage must last before it is reported. Other conditions must last six times as long."""
     repeat: Duration = 14400.0
@@ -59,6 +80,10 @@ class Channel(Section):
     """Rate limit. Notifications over the limit are combined into one."""
     every: Duration | None = None
     """Send a heartbeat at this interval instead of events, so that a dead man's switch can detect that quorate is down."""
+
+    def selects(self, labels: Mapping[str, str]) -> bool:
+        """Return whether something with these labels is within the channel's `labels`."""
+        return all(labels.get(name) in values for name, values in self.labels.items())
 
 
 EVENTS = tuple(sorted({*(kind.value for kind in EventKind), *(kind.value for kind in ConditionKind)}))

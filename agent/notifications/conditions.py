@@ -7,7 +7,7 @@ While a condition is unknown (None), neither its start nor its resolution is rep
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from agent.decision.event_kind import ConditionKind, EventKind
@@ -25,6 +25,7 @@ STATE_EVENTS = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED, Event
 """Events that are not notified, because the state that they change is polled instead."""
 LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
 NO_STEP = Step()
+NO_LABELS: Mapping[str, Mapping[str, str]] = {}
 OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST, ConditionKind.TRAFFIC_OUTAGE)
 REPLACES = {ConditionKind.SITE_LOST: ConditionKind.NO_WRITES, ConditionKind.TRAFFIC_OUTAGE: ConditionKind.TRAFFIC}
 
@@ -45,6 +46,7 @@ class AlertCondition:
     """How long the condition has been failing, if its source knows. That may have begun before this node observed it."""
     is_down: bool = True
     """False for a check that is only degraded or unknown. It is notified again when it becomes unhealthy."""
+    labels: Mapping[str, str] = field(default_factory=dict, hash=False)
 
     @property
     def is_urgent(self) -> bool:
@@ -58,6 +60,12 @@ class AlertCondition:
         names = (self.event, REPLACES.get(self.event, self.event))
         return any(is_wanted(name.value, patterns) for name in names)
 
+    def limited_to(self, lowest: Severity) -> AlertCondition:
+        """Return the condition as a channel with this lowest severity sees it. Below that severity it counts as resolved."""
+        if not self.is_failing or reaches(self.level, lowest):
+            return self
+        return replace(self, is_failing=False, resolved_text=f"{self.subject} is no longer {lowest}, although not yet healthy,")
+
     @property
     def key(self) -> str:
         """The condition's ID, which is the same on every node."""
@@ -67,20 +75,29 @@ class AlertCondition:
         """Return the notice for this condition at the given stage."""
         if stage is Stage.OVER:
             duration_text = f"{format_elapsed(duration_s)}{' of downtime' if self.event is ConditionKind.NO_WRITES else ''}"
-            return Notice(self.event.value, self.subject, stage, Level.GOOD, f"{self.resolved_text} after {duration_text}", wall_s)
+            sentence = f"{self.resolved_text} after {duration_text}"
+            return Notice(self.event.value, self.subject, stage, Level.GOOD, sentence, wall_s, labels=self.labels)
         reminder = ""
         if stage is Stage.LASTS:
             reminder = " (reminder)" if self.for_s and self.is_urgent else f" (reminder, unresolved for {format_elapsed(duration_s)})"
         details = (f"{self.sentence}{reminder}", wall_s - duration_s, self.why, self.step.words, self.step.command)
-        return Notice(self.event.value, self.subject, stage, self.level, *details)
+        return Notice(self.event.value, self.subject, stage, self.level, *details, self.labels)
 
 
-def alert_conditions(document: StatusDocument, check_nodes: Mapping[str, frozenset[str]]) -> tuple[AlertCondition, ...]:
+def reaches(level: Level, lowest: Severity) -> bool:
+    """Return whether a notice of this level has at least that severity."""
+    return level is Level.BAD or lowest is Severity.INFO or (lowest is Severity.WARNING and level is not Level.GOOD)
+
+
+def alert_conditions(
+    document: StatusDocument, check_nodes: Mapping[str, frozenset[str]], check_labels: Mapping[str, Mapping[str, str]] = NO_LABELS
+) -> tuple[AlertCondition, ...]:
     """Return every condition that can be notified. `check_nodes` has the nodes that run each check."""
     groups = (condition for group in document.groups for condition in _group_conditions(group, document.wall_s))
+    checks = _check_conditions(document, check_nodes)
     return (
         *groups,
-        *_check_conditions(document, check_nodes),
+        *(replace(check, labels=labels) if (labels := check_labels.get(check.subject)) else check for check in checks),
         *_backup_conditions(document),
         *_gate_conditions(document),
         *_traffic_conditions(document),

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from agent.configuration.notifications import Channel
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.decision.event_kind import ConditionKind, EventKind
-from agent.notifications.conditions import AlertCondition, event_notice, is_wanted
+from agent.notifications.conditions import AlertCondition, event_notice, is_wanted, reaches
 from agent.notifications.dedup import (
     KEY_PREFIX,
     ChannelTiming,
@@ -57,7 +57,7 @@ class ChannelDispatcher:
         self.name = name
         self._node = node
         self._link = link
-        self._event_patterns = channel.events
+        self._channel = channel
         self._clock = clock
         self._coordinator = coordinator
         self._timing = ChannelTiming(channel.after, channel.repeat)
@@ -78,9 +78,11 @@ class ChannelDispatcher:
     def on_event(self, event: Event) -> None:
         """Queue an event of this node for notification, if the channel wants it."""
         is_old = self._clock.wall_s() - event.wall_s > MAX_EVENT_AGE_S  # it predates this channel
-        notice = event_notice(event, self._node) if is_wanted(event.kind.value, self._event_patterns) and not is_old else None
+        notice = event_notice(event, self._node) if is_wanted(event.kind.value, self._channel.events) and not is_old else None
         is_covered = event.kind is EventKind.LEADER_CHANGED and f"{ConditionKind.NO_WRITES.value}/{event.group}" in self._notified()
         if notice is None or is_covered:  # the notice that the outage is over names the new leader
+            return
+        if not reaches(notice.level, self._channel.severity) or not self._channel.selects(notice.labels):
             return
         mark = f"{event.kind.value}/{event.group}/{event.epoch}" if event.kind is EventKind.LEADER_CHANGED else ""
         self._dropped_events += len(self._pending_events) >= MAX_PENDING_EVENTS
@@ -114,7 +116,9 @@ class ChannelDispatcher:
         """Evaluate the conditions once, and queue a message if one is due."""
         now = self._clock.now()
         wall_s = self._clock.wall_s()
-        selected = {condition.key: condition for condition in conditions if condition.is_selected_by(self._event_patterns)}
+        channel = self._channel
+        wanted = (condition for condition in conditions if condition.is_selected_by(channel.events) and channel.selects(condition.labels))
+        selected = {condition.key: condition.limited_to(channel.severity) for condition in wanted}
         self._observed = update_observations(self._observed, selected.values(), now)
         self._pending_events = tuple(
             event for event in self._pending_events if not event.mark or event.mark not in self._stored.sent_log.marks

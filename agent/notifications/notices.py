@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import ClassVar
@@ -50,6 +50,8 @@ class Notice:
     why: str = ""
     todo: str = ""
     command: str = ""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """Those of a check."""
 
     @property
     def line(self) -> str:
@@ -144,7 +146,8 @@ def text_of(message: Message, wall_s: float) -> str:
 def _lines(notice: Notice, *, is_late: bool) -> list[str]:
     time_prefix = f"({datetime.fromtimestamp(notice.wall_s, UTC):%H:%M} UTC) " if is_late else ""
     todo = f"{notice.todo}: {notice.command}" if notice.command and notice.todo else notice.todo
-    return [f"{notice.severity} {time_prefix}{notice.line}", *([todo] if todo else [])]
+    labels = f" [{', '.join(f'{name}={value}' for name, value in sorted(notice.labels.items()))}]" if notice.labels else ""
+    return [f"{notice.severity} {time_prefix}{notice.line}{labels}", *([todo] if todo else [])]
 
 
 # ------------------------------------------------------------------ as JSON
@@ -168,7 +171,7 @@ def webhook_body(message: Message, wall_s: float) -> dict[str, object]:
     }
 
 
-def _notice_json(notice: Notice) -> Mapping[str, str]:
+def _notice_json(notice: Notice) -> Mapping[str, object]:
     return {
         "event": notice.event,
         "subject": notice.subject,
@@ -179,6 +182,7 @@ def _notice_json(notice: Notice) -> Mapping[str, str]:
         "todo": notice.todo,
         "command": notice.command,
         "time": format_timestamp(notice.wall_s),
+        "labels": dict(notice.labels),
     }
 
 

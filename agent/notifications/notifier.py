@@ -14,6 +14,7 @@ from pathlib import Path
 import structlog
 
 from agent.configuration.address import host_and_port, is_local_only
+from agent.configuration.check_labels import labels_of
 from agent.configuration.model import Configuration
 from agent.configuration.notifications import Channel
 from agent.coordination.coordinator import Coordinator, Snapshot
@@ -74,6 +75,7 @@ class Notifier:
         self._state_dir = state_dir
         self._channels: dict[str, RunningChannel] = {}
         self._check_nodes: Mapping[str, frozenset[str]] = {}
+        self._check_labels: Mapping[str, Mapping[str, str]] = {}
         self._sent_logs: dict[str, VersionedLog] = {}
         self._is_disconnected = False
         self._is_single_node = False
@@ -89,6 +91,7 @@ class Notifier:
         link = web_ui_url(configuration, self._node)
         self._is_single_node = len(configuration.nodes) == 1
         self._check_nodes = {name: frozenset(check.on or configuration.nodes) for name, check in configuration.checks.items()}
+        self._check_labels = {name: labels_of(check.labels) for name, check in configuration.checks.items()}
         configured = {name: (channel, link) for name, channel in configuration.notifications.items()}
         for name in [name for name, running in self._channels.items() if configured.get(name) != running.settings]:
             await self._stop_channel(self._channels.pop(name))
@@ -158,7 +161,7 @@ class Notifier:
                     polled_at = self._clock.now()
 
     async def _poll(self, dispatchers: list[ChannelDispatcher]) -> None:
-        conditions = alert_conditions(self._status(), self._check_nodes)
+        conditions = alert_conditions(self._status(), self._check_nodes, self._check_labels)
         problems = self.problems
         reachable_nodes = self._gates.reachable_nodes()
         channel_conditions = {name: channel_condition(self._node, name, problems.get(name, "")) for name in self._channels}
@@ -195,9 +198,7 @@ def _start_supervised(name: str, run: Callable[[], Coroutine[None, None, None]])
 
 def web_ui_url(configuration: Configuration, node: str) -> str:
     """Return the URL of the node's web UI, or "" if it is reachable only from its own host."""
-    address = configuration.nodes[node].api
-    scheme = "http" if configuration.api.tls is None else "https"
-    return "" if is_local_only(host_and_port(address)[0]) else f"{scheme}://{address}/"
+    return "" if is_local_only(host_and_port(configuration.nodes[node].api)[0]) else configuration.page_of(node)
 
 
 class HeartbeatSender:

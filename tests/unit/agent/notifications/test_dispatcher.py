@@ -83,7 +83,7 @@ class NodePair:
 
 
 @pytest.fixture
-async def pair(tmp_path: Path) -> AsyncIterator[NodePair]:
+async def pair(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[NodePair]:
     clock = ShiftedClock()
     nodes = []
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", clock)
@@ -97,7 +97,13 @@ async def pair(tmp_path: Path) -> AsyncIterator[NodePair]:
             outboxes.append(FakeOutbox(is_taken_over, settled))
             return cast("Outbox", outboxes[0])
 
-        nodes.append(Node(ChannelDispatcher("ops", name, Channel(), "", clock, coordinator, make_outbox), outboxes[0], coordinator))
+        nodes.append(
+            Node(
+                ChannelDispatcher("ops", name, Channel(**getattr(request, "param", {})), "", clock, coordinator, make_outbox),
+                outboxes[0],
+                coordinator,
+            )
+        )
     yield NodePair(clock, (nodes[0], nodes[1]))
     await store.close()
 
@@ -195,3 +201,27 @@ async def test_events_that_arrive_during_a_write_are_kept_even_if_the_queue_is_f
     await writing
     await pair.poll(UP, 600)
     assert [(len(message.notices), message.more) for message in node.outbox.messages] == [(2, 0), (2, 0)]
+
+
+@pytest.mark.parametrize(
+    ("pair", "stages"),
+    [
+        ({"severity": "critical"}, [None, "began", "over"]),
+        ({"severity": "warning", "labels": {"team": ["shop", "data"]}}, ["began", "began", None]),
+        ({"labels": {"team": "shop", "tier": 1}}, [None, None, None]),
+    ],
+    indirect=["pair"],
+)
+async def test_channel_receives_only_its_severities_and_labels(pair: NodePair, stages: list[str | None]) -> None:
+    down = replace(DOWN, event=ConditionKind.CHECK, labels={"team": "shop"})
+    degraded = replace(down, level=Level.FAIR, is_down=False)
+    sent = []
+    for condition in (degraded, down, degraded):
+        for after_s in (0, 61):
+            await pair.poll(condition, after_s)
+        notices = [notice for node in pair.nodes for message in node.outbox.messages for notice in message.notices]
+        assert all(notice.labels == {"team": "shop"} for notice in notices)
+        sent.append(notices[0].stage if notices else None)
+        for node in pair.nodes:
+            node.outbox.messages.clear()
+    assert sent == stages

@@ -81,6 +81,7 @@ def test_webhook_body_has_the_documented_format() -> None:
             "todo": "have quorate act again",
             "command": "quorate resume main",
             "time": "2027-01-15T07:59:18Z",
+            "labels": {},
         }
     ]
 

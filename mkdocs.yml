@@ -68,6 +68,7 @@ nav:
   - Monitoring:
       - docs/checks.md
       - docs/check-types.md
+      - docs/availability.md
       - docs/plugins.md
       - docs/cloudspaces.md
       - docs/forecasts.md

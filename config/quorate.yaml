@@ -76,7 +76,8 @@ checks:                                # health checks by name; each has a type,
     #fall: 1
     requires: []                       # checks that this one depends on; while one is unhealthy, this one is unknown
     severity: critical                 # of its alerts and notifications: critical, warning or info
-    labels: {}                         # for its metrics and alerts, such as {team: shop}
+    labels: {}                         # for its metrics, alerts and notifications, such as {team: shop}
+    #objective: 99.9%                  # for its availability; `quorate uptime` shows the error budget
   # written:begin checks
   runners:
     type: cloudspace                   # a Kubernetes cluster with its node pools in one region (docs/cloudspaces.md)
@@ -137,13 +138,13 @@ checks:                                # health checks by name; each has a type,
     slow_raft: false                   # deep: true accepts a raft_multiplier of 5 (Consul's default) or more
     #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http
   db-name:
-    type: dns                            # needs the Python package dnspython: pip install 'quorate[dns]'
+    type: dns                            # needs the extra dns
     name: db.example.test
     expect: [192.0.2.10]                 # the expected addresses; by default, any address is accepted
     #server: 192.0.2.53                  # default: the name servers in resolv.conf
     slow_after: 500ms                    # degraded if the response takes longer
   shop-container:
-    type: docker                       # liveness: running; readiness: its health check passes; deep: no restarts, expected image
+    type: docker                       # liveness: running; readiness: its health check passes, no crash loop; deep: no restart
     container: shop                    # or one of the next two keys
     #compose_service: shop/web         # PROJECT/SERVICE
     #swarm_service: shop_web           # the Docker Engine must be a manager
@@ -164,7 +165,7 @@ checks:                                # health checks by name; each has a type,
     #env: {LC_MESSAGES: C}             # in addition to PATH, HOME, the locale and the time zone
     every: 1m
   orders:
-    type: grpc                         # needs the Python package h2: pip install 'quorate[grpc]'
+    type: grpc                         # needs the extra grpc
     address: 127.0.0.1:50051
     #service: shop.Orders              # default: the server as a whole
     tls: false
@@ -183,6 +184,7 @@ checks:                                # health checks by name; each has a type,
     url: http://127.0.0.1:8080/health  # the URL to request, without credentials
     method: GET                        # GET, HEAD, OPTIONS or POST
     expect_status: [2xx]               # status codes or classes that count as healthy
+    follow_redirects: false            # up to 10; another origin gets no configured header, body or client certificate
     #expect_json: {status: UP}         # JMESPath expressions, each with the value that it must have
     #expect_text: Welcome              # must occur in the body, also as part of a word; prefer expect_json
     #expect_regex: 'version \d+'       # must match somewhere in the body; RE2 syntax
@@ -271,7 +273,7 @@ checks:                                # health checks by name; each has a type,
     address: db.example.test:5432
     #names: [db.example.test]            # the names that need a valid certificate; default: the host in address
     protocol: postgres                   # postgres negotiates TLS as a PostgreSQL client does; tls is a direct handshake
-    #ca: /etc/quorate/tls/ca.pem         # and the other TLS keys, as for http, except verify
+    #ca: /etc/quorate/tls/ca.pem         # and the other TLS keys, as for http; with verify: false, only the expiry is checked
     degraded_before_expiry: 336h         # degraded this long before the certificate expires
     unhealthy_before_expiry: 72h
   edge:
@@ -376,7 +378,8 @@ groups:                                # failover groups, each with one lease an
           #type: full                  # or diff, incr
       #read_from: leader               # or standby, which needs pgBackRest's TLS server or SSH on every member
       #clone: leader                   # or backup: where a member without data gets it
-    #objectives:                       # drills and the backup check compare their measurements with these
+    #objectives:                       # `quorate uptime`, drills and the backup check compare their measurements with these
+      #availability: 99.9%             # share of the time in which the group must accept writes
       #failover:
         #rto: 30s                      # longest acceptable time without writes
         #rpo: 0s                       # longest acceptable period of lost writes; default: 0s with durability: sync, otherwise 5s
@@ -420,7 +423,7 @@ groups:                                # failover groups, each with one lease an
         #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
       #timeout: 10s                    # an attempt that takes longer is aborted and retried
     #follows_leader:                   # client routing and hooks that follow the leader; one per list entry
-      #- vip:                          # a virtual IP address (needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]')
+      #- vip:                          # a virtual IP address (needs CAP_NET_ADMIN, CAP_NET_RAW and the extra net)
           #mode: netlink               # the agent assigns the address with a lifetime, so that it expires unless it is renewed; the other
                                        # modes, keepalived and exec, follow below
           #address: 192.0.2.100/24     # IPv4 or IPv6 with prefix length, or a list: [192.0.2.100/24, "2001:db8::64/64"]. An address is not
@@ -466,14 +469,14 @@ groups:                                # failover groups, each with one lease an
           #site: dfw                   # as above
           #reset_connections: true     # as above
           #cloud:
-            #provider: hetzner         # a Floating IP of Hetzner Cloud (pip install 'quorate[hetzner]')
+            #provider: hetzner         # a Floating IP of Hetzner Cloud (the extra hetzner)
             #servers: {pg1: 4711, pg2: 4712, pg3: 4713}   # the ID of each member's server
             #token_file: /etc/quorate/hetzner.token       # an API token that may read and write; default: the variable HCLOUD_TOKEN
             #url: https://api.hetzner.cloud/v1
       #- vip:
           #address: 198.51.100.8/32
           #cloud:
-            #provider: aws             # Amazon EC2 (pip install 'quorate[aws]')
+            #provider: aws             # Amazon EC2 (the extra aws)
             #region: eu-central-1
             #instances: {pg1: i-0123456789abcdef1, pg2: i-0123456789abcdef2, pg3: i-0123456789abcdef3}
             #route_tables: [rtb-0123456789abcdef0]        # tables with a route to the address; default: the address is an Elastic IP
@@ -509,13 +512,13 @@ groups:                                # failover groups, each with one lease an
           #zone: example.test
           #ttl: 5
           #addresses: {}
-          #name_servers: [192.0.2.53, 192.0.2.54]   # where the name is verified (pip install 'quorate[dns]'); default: the zone's NS records
+          #name_servers: [192.0.2.53, 192.0.2.54]   # where the name is verified (needs the extra dns); default: the zone's NS records
           #url: http://192.0.2.53:8081
           #ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
           #server_id: localhost
           #api_key_file: /etc/quorate/powerdns.key   # default: the variable PDNS_API_KEY
       #- dns:                          # a DNS record for the leader; checked and corrected every 10 s, and never delays a failover
-          #provider: rfc2136           # dynamic updates on your own server: BIND, Knot, PowerDNS (pip install 'quorate[dns]')
+          #provider: rfc2136           # dynamic updates on your own server: BIND, Knot, PowerDNS (needs the extra dns)
           #name: db                    # relative to the zone, or a list such as [db, db-rw]; @ is the zone apex
           #zone: example.test
           #ttl: 5                      # the TTL of the records, in seconds
@@ -525,7 +528,7 @@ groups:                                # failover groups, each with one lease an
           #tsig_file: /etc/quorate/tsig.key   # from tsig-keygen; the key must be allowed to update NAME and _quorate.NAME (TXT)
           #secondaries: [192.0.2.54]   # must serve a change before it is complete; default: the zone's NS records
       #- dns:
-          #provider: route53           # Amazon Route 53 (pip install 'quorate[route53]')
+          #provider: route53           # Amazon Route 53 (needs the extra route53)
           #name: db                    # this key, and those below without a comment, work as for rfc2136
           #zone: example.test
           #ttl: 5
@@ -873,10 +876,12 @@ gates:                                 # conditions that a deployment, a CI job 
     #proxy: http://proxy.example.test:3128   # HTTP proxy for this channel; can contain USER:PASSWORD@
     #events: [group.*, leader.changed, check.changed, job.failed]   # docs/notifications.md lists the default
     #after: 10s                         # report a write outage after this long, and other conditions after six times as long
+    #severity: info                     # the lowest severity to notify about: critical, warning or info
+    #labels: {team: shop}               # notify only about checks with all these labels; a list allows any of its values
     #repeat: 4h                         # interval between reminders while a condition lasts
     #at_most: {messages: 20, within: 1h}   # rate limit per node; notifications over it are combined into one
   #mail:
-    #urls_file: /etc/quorate/mail.urls  # instead of a webhook: Apprise URLs, one per line (pip install 'quorate[notify]')
+    #urls_file: /etc/quorate/mail.urls  # instead of a webhook: Apprise URLs, one per line (the extra notify)
   #pulse:
     #webhook: {url: "https://watch.example.test/ping/{node}"}
     #every: 1m                          # heartbeat interval, for a dead man's switch that alerts when quorate is down

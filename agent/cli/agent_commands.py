@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from agent.cli.defaults import DEFAULT_FILE
-from agent.cli.options import ConfigOption, NodeOption, Output, OutputOption
+from agent.cli.options import ConfigOption, NodeOption, Output, OutputOption, require_configuration
 
 app = typer.Typer()
 
@@ -34,6 +34,8 @@ def agent(
     """
     from agent.daemon.app import App, run_agent  # noqa: PLC0415 - it imports everything
 
+    if not os.environ.get("QUORATE_CONFIG_FALLBACK"):
+        require_configuration(config)
     if dry_run:
         typer.echo(f"the agent of {App(config, node).dry_run()} would start")
         return

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import re
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Annotated
@@ -12,12 +14,13 @@ import typer
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, NodeOption, console, echo, echo_json, echo_stderr, load_configuration, local_node
 from agent.configuration.error_messages import did_you_mean
+from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.facts import as_tree
 from agent.monitoring.probing import Prober
 from agent.monitoring.scheduler import ScheduledCheck
-from agent.toolkit.errors import UsageError
+from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.masked_output import masked_output
 from agent.toolkit.text import size_text, without_controls
 from checks.base import Check, Result, Status, Unit
@@ -41,7 +44,7 @@ class CheckOutput(StrEnum):
 @app.command()
 def check(
     names: Annotated[
-        list[str] | None, typer.Argument(metavar="[NAME]...", help="Checks to run (default: all checks of this node).")
+        list[str] | None, typer.Argument(metavar="[NAME|URL]...", help="Checks to run (default: all checks of this node), or URLs.")
     ] = None,
     config: ConfigOption = DEFAULT_FILE,
     node: NodeOption = None,
@@ -49,13 +52,18 @@ def check(
 ) -> None:
     """Run this node's checks once, without an agent. The causes and measurements of named checks are shown too.
 
-    Exit codes: 0 healthy, 1 degraded, 2 unhealthy, 3 unknown.
+    A URL needs no configuration, and its redirects are followed. Exit codes: 0 healthy, 1 degraded, 2 unhealthy, 3 unknown.
 
     Example: quorate check pg-alive --output nagios
     """
-    configuration = load_configuration(config)
-    node_name = local_node(configuration, node)
-    selected = _selected_checks(configuration, node_name, names or [])
+    if any("://" in name for name in names or ()):
+        configuration = _configuration_for(names or [])
+        (node_name,) = configuration.nodes
+        selected = None
+    else:
+        configuration = load_configuration(config)
+        node_name = local_node(configuration, node)
+        selected = _selected_checks(configuration, node_name, names or [])
     with masked_output():
         checks = catalogue_of(configuration.in_site(configuration.nodes[node_name].site), node_name, selected, is_read_only=True)
         check_results = asyncio.run(_run_all(checks))
@@ -66,6 +74,22 @@ def check(
 
 
 CheckResults = list[tuple["ScheduledCheck", "Result", "Measured"]]
+
+
+def _configuration_for(urls: list[str]) -> Configuration:
+    """Return a configuration with an http check for each URL, named after its host."""
+    checks: dict[str, object] = {}
+    for url in urls:
+        match = re.match(r"https?://([^/?#@]+)(?:[/?#]|$)", url, re.IGNORECASE)
+        if match is None:
+            raise UsageError("expected either names of checks, or URLs that begin with http:// or https:// and have no credentials")
+        name = re.sub("[^a-z0-9]+", "-", match[1].lower())[:55].strip("-") or "url"
+        check = {"type": "http", "url": url.replace("${", "$${"), "follow_redirects": True, "every": "10s", "timeout": "10s"}
+        checks[f"{name}-{len(checks) + 1}" if name in checks else name] = check
+    try:
+        return parse(json.dumps({"checks": checks}, ensure_ascii=False), "URL", {})
+    except ConfigurationError:
+        raise UsageError("expected a valid URL, such as https://example.org/health") from None
 
 
 def _selected_checks(configuration: Configuration, node: str, names: list[str]) -> frozenset[str] | None:

@@ -24,11 +24,13 @@ SECTIONS: Mapping[str, tuple[Command, ...]] = {
         Command("config", "config_commands", "Validate, reload or show the configuration.", has_subcommands=True),
         Command("doctor", "doctor_command", "Show whether the setup is ready for production."),
         Command("files", "files_command", "List, print or write the files that come with quorate."),
+        Command("completion", "completion_command", "Print the completion script for a shell."),
     ),
     "Observe": (
         Command("status", "status_commands", "Show the health of each group and what to do."),
         Command("explain", "status_commands", "Show the failover candidate and what blocks a failover."),
         Command("history", "status_commands", "List failovers, switchovers, write stalls and pauses."),
+        Command("uptime", "uptime_command", "Show availability, error budgets and outages."),
         Command("check", "check_commands", "Run this node's checks once, without an agent."),
     ),
     "Maintain": (

@@ -18,7 +18,7 @@ import yaml
 
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NoAgentReachable
-from agent.cli.options import ConfigOption, NodeOption, echo, echo_json, echo_stderr, local_node
+from agent.cli.options import ConfigOption, NodeOption, default_file, echo, echo_json, echo_stderr, local_node, require_configuration
 from agent.configuration.effective import effective_configuration
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import coordinator_sites, has_sites
@@ -115,7 +115,7 @@ async def _coordinator_servers(configuration: Configuration) -> tuple[str, ...]:
 def _configuration_path(argument: Path | None, option: Path | None) -> Path:
     if argument is not None and option is not None and argument != option:
         raise UsageError(f"two configuration files were given, {argument} and {option}; specify only one")
-    return argument or option or Path(os.environ.get("QUORATE_CONFIG") or DEFAULT_FILE)
+    return argument or option or require_configuration(Path(os.environ.get("QUORATE_CONFIG") or default_file()))
 
 
 async def precondition_messages(configuration: Configuration, node: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
@@ -151,7 +151,7 @@ def reload(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None
 
     Example: quorate config reload
     """
-    configuration = load(config, os.environ, skip_plugins=True)
+    configuration = load(require_configuration(config), os.environ, skip_plugins=True)
     name = local_node(configuration, node)
     result = asyncio.run(request_reload(configuration.state_dir / name, SystemClock().wall_s()))
     if result is None:

@@ -29,6 +29,10 @@ if TYPE_CHECKING:  # the configuration's model and rich are slow to import; `--h
     from agent.cli.api_client import ApiClient
     from agent.configuration.model import Configuration
 
+NO_CONFIGURATION = (
+    f"there is no {DEFAULT_FILE} and no ./{DEFAULT_FILE.name}. To begin, try `quorate check https://example.org`, watch a failover with "
+    "`quorate demo`, or write a configuration with `quorate init`. To use another file, set --config or QUORATE_CONFIG"
+)
 PIPE_COLUMNS = 200
 """The width of a table when the output is not a terminal."""
 
@@ -40,7 +44,37 @@ class Output(StrEnum):
     JSON = "json"
 
 
-ConfigOption = Annotated[Path, typer.Option("--config", "-c", envvar="QUORATE_CONFIG", metavar="FILE", help="The configuration file.")]
+def default_file() -> Path:
+    """Return DEFAULT_FILE or, if only that exists, the file of the same name in the current directory."""
+    local = Path(DEFAULT_FILE.name)
+    return local.absolute() if _is_missing(DEFAULT_FILE) and os.path.lexists(local) else DEFAULT_FILE
+
+
+def _is_missing(path: Path) -> bool:
+    """Return whether the file is known not to exist, rather than hidden from this user."""
+    try:
+        path.lstat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
+
+
+def _configuration_file(context: typer.Context, parameter: typer.CallbackParam, path: Path) -> Path:
+    source = context.get_parameter_source(parameter.name or "")
+    return default_file() if source is not None and source.name == "DEFAULT" else path
+
+
+def require_configuration(path: Path) -> Path:
+    """Return the path. Raise ConfigurationError, with the ways to begin, if it is the default and does not exist."""
+    if path == DEFAULT_FILE and _is_missing(path):
+        raise ConfigurationError((NO_CONFIGURATION,))
+    return path
+
+
+CONFIG_HELP = "The configuration file. Without the default, ./quorate.yaml is used."
+ConfigOption = Annotated[
+    Path, typer.Option("--config", "-c", envvar="QUORATE_CONFIG", metavar="FILE", help=CONFIG_HELP, callback=_configuration_file)
+]
 NodeOption = Annotated[
     str | None,
     typer.Option("--node", metavar="NODE", help="This node (default: QUORATE_NODE, the only node, or the host name).", show_default=False),
@@ -54,6 +88,12 @@ TokenOption = Annotated[
         metavar="FILE",
         help="File with the API token (default: operator.token next to the configuration).",
         show_default=False,
+    ),
+]
+LabelOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--label", "-l", metavar="NAME=VALUE", help="Select the checks with this label. If repeated, they need all.", show_default=False
     ),
 ]
 GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Name of the failover group.", show_default=False)]
@@ -102,6 +142,18 @@ class ClientOptions:
             first = None
         return client_of(configuration, first, self.effective_token_file)
 
+    def quick_client(self, group: str | None = None) -> tuple[ApiClient, tuple[str, ...]]:
+        """Return a client and the names of all groups, if possible without validating the whole file. `group` must be known."""
+        from agent.cli.api_client import client_at, read_known_agents  # noqa: PLC0415 - it imports the configuration
+
+        agents = read_known_agents(self.config)
+        if agents is not None and (group is None or group in agents.groups) and (self.node is None or self.node in agents.api):
+            return client_at(agents.api, agents.preferred_node(self.node), self.effective_token_file), agents.groups
+        configuration = self.configuration()
+        if group is not None:
+            require_known("group", group, configuration.groups)
+        return self.client(configuration), tuple(sorted(configuration.groups))
+
 
 _CLIENT_OPTIONS = {
     "config": (ConfigOption, DEFAULT_FILE),
@@ -145,8 +197,7 @@ def load_configuration(path: Path) -> Configuration:
     """Load the configuration. Raises ConfigurationError with every problem found."""
     from agent.configuration.loader import load  # noqa: PLC0415 - pydantic is slow, and not needed for --help
 
-    if path == DEFAULT_FILE and not path.exists():
-        raise ConfigurationError((f"{path} does not exist. Specify the configuration file with --config or QUORATE_CONFIG",))
+    require_configuration(path)
     if os.environ.get("QUORATE_CONFIG_FALLBACK") and path == Path(os.environ.get("QUORATE_CONFIG") or DEFAULT_FILE):
         from agent.daemon.configuration_file import fallback_for  # noqa: PLC0415 - only in the image
 
@@ -169,6 +220,16 @@ def require_known(noun: str, name: str, known: Collection[str]) -> None:
         from agent.configuration.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not needed for --help
 
         raise UsageError(f"unknown {noun} {name}{did_you_mean(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
+
+
+def label_filter(pairs: Collection[str] | None) -> dict[str, str]:
+    """Return the labels of --label. Raises UsageError."""
+    from agent.configuration.check_labels import parse_label_filter  # noqa: PLC0415 - slow, and not needed for --help
+
+    try:
+        return parse_label_filter(pairs or ())
+    except ValueError as error:
+        raise UsageError(f"--label: {error}") from None
 
 
 def reject_with_site(option_values: Mapping[str, object]) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from fnmatch import fnmatchcase
 from typing import Annotated
 
@@ -10,13 +10,15 @@ import typer
 
 from agent.cli.errors import NoAgentReachable
 from agent.cli.operator_requests import ReasonOption, operator_name
-from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json, require_known
+from agent.cli.options import ClientOptions, LabelOption, Output, client_command, echo, echo_json, label_filter, require_known
+from agent.configuration.check_labels import labels_of
 from agent.configuration.group_spec import nodes_by_coordinator
 from agent.configuration.model import Configuration
 from agent.reporting.status import MAX_SILENCE_S, SilenceStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.units import parse_duration_s
+from checks.network import join_some
 
 app = typer.Typer()
 
@@ -29,6 +31,7 @@ def silence(
     patterns: Annotated[list[str] | None, typer.Argument(metavar="[CHECK]...", help=CHECKS_HELP, show_default=False)] = None,
     duration: Annotated[str | None, typer.Option("--for", metavar="DURATION", help="How long, such as 30m or 2h; at most 30d.")] = None,
     reason: ReasonOption = "",
+    labels: LabelOption = None,
     *,
     end: Annotated[bool, typer.Option("--end", help="End the silence of these checks now.")] = False,
     options: ClientOptions,
@@ -41,11 +44,11 @@ def silence(
     Example: quorate silence shop --for 1h --reason "upgrade"
     """
     configuration = options.configuration()
-    checks = _matching_checks(patterns or (), configuration)
+    checks = _matching_checks(patterns or (), label_filter(labels), configuration)
     if not checks and duration is None and not end:
         silences = options.client(configuration).read(tuple[SilenceStatus, ...], PATH)
     elif not checks or end == (duration is not None):
-        raise UsageError("expected the names of checks and one of --for and --end, as in: quorate silence shop --for 1h")
+        raise UsageError("expected the names of checks or --label, and one of --for and --end, as in: quorate silence shop --for 1h")
     else:
         body: dict[str, object] = {"checks": checks, "who": operator_name(), "why": reason}
         if duration is not None:
@@ -57,14 +60,18 @@ def silence(
         _print(checks, {entry.check: entry for entry in silences})
 
 
-def _matching_checks(patterns: Collection[str], configuration: Configuration) -> list[str]:
-    checks: set[str] = set()
+def _matching_checks(patterns: Collection[str], labels: Mapping[str, str], configuration: Configuration) -> list[str]:
+    checks = set(configuration.checks if labels and not patterns else ())
     for pattern in patterns:
         matches = {name for name in configuration.checks if fnmatchcase(name, pattern)}
         if not matches:
             require_known("check", pattern, configuration.checks)
         checks |= matches
-    return sorted(checks)
+    labelled = sorted(name for name in checks if labels.items() <= labels_of(configuration.checks[name].labels).items())
+    if labels and not labelled:
+        used = sorted({f"{name}={value}" for check in configuration.checks.values() for name, value in labels_of(check.labels).items()})
+        raise UsageError(f"--label: no check matches; the labels in use are: {join_some(used, limit=20) or 'none'}")
+    return labelled
 
 
 def _duration_s(text: str) -> float:

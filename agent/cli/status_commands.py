@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.api_client import ApiClient, client_at, read_known_agents
+from agent.cli.api_client import ApiClient
 from agent.cli.errors import NoAgentReachable, Refused
-from agent.cli.options import ClientOptions, GroupArgument, Output, client_command, console, echo, echo_json, echo_stderr, require_known
+from agent.cli.options import ClientOptions, GroupArgument, Output, client_command, console, echo, echo_json, echo_stderr
 from agent.coordination.history import HistoryEntry
 from agent.decision.forecast import NO_CANDIDATE, Blocker
 from agent.decision.situation import Situation
@@ -42,7 +42,7 @@ def status(
 
     Example: quorate status pg-main --watch
     """
-    client, _ = _client(options, group)
+    client, _ = options.quick_client(group)
     if check:
         raise typer.Exit(_print_check(_read_status(client, group), group, options.output))
     while True:
@@ -113,7 +113,7 @@ def explain(group: GroupArgument, *, options: ClientOptions) -> None:
 
     Example: quorate explain pg-main
     """
-    client, _ = _client(options, group)
+    client, _ = options.quick_client(group)
     explanation = client.read(Explanation, f"/api/v1/explain/{group}")
     if options.output is Output.JSON:
         echo_json(explanation)
@@ -165,7 +165,7 @@ def history(
 
     Example: quorate history pg-main --verify
     """
-    client, groups = _client(options, group)
+    client, groups = options.quick_client(group)
     names = groups if group is None else (group,)
     entries = {name: client.read(tuple[HistoryEntry, ...], f"/api/v1/history/{name}") for name in names}
     inconsistencies = _contradictions(entries) if verify else []
@@ -187,14 +187,3 @@ def _contradictions(entries: dict[str, tuple[HistoryEntry, ...]]) -> list[str]:
 
 
 # ------------------------------------------------------------------ the API client
-
-
-def _client(options: ClientOptions, group: str | None) -> tuple[ApiClient, tuple[str, ...]]:
-    """Return a client for the agents, and the names of all groups."""
-    agents = read_known_agents(options.config)
-    if agents is not None and (group is None or group in agents.groups) and (options.node is None or options.node in agents.api):
-        return client_at(agents.api, agents.preferred_node(options.node), options.effective_token_file), agents.groups
-    configuration = options.configuration()
-    if group is not None:
-        require_known("group", group, configuration.groups)
-    return options.client(configuration), tuple(sorted(configuration.groups))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from rich.console import Group, RenderableType
@@ -83,11 +83,12 @@ def render(
         parts.append(_gates(document))
     if selected_group is None and document.ha is not None:
         parts += [Text(line) for line in _cloudspaces(document.ha)]
+    silenced = {silence.check for silence in document.silences}
     if selected_group is None and document.checks:
         _start_section(parts)
-        parts += _checks(document.checks, columns, document.node if document.others else "", details=details)
+        parts += _checks(document.checks, silenced, columns, document.node if document.others else "", details=details)
     if selected_group is None:
-        parts += _other_node_checks(document.others)
+        parts += _other_node_checks(document.others, silenced)
         parts += [Text(f"{silence.check} is {silence.describe(document.wall_s)}", "yellow") for silence in document.silences]
         parts += _remediations(document.remediations, document.wall_s)
     return Group(*(parts or [Text(f"{document.node} has no groups and no checks")]))
@@ -413,7 +414,9 @@ def _cloudspaces(ha: HaStatus) -> Iterator[str]:
     yield from (f"  ! {difference}" for difference in ha.differences)
 
 
-def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: bool) -> Iterator[RenderableType]:
+def _checks(
+    checks: Iterable[CheckStatus], silenced: Collection[str], columns: int, node: str, *, details: bool
+) -> Iterator[RenderableType]:
     """Yield a table of this node's checks that are not healthy, and a line that counts the healthy checks.
 
     With `details`, the table lists all checks. If `node` is not empty, the line with the count includes the node's name.
@@ -424,11 +427,14 @@ def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: 
     if listed:
         is_wide = columns >= 120
         table = Table("Check", "Status", *(("Type", "Level", "ms") if is_wide else ()), "Message", box=None, pad_edge=False)
-        for check in listed:
+        for check in sorted(listed, key=lambda check: check.name in silenced):
             extra_cells = (
                 (check.kind, check.level, NO_VALUE if check.latency_s is None else f"{check.latency_s * 1000:.1f}") if is_wide else ()
             )
-            table.add_row(check.name, Text(check.status, COLOURS.get(check.status, "")), *extra_cells, Text(check.sentence))
+            status = (
+                Text(f"silenced ({check.status})", "dim") if check.name in silenced else Text(check.status, COLOURS.get(check.status, ""))
+            )
+            table.add_row(check.name, status, *extra_cells, Text(check.sentence))
         yield table
     if healthy_count:
         other = "other " if listed else ""
@@ -437,15 +443,13 @@ def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: 
         yield Text(f"{healthy_count} {other}{subject} healthy{location}", "green")
 
 
-def _other_node_checks(nodes: Iterable[OtherNode]) -> Iterator[RenderableType]:
+def _other_node_checks(nodes: Iterable[OtherNode], silenced: Collection[str]) -> Iterator[RenderableType]:
     """Yield the checks on other nodes that are not healthy."""
     for node in nodes:
         age = f" (last reported {format_elapsed(node.heard_s)} ago)" if node.heard_s is not None and node.heard_s > STALE_REPORT_S else ""
         for check in node.checks:
-            yield Text(
-                f"! {check.name} on {node.name} has been {check.status} for {format_elapsed(check.for_s)}: {check.sentence}{age}",
-                COLOURS.get(check.status, ""),
-            )
+            line = f"{check.name} on {node.name} has been {check.status} for {format_elapsed(check.for_s)}: {check.sentence}{age}"
+            yield Text(f"silenced: {line}", "dim") if check.name in silenced else Text(f"! {line}", COLOURS.get(check.status, ""))
 
 
 def _backups(statuses: Iterable[BackupStatus], group: str) -> Iterable[RenderableType]:

@@ -15,6 +15,7 @@ from agent.configuration.engine_section import instance_of
 from agent.configuration.error_messages import did_you_mean
 from agent.configuration.gate_references import checks_needed
 from agent.configuration.model import CheckEntry, Configuration
+from agent.configuration.objective import OBJECTIVE_EXPECTED, objective_ratio
 from agent.configuration.remediation_references import checks_used_by_remediations
 from agent.configuration.secrets import remember_secrets
 from agent.configuration.validation import Section, validate
@@ -70,6 +71,10 @@ def validate_options(name: str, entry: CheckEntry, locations: Mapping[Path, Sour
         keys["labels"] = entry.labels
     else:
         problems += label_problems((*base, "labels"), entry.labels)
+    if "objective" in kind.options_model.model_fields and "objective" in entry.model_fields_set:
+        keys["objective"] = entry.objective
+    elif entry.objective is not None and objective_ratio(entry.objective) is None:
+        problems.append(Problem((*base, "objective"), OBJECTIVE_EXPECTED))
     validated = validate(kind.options_model, keys, Section(locations, base, tuple(CheckEntry.model_fields)))
     problems += validated.problems
     if validated.model is not None and not problems:

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field
 
+from agent.configuration.objective import Percentage
 from agent.configuration.schedules import Scheduled
 from agent.configuration.section import Name, Section
 from agent.decision.group import Durability
@@ -63,8 +64,10 @@ class RestoreObjectives(Section):
 
 
 class Objectives(Section):
-    """Recovery objectives, with which drills and the backup check compare their measurements."""
+    """The objectives with which `quorate uptime`, drills and the backup check compare their measurements."""
 
+    availability: Percentage | None = None
+    """Share of the time in which the group must accept writes, such as 99.9%. Default: none."""
     failover: FailoverObjectives = FailoverObjectives()
     """Objectives for a failover or switchover."""
     restore: RestoreObjectives = RestoreObjectives()

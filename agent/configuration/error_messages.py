@@ -23,7 +23,13 @@ from agent.toolkit.masking import is_secret_key
 MAX_QUOTE_LENGTH = 40
 _EXPECTED_NAME = "expected a name of lower-case letters, digits, - and _ (at most 63, a letter or digit at both ends)"
 
-KEY_SYNONYMS = {"notify": "notifications", "alerting": "notifications"}
+KEY_SYNONYMS = {
+    **dict.fromkeys(("notify", "alerting"), "notifications"),
+    **dict.fromkeys(("interval", "frequency"), "every"),
+    **dict.fromkeys(("retries", "failure_threshold"), "fall"),
+    **dict.fromkeys(("slo", "sla"), "objective"),
+    "tags": "labels",
+}
 """Synonyms that users write for a key, which a similarity search would not find."""
 PLANNED_VALUES: dict[str, tuple[str, ...]] = {
     "engine": ("cloudspace",),
@@ -111,7 +117,14 @@ def _type_message(kind: str, value: Tree) -> str | None:
 def _name_hint(raw_text: str) -> str:
     """Suggest the valid form of a name whose only faults are capitals, dots or spaces. Return "" for any other name."""
     normalised = re.sub(r"[\s.]+", "-", raw_text.lower())
-    return f"; write {normalised}" if looks_like_a_key(raw_text) and re.fullmatch(NAME_PATTERN, normalised) else ""
+    return f"; write {normalised}" if (looks_like_a_key(raw_text) or _is_title(raw_text)) and re.fullmatch(NAME_PATTERN, normalised) else ""
+
+
+def _is_title(text: str) -> bool:
+    """Return whether the text is a few words such as `My Shop`, and not a mistyped `password abc`."""
+    return re.fullmatch(r"[A-Za-z]{1,20}( ([A-Za-z]{1,20}|[0-9]{1,3})){1,4}", text) is not None and not any(
+        map(is_secret_key, text.split())
+    )
 
 
 def _discriminator_message(path: Path, context: Mapping[str, object]) -> str:
@@ -132,7 +145,8 @@ def unknown_key_message(path: Path, valid_keys: Iterable[str]) -> str:
     names = sorted(valid_keys)
     if path and str(path[-1]) in names:
         return "this key belongs to a different type and is not allowed here"
-    hint = did_you_mean(KEY_SYNONYMS.get(str(path[-1]), str(path[-1])), names) if path else ""
+    key = str(path[-1]) if path else ""
+    hint = did_you_mean(KEY_SYNONYMS[key] if KEY_SYNONYMS.get(key) in names else key, names) if path else ""
     if not hint and 0 < len(names) <= 12:
         hint = f"; valid keys are {', '.join(names)}"
     return f"unknown key{hint}"

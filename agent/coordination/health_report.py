@@ -66,6 +66,26 @@ class ReportedCloudspace:
 
 
 @dataclass(frozen=True, slots=True)
+class UptimeQuery:
+    """A request for the availability in a period. Unlike the rest of a report it has times, which each node takes as its own clock's."""
+
+    may_grow: ClassVar[bool] = True
+    identity: str
+    start_ms: int
+    end_ms: int
+    now_ms: int
+    patterns: tuple[str, ...] = ()
+    labels: Mapping[str, str] = field(default_factory=dict)
+    outages: int = 0
+    """How many of the newest outages to list."""
+    bars: int = 0
+
+    @property
+    def elapsed_end_ms(self) -> int:
+        return min(self.end_ms, self.now_ms)
+
+
+@dataclass(frozen=True, slots=True)
 class NodeHealthReport:
     """One node's health report. `beat` increases with each write by the same agent process."""
 
@@ -83,6 +103,9 @@ class NodeHealthReport:
     """This node's web UI is open in a browser."""
     publishes_overview: bool = False
     """Its overview in the coordinator is being kept up to date."""
+    uptime_query: UptimeQuery | None = None
+    uptime_answers: tuple[str, ...] | None = None
+    """The identities of the other nodes' queries that it has answered. None from an agent that records no availability."""
 
 
 @dataclass(frozen=True, slots=True)

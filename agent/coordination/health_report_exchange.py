@@ -63,6 +63,11 @@ class HealthReportExchange:
         """Return the latest report of each other node, regardless of its age."""
         return {node: received for node, received in (self._reports or {}).items() if node != self._node}
 
+    def current_reports(self) -> dict[str, NodeHealthReport]:
+        """Return the reports of the other nodes that are recent enough to count."""
+        now = self._clock.now()
+        return {node: received.report for node, received in self.peer_reports().items() if is_current(received, now)}
+
     def start(self) -> None:
         """Start publishing and reading reports."""
         if not self._tasks:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import agent
 from agent.coordination.coordinator import Coordinator
+from agent.coordination.health_report import UptimeQuery
 from agent.coordination.reading import LONG_AGO_S
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
 from agent.decision.election.quorum import is_fresh
@@ -18,7 +19,9 @@ from agent.decision.view import CoordinationView, RefusalCause, View
 from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
-from agent.monitoring.check_history import CheckHistory, day_of
+from agent.monitoring.availability.calculation import combine
+from agent.monitoring.availability.history import AvailabilityHistory
+from agent.monitoring.availability.report import Day, UptimeReport
 from agent.monitoring.check_report import CheckReport, check_report, descriptions_of
 from agent.monitoring.cloudspaces import cloudspace_status
 from agent.monitoring.gates import GateKeeper
@@ -77,6 +80,7 @@ class StatusService:
         groups: Mapping[str, GroupLoop],
         scheduler: Scheduler,
         audit: EventLog,
+        history: AvailabilityHistory,
         watchdog: WatchdogClient | None = None,
         sentinel_groups: Mapping[str, SentinelLoop] | None = None,
         state_dir: StateDirectory | None = None,
@@ -85,7 +89,6 @@ class StatusService:
         watches: dict[str, GroupWatch] | None = None,
         remediations: Remediations | None = None,
         notifications: Notifications | None = None,
-        history: CheckHistory | None = None,
         silences: Callable[[], tuple[SilenceStatus, ...]] = tuple,
     ) -> None:
         self._node = node
@@ -105,9 +108,10 @@ class StatusService:
         if notifications is not None:
             notifications.status = self.status
         self._silences = silences
-        self._history = history or CheckHistory()
+        self._history = history
         if gates is not None:
             gates.overviews.build_local_overview = self._local_overview
+            gates.uptime.local_part = history.part
         self._started_at = clock.now()
         self.job_service: Jobs | None = None
         self.traffic: Traffic | None = None
@@ -154,11 +158,22 @@ class StatusService:
         return await self._gates.overviews.read(node.name for node in self._gates.other_nodes() if node.configured_checks)
 
     async def _local_overview(self) -> NodeOverview:
+        days = await self._history.days()
         states = sorted(self._scheduler.states().items())
         now = self._clock.now()
-        records = [(self._check(state, now), state.recent, self._history.ring(name)) for name, state in states]
+        records = [(self._check(state, now), state.recent, days.get(name, Day())) for name, state in states]
         descriptions = descriptions_of(state for _, state in states)
         return await asyncio.to_thread(node_overview, self._node, self._clock.wall_s(), records, descriptions)
+
+    def wall_ms(self) -> int:
+        return self._history.wall_ms()
+
+    async def uptime(self, query: UptimeQuery) -> UptimeReport:
+        query = replace(query, identity=self._clock.nonce())
+        parts = {self._node: await self._history.part(query)}
+        if self._gates is not None:
+            parts |= await self._gates.uptime.ask(query, [node.name for node in self._gates.other_nodes()])
+        return await asyncio.to_thread(combine, query, parts, self._history.definitions)
 
     def gates(self) -> tuple[GateStatus, ...]:
         return () if self._gates is None else self._gates.gates()
@@ -215,11 +230,11 @@ class StatusService:
         has_reported = member.heartbeat_age_s is not None and member.heartbeat_age_s <= max_age_s
         return member if has_reported else replace(member, heartbeat_age_s=None)
 
-    def check(self, name: str) -> CheckReport | None:
+    async def check(self, name: str) -> CheckReport | None:
         state = self._scheduler.states().get(name)
         if state is None:
             return None
-        return check_report(self._check(state, self._clock.now()), state, day_of(self._history.ring(name), self._clock.wall_s()))
+        return check_report(self._check(state, self._clock.now()), state, await self._history.day(name))
 
     def _check(self, state: CheckState, now: Instant) -> CheckStatus:
         last = state.last

@@ -32,16 +32,17 @@ from agent.daemon.reloading import FileReader, report_refusal
 from agent.daemon.restarting import prepare_restart
 from agent.daemon.status_service import StatusService
 from agent.daemon.wiring import peers_of
+from agent.decision.severity import SKIPPED
 from agent.decision.view import EndpointView, ServiceState
 from agent.engines.contract import SupportsHealthChecks
 from agent.jobs.host import Host
 from agent.jobs.service import Jobs
+from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.check_report import count_run, note_change, notify_service
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.heartbeats import Heartbeats
-from agent.monitoring.history_file import HistoryFile
-from agent.monitoring.scheduler import ScheduledCheck, Scheduler
+from agent.monitoring.scheduler import CheckState, ScheduledCheck, Scheduler
 from agent.monitoring.silences import Silences
 from agent.notifications.notifications import Notifications
 from agent.preconditions.definition import RunningAgent
@@ -78,9 +79,8 @@ class Subsystems:
     def __init__(self, parts: Parts, configuration_path: Path, environment: Mapping[str, str]) -> None:
         self._parts = parts
         self._environment = environment
-        self._history_file = HistoryFile(parts.state_dir.path, parts.clock)
-        on_run = partial(count_run, parts.metrics, self._history_file.history)
-        self._scheduler = Scheduler(parts.clock, on_run=on_run, is_idle=self._is_check_idle)
+        self._history = AvailabilityHistory(parts.node, parts.state_dir.path, parts.clock, self._silenced_checks)
+        self._scheduler = Scheduler(parts.clock, on_run=self._record_run, is_idle=self._is_check_idle)
         self._gates = GateKeeper(parts.node, parts.clock, parts.coordinator, self._scheduler, parts.audit)
         shared_args = (parts.node, parts.clock, parts.coordinator, self._gates, parts.audit)
         self._silences = Silences(parts.clock, parts.coordinator, parts.audit)
@@ -117,6 +117,7 @@ class Subsystems:
             parts.groups,
             self._scheduler,
             parts.audit,
+            self._history,
             watchdog=parts.watchdog,
             sentinel_groups=parts.sentinel_groups,
             state_dir=parts.state_dir,
@@ -125,7 +126,6 @@ class Subsystems:
             watches=parts.watches,
             remediations=self._remediations,
             notifications=self._notifications,
-            history=self._history_file.history,
             silences=self._silences.active,
         )
         groups = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
@@ -151,6 +151,7 @@ class Subsystems:
         if fallback is not None:
             self._report_fallback(fallback)
         self._scheduler.start()
+        self._record_writes()
         verifier = None if parts.peer_keys is None else PeerVerifier(parts.node, parts.peer_keys, parts.clock)
         receivers = {name: connections.receive for name, connections in self._vip_connections.items()}
         peers = PeerHandlers(verifier, parts.failsafe_voters, receivers)
@@ -160,7 +161,21 @@ class Subsystems:
         application = make_app(sources, parts.metrics, self._access, peers)
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
+        log.info("api.listening", sentence=f"the web UI is at {parts.configuration.page_of(parts.node)}")
         await write_result(parts.state_dir.path, ReloadResult(started_wall_s, tuple(self._reload_errors)))
+
+    def _record_writes(self) -> None:
+        for name, watch in self._parts.watches.items():
+            watch.on_writes = partial(self._history.record_writes, name)
+        for name, sentinel in self._parts.sentinel_groups.items():
+            sentinel.on_writes = partial(self._history.record_writes, name)
+
+    def _record_run(self, state: CheckState) -> None:
+        count_run(self._parts.metrics, state)
+        self._history.record_check(state, is_idle=SKIPPED in state.causes and self._is_check_idle(state.name))
+
+    def _silenced_checks(self) -> list[str]:
+        return [silence.check for silence in self._silences.active()]
 
     def _is_check_idle(self, check: str) -> bool:
         """Return whether the check is in the `health` only of services that run on the leader alone, and are not active here."""
@@ -221,8 +236,8 @@ class Subsystems:
 
     async def _apply_configuration(self, catalogue: tuple[ScheduledCheck, ...]) -> None:
         parts = self._parts
-        await self._history_file.track(scheduled.name for scheduled in catalogue)
         self._silences.reconfigure(parts.configuration)
+        self._history.reconfigure(parts.configuration, [scheduled.name for scheduled in catalogue], {*parts.groups, *parts.sentinel_groups})
         await self._heartbeats.reconfigure(catalogue)
         await self._scheduler.reload(catalogue)
         parts.metrics.set_subjects(
@@ -292,7 +307,7 @@ class Subsystems:
             await self._serving.close()
         await asyncio.gather(self._remediations.stop(), self._notifications.stop(), *([] if jobs is None else [jobs.stop()]))
         await asyncio.gather(self._traffic.stop(), self._gates.stop(), self._silences.stop(), self._preconditions.stop())
-        await asyncio.gather(self._scheduler.close(), self._history_file.close())
+        await asyncio.gather(self._scheduler.close(), self._history.close())
         await asyncio.gather(*(server.close() for server in self._discovery))
         await asyncio.gather(*(connections.close() for connections in self._vip_connections.values()))
         if self._update_client is not None:

@@ -65,7 +65,7 @@ def _worker_check(pool: WorkerPool, name: str, entry: CheckEntry, health: frozen
         return WorkerCheck(*identity, options, partial(kind, entry.level, options), kind.part, is_health=is_health, is_batched=is_batched)
     return WorkerCheck(
         *identity,
-        (entry.extra_values, entry.severity, entry.labels),
+        (entry.extra_values, entry.severity, entry.labels, entry.objective),
         partial(build_check, entry),
         is_plugin=True,
         is_health=is_health,

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from agent.decision.event_kind import EventKind
-from agent.monitoring.check_history import CheckHistory, Day
+from agent.monitoring.availability.report import Day
 from agent.monitoring.facts import MAX_TEXT, flatten
 from agent.monitoring.scheduler import CheckState, RunStatus
 from agent.reporting.events import EventLog
@@ -57,13 +57,12 @@ def descriptions_of(states: Iterable[CheckState]) -> tuple[Description, ...]:
     return tuple({description.metric: description for state in states for description in state.measured.descriptions}.values())
 
 
-def count_run(metrics: Metrics, history: CheckHistory, state: CheckState) -> None:
-    """Count the last run in the metrics and in the history, and log it at the level debug."""
+def count_run(metrics: Metrics, state: CheckState) -> None:
+    """Count the last run in the metrics, and log it at the level debug."""
     last = state.last
     if last is not None:
         key = CheckKey(state.name, state.scheduled.check.kind, state.scheduled.check.level.value)
         metrics.check_ran(key, last.status, last.latency_s, state.ran_wall_s or 0.0)
-        history.record(state.name, state.status, last.latency_s, state.ran_wall_s or 0.0)
         logger.debug("check.ran", check=state.name, status=last.status, latency_s=last.latency_s, sentence=last.sentence, steps=last.log)
 
 

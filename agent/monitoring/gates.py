@@ -27,6 +27,7 @@ from agent.coordination.health_report import (
 from agent.coordination.health_report_exchange import STALE_AFTER_S, HealthReportExchange, is_current
 from agent.decision.event_kind import EventKind
 from agent.decision.severity import SKIPPED, Severity, severity_of
+from agent.monitoring.availability.exchange import UptimeExchange
 from agent.monitoring.cloudspaces import cloudspace_of
 from agent.monitoring.overview_exchange import OverviewExchange
 from agent.monitoring.scheduler import CheckState, Scheduler
@@ -55,6 +56,7 @@ class GateKeeper:
         self._audit = audit
         self._exchange = HealthReportExchange(node, clock, coordinator, self._health_report, self._on_reports_received)
         self.overviews = OverviewExchange(node, clock, coordinator, self._exchange)
+        self.uptime = UptimeExchange(node, coordinator, self._exchange)
         self._gates: tuple[GateSpec, ...] = ()
         self._ha: Ha | None = None
         self._needed: tuple[str, ...] = ()
@@ -84,11 +86,10 @@ class GateKeeper:
         parent_checks = {check_of(need) for need in needs} if configuration.traffic else set()
         self._needed = tuple(sorted(needs | set(cloudspaces) | parent_checks | checks_used_by_remediations(configuration)))
         self.addresses = {name: node.address for name, node in configuration.nodes.items()}
-        scheme = "http" if configuration.api.tls is None else "https"
         counts = Counter(name for check in configuration.checks.values() for name in check.on or self._nodes)
         self._other_nodes = tuple(
-            OtherNode(name, page=f"{scheme}://{node.api}/", configured_checks=counts[name])
-            for name, node in sorted(configuration.nodes.items())
+            OtherNode(name, page=configuration.page_of(name), configured_checks=counts[name])
+            for name in sorted(configuration.nodes)
             if name != self._node and name in self._nodes
         )
         if len(self._nodes) > 1:
@@ -103,7 +104,7 @@ class GateKeeper:
 
     async def stop(self) -> None:
         """Stop evaluating gates and publishing reports."""
-        await self.overviews.stop()
+        await asyncio.gather(self.overviews.stop(), self.uptime.stop())
         await self._exchange.stop()
         await self._stop_evaluating()
 
@@ -121,6 +122,7 @@ class GateKeeper:
     def _on_reports_received(self) -> None:
         self._evaluate_soon()
         self.overviews.serve_requests()
+        self.uptime.on_reports()
 
     def _evaluate_soon(self) -> None:
         self._wakeup.set()
@@ -149,6 +151,7 @@ class GateKeeper:
         }
         healthy = sum(state.status is Status.HEALTHY for state in states.values())
         report = NodeHealthReport(0, "", *self._local_checks(), ill=unhealthy_reports, healthy_checks=healthy, version=agent.__version__)
+        report = replace(report, uptime_query=self.uptime.query, uptime_answers=tuple(self.uptime.answered.values()))
         return replace(report, wants_overviews=self.overviews.is_wanted, publishes_overview=self.overviews.is_published)
 
     def other_nodes(self) -> tuple[OtherNode, ...]:

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import base64
-import zlib
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from functools import cache
 
-from pydantic import TypeAdapter
-
-from agent.monitoring.check_history import PERIOD_S, day_of
+from agent.monitoring.availability.report import HALF_HOUR_MS, Day
+from agent.monitoring.packing import pack, unpack
 from agent.monitoring.scheduler import RunStatus
 from agent.reporting.status import CheckStatus
 from checks.base import Status
@@ -18,11 +14,9 @@ from checks.measuring import Description
 
 MAX_KEY_SAMPLES = 8
 MAX_SENTENCE = 300
-MAX_STORED_BYTES = 192 << 10
-MAX_UNPACKED_BYTES = 8 << 20
 
-CheckRecord = tuple[CheckStatus, tuple[RunStatus, ...], bytes]
-"""A check, its last runs and its ring of the history."""
+CheckRecord = tuple[CheckStatus, tuple[RunStatus, ...], Day]
+"""A check, its last runs and its last 24 hours."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,41 +50,32 @@ class Overview:
 
     nodes: tuple[NodeOverview, ...]
     problem: str = ""
-    period_s: int = PERIOD_S
+    period_s: int = HALF_HOUR_MS // 1000
 
 
 def node_overview(node: str, wall_s: float, records: Iterable[CheckRecord], descriptions: Iterable[Description]) -> NodeOverview:
     """Build the overview of this node's checks."""
     key_descriptions = {description.metric: description for description in descriptions if description.is_key}
     checks = []
-    for check, runs, ring in records:
-        day = day_of(ring, wall_s)
+    for check, runs, day in records:
         samples = tuple(sample for sample in check.measurements if sample.metric in key_descriptions)
         summary = replace(check, sentence=check.sentence[:MAX_SENTENCE], measurements=samples[:MAX_KEY_SAMPLES])
         checks.append(CheckOverview(summary, tuple(float(f"{run.latency_s:.2g}") for run in runs), day.availability_ratio, day.states))
     return NodeOverview(node, wall_s, tuple(checks), tuple(key_descriptions.values()), is_current=True)
 
 
-@cache
-def _adapter() -> TypeAdapter[NodeOverview]:
-    return TypeAdapter(NodeOverview)
-
-
-def pack(overview: NodeOverview) -> bytes:
-    """Encode the overview as compressed JSON in base64, omitting checks until it fits into MAX_STORED_BYTES."""
+def pack_overview(overview: NodeOverview) -> bytes:
+    """Encode the overview for the coordinator, omitting checks until it fits."""
     checks = sorted(overview.checks, key=lambda entry: entry.check.status == Status.HEALTHY)
-    while True:
-        text = _adapter().dump_json(replace(overview, checks=tuple(checks), omitted=len(overview.checks) - len(checks)))
-        value = base64.b64encode(zlib.compress(text))
-        if not checks or (len(value) <= MAX_STORED_BYTES and len(text) <= MAX_UNPACKED_BYTES):
-            return value
-        checks = checks[: len(checks) * 3 // 4]
+    return pack(replace(overview, checks=tuple(checks)), _shortened)
 
 
-def unpack(node: str, value: bytes, *, is_current: bool) -> NodeOverview:
+def _shortened(overview: NodeOverview) -> NodeOverview:
+    kept = overview.checks[: len(overview.checks) * 3 // 4]
+    return replace(overview, checks=kept, omitted=overview.omitted + len(overview.checks) - len(kept))
+
+
+def unpack_overview(node: str, value: bytes, *, is_current: bool) -> NodeOverview:
     """Decode the overview that `node` stored. An unreadable value is treated as absent."""
-    try:
-        overview = _adapter().validate_json(zlib.decompressobj().decompress(base64.b64decode(value), MAX_UNPACKED_BYTES))
-    except (ValueError, zlib.error):
-        return NodeOverview(node)
-    return replace(overview, node=node, is_current=is_current)
+    overview = unpack(NodeOverview, value)
+    return NodeOverview(node) if overview is None else replace(overview, node=node, is_current=is_current)

@@ -9,10 +9,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.health_report import NodeHealthReport
-from agent.coordination.health_report_exchange import HealthReportExchange, is_current
+from agent.coordination.health_report_exchange import HealthReportExchange
 from agent.decision.transaction import Operation, Verb
-from agent.monitoring.overview import NodeOverview, Overview, pack, unpack
+from agent.monitoring.overview import NodeOverview, Overview, pack_overview, unpack_overview
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -58,7 +57,7 @@ class OverviewExchange:
         if not was_wanted:
             self._reports.publish_soon()
         names = tuple(others)
-        current = {node for node, report in self._current_reports().items() if report.publishes_overview}
+        current = {node for node, report in self._reports.current_reports().items() if report.publishes_overview}
         local_overview = await self.build_local_overview()
         try:
             entries = (await self._coordinator.read(KEY_PREFIX, TIMEOUT_S)).entries if names else {}
@@ -66,16 +65,14 @@ class OverviewExchange:
             return Overview((local_overview, *map(NodeOverview, names)), f"cannot read the checks of the other nodes: {error}")
         values = {name: entry.value if (entry := entries.get(KEY_PREFIX + name)) else b"" for name in names}
         return Overview(
-            (local_overview, *await asyncio.to_thread(lambda: [unpack(name, values[name], is_current=name in current) for name in names]))
+            (
+                local_overview,
+                *await asyncio.to_thread(lambda: [unpack_overview(name, values[name], is_current=name in current) for name in names]),
+            )
         )
 
-    def _current_reports(self) -> dict[str, NodeHealthReport]:
-        now = self._clock.now()
-        received = self._reports.peer_reports().items()
-        return {node: entry.report for node, entry in received if is_current(entry, now)}
-
     def _is_requested(self) -> bool:
-        return any(report.wants_overviews for report in self._current_reports().values())
+        return any(report.wants_overviews for report in self._reports.current_reports().values())
 
     def serve_requests(self) -> None:
         if (self._publish_task is None or self._publish_task.done()) and self._is_requested():
@@ -93,7 +90,7 @@ class OverviewExchange:
         try:
             while self._is_requested():
                 self._changed.clear()
-                value = await asyncio.to_thread(pack, await self.build_local_overview())
+                value = await asyncio.to_thread(pack_overview, await self.build_local_overview())
                 try:
                     await self._coordinator.transact((Operation(Verb.SET, KEY_PREFIX + self._node, value=value),), TIMEOUT_S)
                     warning.clear()

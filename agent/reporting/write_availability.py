@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from typing import Protocol
 
 from agent.decision.election.quorum import FRESH_PERIODS, counted_votes, is_fresh
 from agent.decision.lease import LeaseState
@@ -59,6 +60,12 @@ class WriteAvailability:
     """The start and end of the last outage that has ended."""
     noticed_at: Instant | None = None
     """When the current outage was first observed, if its start is known only from the last successful probe."""
+
+
+class WritesListener(Protocol):
+    """Receives each result, with the interval until the next one. It must not block."""
+
+    def __call__(self, writes: WriteAvailability, interval_s: float, *, is_paused: bool = False) -> None: ...
 
 
 def next_availability(previous: WriteAvailability | None, observation: WriteObservation) -> WriteAvailability:

@@ -9,6 +9,13 @@ from typing import Annotated
 from pydantic import AfterValidator, Field
 
 MAX_CLOCK_CHANGE_S = 7200
+SHORTCUTS = {
+    "@hourly": "0 * * * *",
+    **dict.fromkeys(("@daily", "@midnight"), "0 0 * * *"),
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    **dict.fromkeys(("@yearly", "@annually"), "0 0 1 1 *"),
+}
 CRON_EXPECTED = 'expected five cron fields (minute, hour, day of month, month, day of week), such as "30 2 * * *"'
 
 
@@ -32,6 +39,7 @@ def _validate_time_zone(name: str) -> str:
 def _validate_cron(expression: str) -> str:
     from cronsim import CronSim, CronSimError  # noqa: PLC0415 - only for a file with a schedule
 
+    expression = SHORTCUTS.get(expression.strip().lower(), expression)
     fields = expression.split()
     if len(fields) != 5 or not expression.isascii():
         raise ValueError(CRON_EXPECTED)

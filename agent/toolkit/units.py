@@ -10,14 +10,21 @@ import difflib
 import re
 from decimal import Decimal
 
-SECONDS_PER_UNIT = {"ms": Decimal("0.001"), "s": Decimal(1), "m": Decimal(60), "h": Decimal(3600), "d": Decimal(86400)}
+SECONDS_PER_UNIT = {
+    "ms": Decimal("0.001"),
+    "s": Decimal(1),
+    "m": Decimal(60),
+    "h": Decimal(3600),
+    "d": Decimal(86400),
+    "w": Decimal(604800),
+}
 BYTES_PER_UNIT = {"B": 1, "kB": 1000, "KiB": 1 << 10, "MB": 1000**2, "MiB": 1 << 20, "GB": 1000**3, "GiB": 1 << 30}
 MAX_DURATION_S = 365 * 24 * 3600.0
 MAX_SIZE_BYTES = 1 << 60
 
 _QUANTITY = re.compile(r" *([0-9]{1,20}(?:\.[0-9]{1,9})?) *([A-Za-z]*) *", re.ASCII)
 
-DURATION_PATTERN = r"^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)$"
+DURATION_PATTERN = r"^[0-9]+(\.[0-9]+)?(ms|s|m|h|d|w)$"
 SIZE_PATTERN = r"^[0-9]+(\.[0-9]+)?(B|kB|KiB|MB|MiB|GB|GiB)$"
 _DURATION_EXPECTED = "expected a duration with a unit, such as 500ms, 5s, 2m or 1h"
 _SIZE_EXPECTED = "expected a size with a unit, such as 64kB, 16MiB or 1GiB"

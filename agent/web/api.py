@@ -107,7 +107,7 @@ class ApiHandlers:
     # -------------------------------------------------------------- reads
 
     async def check(self, request: web.Request) -> web.Response:
-        result = self._source.check(request.match_info["check"])
+        result = await self._source.check(request.match_info["check"])
         if result is None:
             raise web.HTTPNotFound(text="unknown check on this node")
         return json_response(result)

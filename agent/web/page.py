@@ -11,7 +11,8 @@ TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css", "svg":
 SCRIPTS = (
     *("status.js", "source.js", "view.js", "parts.js", "format.js", "charts.js", "banner.js"),
     *("group.js", "topology.js", "changes.js", "order.js", "gates.js", "remediations.js", "protection.js", "traffic.js"),
-    *("overview.js", "checks.js", "check_row.js", "check_report.js", "measurements.js"),
+    *("overview.js", "checks.js", "check_row.js", "check_report.js", "measurements.js", "check_groups.js"),
+    *("uptime.js", "uptime_source.js"),
 )
 ICONS = ("good.svg", "fair.svg", "bad.svg", "unknown.svg")
 ASSETS = {name: TYPES[name.partition(".")[2]] for name in ("status.html", "status.css", *SCRIPTS, *ICONS)}

@@ -23,7 +23,7 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.text import size_text
 from agent.toolkit.tls import server_context
-from agent.web import alerts, api, gates, heartbeats, jobs, orders, page, patroni_routes, probes, silences, traffic
+from agent.web import alerts, api, gates, heartbeats, jobs, orders, page, patroni_routes, probes, silences, traffic, uptime
 from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection
 from agent.web.live import LiveUpdates
@@ -75,6 +75,7 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
         ("GET", "/api/v1/checks", AccessLevel.READ, partial(handlers.status, name="checks")),
         ("GET", "/api/v1/checks/{check}", AccessLevel.READ, handlers.check),
         ("GET", "/api/v1/overview", AccessLevel.READ, handlers.overview),
+        ("GET", "/api/v1/uptime", AccessLevel.READ, partial(uptime.read, source, handlers.single_flight)),
         ("GET", "/api/v1/history/{group}", AccessLevel.READ, handlers.history),
         ("GET", "/api/v1/explain/{group}", AccessLevel.READ, handlers.explain),
         ("GET", "/api/v1/events", AccessLevel.READ, handlers.events),

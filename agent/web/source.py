@@ -6,11 +6,13 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
+from agent.coordination.health_report import UptimeQuery
 from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
 from agent.decision.operator.order import Order, OrderRequest
 from agent.decision.operator.order_plan import OrderPlan
 from agent.decision.view import IntentKind
+from agent.monitoring.availability.report import UptimeReport
 from agent.monitoring.check_report import CheckReport
 from agent.monitoring.overview import Overview
 from agent.policies.alert_matching import MatchedAlerts
@@ -72,11 +74,17 @@ class StatusSource(Protocol):
     def explain(self, group: str) -> Explanation | None:
         """Return the active rules and what would block a failover, or None if the group is unknown or has not been evaluated yet."""
 
-    def check(self, name: str) -> CheckReport | None:
+    async def check(self, name: str) -> CheckReport | None:
         """Return the full report of one of this node's checks, or None if the check is unknown."""
 
     async def overview(self) -> Overview:
         """Return every check of every node. If the coordinator is unreachable, the result reports that."""
+
+    def wall_ms(self) -> int:
+        """Return the current time as the history of availability records it."""
+
+    async def uptime(self, query: UptimeQuery) -> UptimeReport:
+        """Return the availability that all nodes have recorded. The report names any node whose part is missing."""
 
     def gates(self) -> tuple[GateStatus, ...]:
         """Return the current status of every gate."""

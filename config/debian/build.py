@@ -16,7 +16,8 @@ import tempfile
 from pathlib import Path
 
 from agent import __version__
-from config.debian.pages import completion, manual
+from agent.cli.completion_command import Shell, completion_script
+from config.debian.pages import manual
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = frozenset({"agent", "checks", "actions", "alerts", "grafana", "config", "pyproject.toml", "setup.py", "README.md", "LICENSE"})
@@ -121,7 +122,7 @@ def _install_system_files(tree: Path) -> None:
     hook = tree / "usr/lib/quorate/adopt-servers"
     _write(hook, (ROOT / "config/debian/adopt-servers").read_text(encoding="utf-8"))
     hook.chmod(0o755)
-    _write(tree / "usr/share/bash-completion/completions/quorate", completion())
+    _write(tree / "usr/share/bash-completion/completions/quorate", completion_script(Shell.BASH))
     _write(tree / "usr/share/man/man1/quorate.1", manual(__version__))
     documents = tree / "usr/share/doc/quorate"
     for name in ("README.md", "CHANGELOG.md"):

@@ -1,10 +1,8 @@
-"""Generates the manual page and the bash completion from the command definitions."""
+"""Generates the manual page from the command definitions."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any
-
+from agent.cli.completion_command import commands_of
 from agent.cli.main import full_command_group
 
 FILES = {
@@ -28,45 +26,12 @@ def manual(version: str) -> str:
         ".SH COMMANDS",
         "For the options of a command, run quorate COMMAND \\-\\-help",
     ]
-    for command_path, command in _commands(root):
+    for command_path, command in commands_of(root):
         lines += [".TP", f".B {_roff_text(' '.join(command_path))}", _roff_text(command.help)]
     lines.append(".SH FILES")
     for path, description in FILES.items():
         lines += [".TP", f".I {_roff_text(path)}", _roff_text(description)]
     return "\n".join(lines) + "\n"
-
-
-def completion() -> str:
-    """Return the bash completion script. It lists all commands and options, because running quorate would take a second each time."""
-    commands = list(_commands(full_command_group()))
-    following: dict[str, list[str]] = {}
-    for command_path, _ in commands:
-        for depth, name_part in enumerate(command_path):
-            names = following.setdefault(" ".join(command_path[:depth]), [])
-            if name_part not in names:
-                names.append(name_part)
-    rows = [f"""        "{before}") words="{" ".join(names)}" ;;""" for before, names in following.items()]
-    for command_path, command in commands:
-        options = [option for parameter in command.params for option in parameter.opts if option.startswith("--")]
-        rows.append(f"""        "{" ".join(command_path)}"*) [[ "$current" != -* ]] || words="{" ".join([*options, "--help"])}" ;;""")
-    return f"""_quorate() {{
-    local words="" current="${{COMP_WORDS[COMP_CWORD]}}" before="${{COMP_WORDS[*]:1:COMP_CWORD-1}}"
-    case "$before" in
-{chr(10).join(rows)}
-    esac
-    COMPREPLY=($(compgen -W "$words" -- "$current"))
-}}
-complete -o default -F _quorate quorate
-"""
-
-
-def _commands(root: Any) -> Iterator[tuple[tuple[str, ...], Any]]:
-    """Yield each command with the names that invoke it, in the order of the help text."""
-    for name, command in root.commands.items():
-        if subcommands := getattr(command, "commands", None):
-            yield from (((name, subcommand_name), subcommand) for subcommand_name, subcommand in subcommands.items())
-        else:
-            yield (name,), command
 
 
 def _roff_text(text: str | None) -> str:

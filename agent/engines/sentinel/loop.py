@@ -32,7 +32,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
 from agent.reporting.status import GroupStatus
 from agent.reporting.usable_roles import UsableRoles
-from agent.reporting.write_availability import WriteAvailability, next_availability
+from agent.reporting.write_availability import WriteAvailability, WritesListener, next_availability
 from agent.routing.hooks import HookRunStore, HookSpec
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
@@ -94,6 +94,7 @@ class SentinelLoop:
         self._switchover_task: asyncio.Task[None] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._writes: WriteAvailability | None = None
+        self.on_writes: WritesListener | None = None
         self.on_verdict: Callable[[Verdict], None] = lambda _: None
         """Called with each verdict. It must not block."""
         self.drill_note: Callable[[], str] = lambda: ""
@@ -161,6 +162,8 @@ class SentinelLoop:
                 EventKind.LEADER_CHANGED, f"Sentinel reports {current.choice.address} ({node_text}) as the master{self.drill_note()}"
             )
         self._writes = next_availability(self._writes, writes_of(self._snapshot(), self._clock.now()))
+        if self.on_writes is not None:
+            self.on_writes(self._writes, self.settings.every)
         self.on_verdict(current)
 
     def _poll_interval_s(self) -> float:

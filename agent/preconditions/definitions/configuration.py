@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from agent.configuration.address import host_and_port, is_local_only
+from agent.configuration.check_labels import labels_of
 from agent.configuration.document import dotted_path
 from agent.configuration.engine_section import instance_of, postgres_of
 from agent.configuration.error_messages import did_you_mean
@@ -16,7 +17,9 @@ from agent.decision.group import Durability, FenceLayer
 from agent.decision.severity import Severity
 from agent.preconditions.catalogue import all_preconditions
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
+from agent.toolkit.text import clean
 from agent.toolkit.units import format_duration
+from checks.json_conditions import suspected_literals
 
 _risk = partial(precondition, Scope.FILE, Severity.INFO, in_check=Severity.WARNING, topic="configuration")
 
@@ -180,3 +183,21 @@ def distinct_clusters(context: Context) -> Iterator[Observation]:
         location = getattr(primary, key, None)
         if location is not None and location == getattr(secondary, key, None) and has_same_context:
             yield failed(key, f"ha: {ha.primary} and {ha.secondary} check the same Kubernetes cluster ({key} is {location} for both)")
+
+
+@_risk(consequence="the comparison is never true", remedy="Write text in single quotes, and other values in backquotes")
+def json_conditions(context: Context) -> Iterator[Observation]:
+    """No expression in `expect_json` compares with a field that looks like a value, as `status == "DOWN"` does."""
+    for name, check in context.configuration.checks.items():
+        for expression in getattr(check.options, "expect_json", ()) if check.type == "http" else ():
+            for field, literal in suspected_literals(expression):
+                yield failed(f"{name}/{field}", f"checks.{name}.expect_json: {clean(field)} names a field; the value is {clean(literal)}")
+
+
+@_risk(consequence="the channel receives nothing", remedy="Correct the labels of the channel or of the checks")
+def channel_labels(context: Context) -> Iterator[Observation]:
+    """A channel with `labels` selects at least one check."""
+    checks = context.configuration.checks.values()
+    for name, channel in context.configuration.notifications.items():
+        if channel.labels and not any(channel.selects(labels_of(check.labels)) for check in checks):
+            yield failed(name, f"no check has the labels of notifications.{name}")

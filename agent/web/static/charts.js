@@ -1,7 +1,7 @@
-// Small charts: a line, the bar of the last 24 hours, and a gauge.
+// Small charts: a line, the bar of a period, and a gauge.
 
 import { element, within } from "./parts.js";
-import { absolute } from "./format.js";
+import { absolute, precisely } from "./format.js";
 
 const SVG = document.getElementById("logo").namespaceURI;
 const HEIGHT = 24;
@@ -13,6 +13,7 @@ const PERIODS = {
   "d": { word: "degraded", level: "fair", height: 18 },
   "u": { word: "unhealthy", level: "bad", height: 24 },
   "?": { word: "unknown", level: "unknown", height: 7 },
+  "m": { word: "maintenance", level: "planned", height: 9 },
   "-": { word: "no data", level: "none", height: 2 },
 };
 
@@ -53,20 +54,20 @@ function bars(states, label) {
   return chart("day", 4 * letters.length - 1, label, ...paths);
 }
 
-// `last_s` is the start of the last period.
-export function dayBar(states, last_s, period_s) {
+export function periodBar(states, start_s, end_s) {
+  const period_s = (end_s - start_s) / states.length;
   const counts = Object.entries(PERIODS).map(([letter, { word }]) => [states.split(letter).length - 1, word]);
-  const label = `periods of ${period_s / 60} minutes: ${counts.filter(([count]) => count).map((pair) => pair.join(" ")).join(", ")}`;
+  const label = `periods of ${precisely(period_s)}: ${counts.filter(([count]) => count).map((pair) => pair.join(" ")).join(", ")}`;
   const bar = within("span", null, bars(states, label));
   bar.addEventListener("pointermove", (event) => {
     const box = bar.getBoundingClientRect();
     const index = Math.max(0, Math.min(states.length - 1, Math.floor((states.length * (event.clientX - box.left)) / box.width)));
-    bar.title = `From ${absolute(last_s - (states.length - 1 - index) * period_s)}: ${PERIODS[states[index]]?.word}`;
+    bar.title = `From ${absolute(start_s + index * period_s)}: ${PERIODS[states[index]]?.word}`;
   });
   return bar;
 }
 
-export const dayLegend = () => Object.entries(PERIODS).map(([letter, { word }]) => within("span", null, bars(letter, "bar for"), word));
+export const barLegend = () => Object.entries(PERIODS).map(([letter, { word }]) => within("span", null, bars(letter, "bar for"), word));
 
 export function gauge(ratio) {
   const filled = element("span");

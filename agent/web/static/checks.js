@@ -3,7 +3,8 @@
 import { arrange, button, element, show, STATUS_LEVELS, symbol } from "./parts.js";
 import { counted } from "./format.js";
 import { choose, chosen, when } from "./view.js";
-import { dayLegend } from "./charts.js";
+import { barLegend } from "./charts.js";
+import { groupingLabel, groupsOf, headingOf } from "./check_groups.js";
 import { showRow } from "./check_row.js";
 import { overviewOf, STATUSES } from "./overview.js";
 
@@ -19,7 +20,7 @@ function filter(changes) {
   choose(changes);
 }
 
-export function showChecks(status, isOffline) {
+export function showChecks(status, isOffline, uptime) {
   const { rows, nodes, problem, isLoaded } = overviewOf(status, isOffline);
   byId("checks").hidden = !status.checks.length && !rows.length && !status.others.some((node) => node.configured_checks);
   const searchResults = rows.filter(matcher());
@@ -29,7 +30,7 @@ export function showChecks(status, isOffline) {
   showOptions("type", "All types", rows.map((row) => row.check.kind));
   const notes = isOffline ? [] : [problem && `The list may be incomplete: ${problem}`, ...nodes.flatMap((node) => notesOf(node, status))];
   show(byId("check-notes"), notes, () => notes.filter(Boolean).map((note) => element("p", `${note}.`, "notice fair")));
-  showRows(matching, status);
+  showRows(groupsOf(matching, groupingLabel(rows)), status, uptime);
   const count = `${rowElements.size < rows.length ? `${rowElements.size} of ` : ""}${counted(rows.length, "check")}`;
   const matches = matching.length < rows.length && rowElements.size < matching.length ? ` (${matching.length} match)` : "";
   show(byId("check-count"), [isLoaded, count, matches], () => [isLoaded ? count + matches : "Loading"]);
@@ -79,19 +80,26 @@ function showOptions(name, allLabel, values) {
 }
 
 // A row that is open or has the focus stays, even if a change of status moves it beyond the page.
-function showRows(rows, status) {
+function showRows(groups, status, uptime) {
+  const rows = groups.flatMap((group) => group.rows);
+  const figures = new Map(uptime?.subjects.map((subject) => [`${subject.node}/${subject.name}`, subject]));
   const target = linkedCheck ? rows.find((row) => row.key === `${status.node}/${linkedCheck}`) : undefined;
   const isInUse = (rowElement) => rowElement !== undefined && (rowElement.open || rowElement.contains(document.activeElement));
-  const page = rows.filter((row, index) => index < limit || row === target || isInUse(rowElements.get(row.key)));
-  rowElements = new Map(page.map((row) => [row.key, showRow(rowElements.get(row.key), row, status.wall_s)]));
-  arrange(byId("check-rows"), [...rowElements.values()]);
+  const worstFirst = [...rows].sort((a, other) => a.rank - other.rank); // the healthy rows of one group must not displace a problem
+  const page = worstFirst.filter((row, index) => index < limit || row === target || isInUse(rowElements.get(row.key)));
+  const draw = (row) => showRow(rowElements.get(row.key), { ...row, uptime, figures: figures.get(row.key) ?? null }, status.wall_s);
+  rowElements = new Map(page.map((row) => [row.key, draw(row)]));
+  arrange(byId("check-rows"), groups.flatMap((group) => {
+    const shown = group.rows.map((row) => rowElements.get(row.key)).filter(Boolean);
+    return group.title && shown.length ? [headingOf(group), ...shown] : shown;
+  }));
   if (target === undefined) return;
   linkedCheck = "";
   rowElements.get(target.key).open = true;
   rowElements.get(target.key).firstChild.focus();
 }
 
-byId("legend").append(...dayLegend());
+byId("legend").append(...barLegend());
 byId("search").value = chosen("q");
 byId("search").addEventListener("input", (event) => filter({ q: event.target.value }));
 for (const name of ["node", "type"]) byId(`${name}-filter`).addEventListener("change", (event) => filter({ [name]: event.target.value }));
@@ -99,7 +107,7 @@ byId("more").addEventListener("click", () => {
   const first = limit;
   limit += 2 * PAGE;
   choose({});
-  byId("check-rows").children[first]?.firstChild.focus();
+  [...rowElements.values()][first]?.firstChild.focus();
 });
 byId("clear").addEventListener("click", () => {
   byId("search").value = "";

@@ -13,6 +13,15 @@ export function duration(seconds) {
   return seconds >= 0.9995 ? `${seconds.toFixed(2)} s` : `${(seconds * 1000).toFixed(seconds < 0.00995 ? 1 : 0)} ms`;
 }
 
+// Formats a duration in its two largest units, such as "43 min 12 s".
+export function precisely(seconds) {
+  if (seconds < 59.95) return `${Number(seconds.toFixed(1))} s`;
+  const whole_s = Math.round(seconds);
+  const parts = [[whole_s / 86400, "d"], [(whole_s / 3600) % 24, "h"], [(whole_s / 60) % 60, "min"], [whole_s % 60, "s"]];
+  const first = parts.findIndex(([amount]) => amount >= 1);
+  return parts.slice(first, first + 2).filter(([amount]) => amount >= 1).map(([amount, unit]) => `${Math.floor(amount)} ${unit}`).join(" ");
+}
+
 const SIZES = [["TiB", 2 ** 40], ["GiB", 2 ** 30], ["MiB", 2 ** 20], ["KiB", 2 ** 10]];
 
 export function size(bytes) {

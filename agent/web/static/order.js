@@ -1,4 +1,4 @@
-// The dialog for an operator's request, which is confirmed twice and recorded with a reason. The token is kept only in memory.
+// The dialog for an operator's request, which is recorded with a reason. The token is kept only in memory.
 
 import { request } from "./source.js";
 
@@ -15,16 +15,17 @@ const part = (name) => document.getElementById(`order-${name}`);
 let current = null;
 
 // Opens the dialog. `send` performs the request and returns a message about its result. `targets` are the nodes to choose from, and
-// `asksReason` is whether a reason is recorded.
-function openDialog({ title, question, go, targets = [], why: asksReason, send }) {
-  current = { go, send, sure: false };
+// `asksReason` is whether a reason is recorded. The request is confirmed twice, unless it `isHarmless`.
+function openDialog({ title, question, go, targets = [], why: asksReason, asksDuration = false, isHarmless = false, send }) {
+  current = { go, send, sure: isHarmless };
   part("title").textContent = title;
   part("question").textContent = question;
   part("answer").textContent = "";
-  part("go").textContent = `${go}…`;
+  part("go").textContent = isHarmless ? go : `${go}…`;
   part("go").disabled = false;
   part("leave").textContent = "Cancel";
   part("to").hidden = targets.length === 0;
+  part("for").hidden = !asksDuration;
   part("why").hidden = !asksReason;
   form.elements.node.replaceChildren(new Option("best candidate", ""), ...targets.map((name) => new Option(name)));
   dialog.showModal();
@@ -51,6 +52,24 @@ export function askToApprove(run) {
     return "Approved. The run continues.";
   };
   openDialog({ title: `Approve ${run.remediation} on ${run.node}`, question, go: "Approve", why: false, send });
+}
+
+export function askToSilence(check) {
+  const question = "It keeps running, but causes no notification, alert or remediation on any node. Failovers are not affected.";
+  const send = async () => {
+    await post("/api/v1/silences", { checks: [check], duration_s: Number(form.elements.duration_s.value), why: form.elements.why.value });
+    return `${check} is silenced.`;
+  };
+  openDialog({ title: `Silence ${check}`, question, go: "Silence", why: true, asksDuration: true, isHarmless: true, send });
+}
+
+export function askToEndSilence(check) {
+  const send = async () => {
+    await post("/api/v1/silences/end", { checks: [check] });
+    return "The silence has ended.";
+  };
+  const question = "A problem of this check will be reported again.";
+  openDialog({ title: `End the silence of ${check}`, question, go: "End the silence", why: false, isHarmless: true, send });
 }
 
 part("leave").addEventListener("click", () => dialog.close());

@@ -5,8 +5,8 @@ import { get, problemOf } from "./source.js";
 const REFRESH_MS = 4500; // the agent signals every 5 s
 const MIN_INTERVAL_MS = 1000;
 const RETRIES = 5; // other nodes publish their checks only after the first request, and a change only after a delay
-export const STATUSES = ["unhealthy", "degraded", "unknown", "stale", "healthy"];
-const byName = new Intl.Collator("en", { numeric: true }).compare;
+export const STATUSES = ["unhealthy", "degraded", "unknown", "stale", "silenced", "healthy"];
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
 const state = { overview: null, problem: "", at: 0, key: null, retries: 0, isBusy: false, timer: null };
 
 // The first request does not wait for the status document.
@@ -67,26 +67,27 @@ export function overviewOf(status, isOffline) {
     const isSilent = other !== null && other.silent_s !== null;
     return { ...node, other, isSilent, is_current: node.is_current && !isSilent && !isOffline && !state.problem };
   });
-  const rows = nodes.flatMap((node) => rowsOf(node, status, overview.period_s));
+  const rows = nodes.flatMap((node) => rowsOf(node, status));
   rows.sort((a, other) => a.rank - other.rank || byName(a.check.name, other.check.name) || byName(a.node.node, other.node.node));
   return { rows, nodes, problem: state.problem || (overview?.problem ?? ""), isLoaded: overview !== null };
 }
 
 // The status document names another node's failing checks sooner than the overview, and also if that node publishes none.
-function rowsOf(node, status, period_s) {
+function rowsOf(node, status) {
   const failing = new Map((node.other === null || node.isSilent ? [] : node.other.checks).map((check) => [check.name, check]));
   const listed = new Set(node.checks.map((entry) => entry.check.name));
   const absent = [...failing.keys()].filter((name) => !listed.has(name)).map((name) => (
-    { check: { name, kind: "", latency_s: null }, latencies_s: [], availability_ratio: null, states: "" }
+    { check: { name, kind: "", latency_s: null }, latencies_s: [] }
   ));
   return [...node.checks, ...absent].map((entry) => {
     const report = failing.get(entry.check.name);
     const isNewer = report !== undefined && (!node.is_current || report.status !== entry.check.status);
     const check = isNewer ? { ...entry.check, ...report, since_wall_s: status.wall_s - report.for_s, measurements: [] } : entry.check;
-    const displayStatus = node.is_current || isNewer ? check.status : "stale";
+    const silence = status.silences?.find((candidate) => candidate.check === check.name) ?? null;
+    const ownStatus = silence !== null && check.status !== "healthy" ? "silenced" : check.status;
+    const displayStatus = node.is_current || isNewer ? ownStatus : "stale";
     // The stale rows of a node that still reports come last, because it will publish them soon.
     const rank = displayStatus === "stale" && !node.isSilent ? STATUSES.length : STATUSES.indexOf(displayStatus);
-    const silence = status.silences?.find((candidate) => candidate.check === check.name) ?? null;
-    return { ...entry, check, node, period_s, silence, status: displayStatus, rank, key: `${node.node}/${check.name}` };
+    return { ...entry, check, node, silence, status: displayStatus, rank, key: `${node.node}/${check.name}` };
   });
 }

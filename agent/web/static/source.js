@@ -13,7 +13,7 @@ export async function request(path, options) {
   return body;
 }
 
-export const get = (path) => request(path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+export const get = (path, timeout_ms = TIMEOUT_MS) => request(path, { signal: AbortSignal.timeout(timeout_ms) });
 
 export function problemOf(error) {
   return error instanceof TypeError || error.name === "TimeoutError" ? "This agent is unreachable" : error.message;

@@ -9,6 +9,7 @@ import { showChecks } from "./checks.js";
 import { showGates } from "./gates.js";
 import { showGroup } from "./group.js";
 import { showTraffic } from "./traffic.js";
+import { showUptime } from "./uptime.js";
 import { refreshOverview } from "./overview.js";
 import { asking, showRemediations } from "./remediations.js";
 
@@ -64,6 +65,7 @@ function showStatus() {
   showChecks(
     connectionError ? { ...lastStatus, wall_s: lastStatus.wall_s + (Date.now() - lastResponseAt) / 1000 } : lastStatus,
     connectionError !== "",
+    showUptime(lastStatus),
   );
   showTraffic(lastStatus);
   showGates(lastStatus);

@@ -35,7 +35,9 @@ class Nodes:
             "coordination": {"local": {"path": str(directory / "coordination.sqlite")}},
             "nodes": {node: {"api": address} for node, address in self._api.items()},
             "defaults": {"every": "200ms", "timeout": "10s", "rise": 1, "fall": 1},
-            "checks": {"job": {"type": "exec", "command": ["sh", "-c", f"exit $(cat {directory}/code)"], "on": ["n2"]}},
+            "checks": {
+                "job": {"type": "exec", "command": ["sh", "-c", f"exit $(cat {directory}/code)"], "on": ["n2"], "objective": "100%"}
+            },
             "notifications": {"ops": {"webhook": {"url": webhook}, "after": "300ms"}},
         }
         self._config.write_text(yaml.safe_dump(tree), encoding="utf-8")
@@ -64,6 +66,12 @@ class Nodes:
         output, _ = await process.communicate()
         return process.returncode, [verdict["step"]["command"] for verdict in json.loads(output)]
 
+    async def uptime(self) -> tuple[int | None, dict]:
+        command = (*QUORATE, "uptime", "--check", "--output", "json", "--config", str(self._config), "--node", "n1")
+        process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+        output, _ = await process.communicate()
+        return process.returncode, json.loads(output)
+
 
 async def test_one_node_reports_the_checks_of_another(tmp_path: Path) -> None:
     async with receiving() as receiver:
@@ -79,6 +87,8 @@ async def test_one_node_reports_the_checks_of_another(tmp_path: Path) -> None:
                 await eventually_async(lambda status=status: nodes.has_status("n1", status), TIMEOUT_S, f"the check is {status}")
                 await eventually_async(lambda code=code: len(receiver.notices()) >= code, TIMEOUT_S, "a notification is sent")
                 assert await nodes.status_check() == (code, ["quorate check job"])
+            code, report = await nodes.uptime()
+            assert (code, [(outage["node"], outage["is_ongoing"]) for outage in report["outages"]]) == (1, [("n2", True)])
             await nodes.supervisor.stop("n2")
             await eventually_async(lambda: len(receiver.notices()) > 2, TIMEOUT_S, "the silence of n2 is notified")
             assert [(notice["subject"], notice["stage"], notice["level"]) for notice in receiver.notices()] == [
@@ -88,6 +98,8 @@ async def test_one_node_reports_the_checks_of_another(tmp_path: Path) -> None:
             ]
             assert await nodes.status_check() == (1, ["systemctl start quorate-agent"])
             assert not (await nodes.overview("n1"))["is_current"]
+            code, report = await nodes.uptime()
+            assert (code, report["subjects"], len(report["problems"])) == (3, [], 1)
 
             nodes.exit_with(0)
             nodes.start("n2")

@@ -86,7 +86,8 @@ async def agents(tmp_path: Path) -> AsyncIterator[Agents]:
 async def test_failed_job_is_notified_only_after_its_silence_has_ended(agents: Agents) -> None:
     assert await agents.call("export", "exit_code=1", TOKENS["import"]) == 401
     assert await agents.call("export", "exitcode=1", TOKENS["export"]) == 400
-    assert await agents.run("silence", "exp*", "--for", "1h") == 0
+    assert await agents.run("silence", "--label", "team=other", "--for", "1h") == 64
+    assert await agents.run("silence", "exp*", "--label", 'team=a "b"', "--for", "1h") == 0
     (labels,) = await eventually_async(lambda: agents.samples("quorate_check_silenced"), TIMEOUT_S, "n2 knows the silence")
     assert labels == {"check": "export", "kind": "heartbeat", "level": "liveness", "team": 'a "b"'}
     assert await agents.call("export", "exit_code=1", TOKENS["export"]) == 200
@@ -101,6 +102,7 @@ async def test_failed_job_is_notified_only_after_its_silence_has_ended(agents: A
     await eventually_async(lambda: len(agents.notified()) > 1, TIMEOUT_S, "the other check has recovered")
     assert await agents.run("status", "--check") == 0
     assert agents.notified() == [("import", "began"), ("import", "over")]
+    assert [notice["labels"] for notice in agents.receiver.notices()] == [{"team": 'a "b"'}] * 2
 
     assert await agents.run("silence", "export", "--end") == 0
     await eventually_async(lambda: ("export", "began") in agents.notified(), TIMEOUT_S, "the silenced check is notified")

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
 import pytest
 
+from agent.coordination.health_report import UptimeQuery
+from agent.monitoring.availability.report import Availability, Objective, ObjectiveState, Outage, UptimeReport
 from agent.monitoring.check_report import CheckReport
 from agent.monitoring.overview import CheckOverview, NodeOverview, Overview
 from agent.reporting.check_verdicts import check_verdicts
@@ -55,6 +58,7 @@ class TwoNodes(FakeAgent):
     publishes: bool = True
     omitted: int = 0
     problem: str = ""
+    objective: Objective | None = None
 
     def status(self) -> StatusDocument:
         failing = tuple(
@@ -63,7 +67,7 @@ class TwoNodes(FakeAgent):
         pg2 = OtherNode(
             "pg2", 1.0, "", len(self.remote_checks) - len(failing), failing, "http://127.0.0.1:1/", len(self.remote_checks), self.silent_s
         )
-        status = replace(document(), groups=(), gates=(), ha=None, checks=self.local_checks, others=(pg2,))
+        status = replace(document(), groups=(), gates=(), ha=None, checks=self.local_checks, others=(pg2,), silences=self.silences.active())
         return replace(status, check_verdicts=check_verdicts(status))
 
     async def overview(self) -> Overview:
@@ -76,7 +80,17 @@ class TwoNodes(FakeAgent):
         )
         return Overview((node("pg1", self.local_checks), pg2 if self.publishes else NodeOverview("pg2")), self.problem)
 
-    def check(self, name: str) -> CheckReport:
+    async def uptime(self, query: UptimeQuery) -> UptimeReport:
+        report = await super().uptime(query)
+        ratio = 0.99999 if query.bars == 48 else 0.5
+        figures = (ratio, 86399, 1, 0, 0, 0, 1)
+        bars = "--ud?" + "h" * (query.bars - 5)
+        named = [("pg1", check.name) for check in self.local_checks] + [("pg2", check.name) for check in self.remote_checks]
+        subjects = tuple(Availability("check", name, node, *figures, self.objective, bars=bars) for node, name in named)
+        outages = tuple(Outage("check", name, node, WALL_S - 90, WALL_S, 90, 1, "timeout", HOSTILE) for node, name in named[:1])
+        return replace(report, subjects=subjects, outages=outages)
+
+    async def check(self, name: str) -> CheckReport:
         check = next(entry for entry in self.local_checks if entry.name == name)
         facts = {"lsn": "68441600", "memory.used_bytes": "2048", HOSTILE: HOSTILE}
         return CheckReport(check, (), (HOSTILE,), facts, None if check.status == "healthy" else WALL_S - 600, DESCRIPTIONS)
@@ -114,6 +128,7 @@ async def test_list_shows_healthy_checks_and_updates_when_they_fail(ui: WebUi, w
     page = await ui.open(width=width)
     await page.wait_for_texts(NAMES, ["db", "disk", "shop"])
     assert await page.tab() == ("good", "✔ 3 checks are healthy")
+    await page.wait_for_text(".availability", "%")
     assert await page.texts(".value") == ["disk 25% free", "size 3.0 MiB", "wait 250 ms", "expiry in 3 days", "jobs (mail) 1,200"]
     assert (await page.text(".latency"), await page.text(".availability")) == ("2.0 ms", "99.99%")
     assert await page.run("const bar = document.querySelector('.gauge'); return bar.firstChild.offsetWidth / bar.offsetWidth") == 0.25
@@ -209,3 +224,43 @@ async def test_a_failing_check_is_listed_although_its_node_publishes_no_overview
     await page.wait_for_texts(NAMES, ["disk", "db", "shop"])
     assert await page.text(".result") == "degraded for 60 s disk says so"
     assert "no coordinator" in await page.text("#check-notes")
+
+
+@pytest.mark.parametrize("width", [360, 1280])
+async def test_period_applies_to_the_figures_the_outages_and_the_downloads(ui: WebUi, width: int) -> None:
+    ui.nodes.objective = Objective(0.999, ObjectiveState.MISSED, 2592, -61)
+    page = await ui.open("?check=db", width)
+    await page.wait_for_text(".check .availability", "99.99%")
+    await page.press("#period option[value='30d']")
+    await page.wait_for_text(".check .availability", "50%")
+    assert (await page.texts(".check .result .value"))[:2] == ["objective 99.9% missed", "error budget exceeded by 1 min 1 s"]
+    await page.wait_for_texts(".check .outages :is(b, span)", ["1 min 30 s", HOSTILE])
+    assert await page.run("return document.querySelector('#downloads a').search") == "?period=30d&format=csv"
+    assert await horizontal_overflow(page) == 0
+
+    page = await ui.open("?period=2026-02-01..2026-02-28", width)
+    await page.wait_for_text(".check .availability", "50%")
+    query = ui.nodes.uptime_queries[-1]
+    assert (query.start_ms, query.end_ms - query.start_ms, query.bars) == (
+        1000 * time.mktime((2026, 2, 1, *[0] * 5, -1)),
+        28 * 86_400_000,
+        28,
+    )
+    assert await horizontal_overflow(page) == 0
+
+
+async def test_labels_group_the_checks_and_a_silenced_check_is_no_incident(ui: WebUi) -> None:
+    ui.nodes.local_checks = (replace(DB, labels={"team": "data"}), replace(SHOP_DOWN, labels={"team": "web"}))
+    ui.nodes.remote_checks = (DISK_LOW,)
+    page = await ui.open("?check=shop")
+    listed = f".check-group :first-child, {NAMES}"
+    await page.wait_for_texts(listed, ["team: web", "shop", "without team", "disk", "team: data", "db"])
+    await page.press(".check[open] .actions button")
+    await page.press("#order-go")
+    await page.wait_for_texts(listed, ["without team", "disk", "team: web", "shop", "team: data", "db"])
+    assert [silence.check for silence in ui.nodes.silences.active()] == ["shop"]
+    assert await page.texts("#statuses button") == ["All 3", "1 degraded", "1 silenced", "1 healthy"]
+    assert (await page.tab())[0] == "fair"
+    await page.press("#order-leave")
+    await page.press("#group-by option[value='-']")
+    await page.wait_for_texts(listed, ["disk", "shop", "db"])

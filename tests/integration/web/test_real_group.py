@@ -134,6 +134,7 @@ async def test_page_shows_the_problem_and_the_next_step_in_each_state(group: Red
         group.kill(first)
         second = await group.leader(other_than=first)
         await page.assert_shows("just failed over", "good", f"primary: {second}", f"{second} replaced {first}", "promoted")
+        await page.assert_shows("availability", "good", "cache accepts writes", "outages 1 down")
 
         await group.wait_healthy()
         await page.submit_request("Pause…", "kernel update")

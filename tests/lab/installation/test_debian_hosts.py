@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from config.debian.pages import completion
 from tests.lab.installation.debian.group import HEALTHY, POSTMASTER, THREE_HOSTS, history, leader, three_hosts
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import WriteLoad, write_load
@@ -26,16 +24,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
 def debian_tree(request: pytest.FixtureRequest) -> Path:
     request.getfixturevalue("namespaces")
     return require_part(f"Debian {request.param}")
-
-
-@pytest.mark.parametrize(
-    ("typed", "offered"), [("quorate sw", "switchover"), ("quorate config check --n", "--node"), ("quorate config check quorate.y", "")]
-)
-def test_bash_completion_offers_commands_and_options(typed: str, offered: str) -> None:
-    args = typed.split()
-    script = f'COMP_WORDS=({typed}); COMP_CWORD={len(args) - 1}; _quorate; echo "${{COMPREPLY[*]}}"'
-    result = subprocess.run(["/bin/bash", "-c", f"{completion()}\n{script}"], check=True, capture_output=True, text=True)
-    assert (result.stdout.strip(), result.stderr) == (offered, "")
 
 
 @pytest.mark.walk

@@ -17,6 +17,7 @@ import yaml
 from agent.decision.memory import Memory
 from agent.engines.rules import decide
 from agent.group.disk.decision_recorder import build_record
+from agent.monitoring.availability.report import Availability
 from agent.toolkit.codec import dumps
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.reporting.samples import NOW, document, gate_closed, leading_view
@@ -33,6 +34,7 @@ HELP_ONLY_COMMANDS = {"job", "agent", "watchdog", "demo", "simulate", "restart",
 SUBSTITUTIONS: Mapping[str, str] = {
     **dict.fromkeys(("GROUP", "main", "cache", "redis-cache"), "pg-main"),
     **dict.fromkeys(("NAME", "runners-east", "west", "shop", "cache-*"), "answers"),
+    "URL": "http://127.0.0.1:1/",
     "MEMBER": "pg2",
     "NODE": "pg1",
     "RUN": "r1",
@@ -73,8 +75,11 @@ def help_of(quorate: Run, command_names: list[str]) -> str:
 @pytest.fixture
 def path_substitutions(config: Path, fake_agent: FakeAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mapping[str, str]:
     """Set up an agent with everything that the manual refers to, and map the manual's file paths to local ones."""
-    config.write_text(config.read_text(encoding="utf-8") + SECTIONS, encoding="utf-8")
+    config.write_text(
+        config.read_text(encoding="utf-8").replace("on: [pg1]", "on: [pg1], labels: {team: shop}") + SECTIONS, encoding="utf-8"
+    )
     fake_agent.document = replace(document(), gates=tuple(replace(gate_closed(), name=name, state="open") for name in ("ha", "answers")))
+    fake_agent.availabilities = (Availability("check", "answers", "pg1", 0.5, 60, 60, 0, 0, 0, 1),)
     fake_agent.on_submit = lambda: fake_agent.swap_leader() if fake_agent.intents else None
     (tmp_path / "records").mkdir()
     view = leading_view()

@@ -51,9 +51,17 @@ def test_schema_selects_check_options_by_type() -> None:
     for kind, branch in zip(known_kinds(), entry["allOf"], strict=True):
         assert branch["if"]["properties"]["type"] == {"const": kind}
         definition = document["$defs"][branch["then"]["$ref"].removeprefix("#/$defs/")]
-        assert {"type", "level", "on", "every", "requires", "severity", "labels", *load_kind(kind).options_model.model_fields} == set(
-            definition["properties"]
-        ) - {
+        assert {
+            "type",
+            "level",
+            "on",
+            "every",
+            "requires",
+            "severity",
+            "labels",
+            "objective",
+            *load_kind(kind).options_model.model_fields,
+        } == set(definition["properties"]) - {
             "timeout",
             "rise",
             "fall",

@@ -23,6 +23,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind
 from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
+from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
 from agent.reporting.events import EventLog
@@ -41,6 +42,10 @@ from tests.unit.agent.monitoring.test_scheduler import run_now
 from tests.unit.agent.node_harness import NODE, SPEC, WRITER, first_record, stored_heartbeat
 
 
+def empty_history() -> AvailabilityHistory:
+    return AvailabilityHistory(NODE, Path("/nonexistent"), SystemClock(), tuple)
+
+
 class StatusHarness:
     """The status service of a node with one group."""
 
@@ -49,7 +54,9 @@ class StatusHarness:
         self.clock = group.node.clock
         self.scheduler = Scheduler(self.clock)
         self.audit = EventLog(self.clock, structlog.get_logger())
-        self.service = StatusService(NODE, self.clock, group.node.coordinator, {SPEC.name: group.loop}, self.scheduler, self.audit)
+        self.service = StatusService(
+            NODE, self.clock, group.node.coordinator, {SPEC.name: group.loop}, self.scheduler, self.audit, empty_history()
+        )
         self.groups = GroupOperations(self.clock, group.node.coordinator, self.audit, {SPEC.name: group.loop}, {})
 
     async def follow_pg2(self) -> None:
@@ -132,9 +139,9 @@ async def test_a_check_is_shown_before_and_after_its_first_run(status_harness: S
     await run_now(status_harness.scheduler, "gate")
     status_harness.clock.shift_s += 5
     (after,) = status_harness.service.status().checks
-    report = status_harness.service.check(after.name)
+    report = await status_harness.service.check(after.name)
     assert report is not None
-    assert (report.check.sentence, len(report.runs), status_harness.service.check("nope")) == (after.sentence, 1, None)
+    assert (report.check.sentence, len(report.runs), await status_harness.service.check("nope")) == (after.sentence, 1, None)
     assert (after.status, "127.0.0.1:1" in after.sentence) == ("unhealthy", True)
     assert after.since_wall_s is not None
     assert after.last_run_wall_s is not None
@@ -143,7 +150,13 @@ async def test_a_check_is_shown_before_and_after_its_first_run(status_harness: S
 
 async def test_node_without_groups_is_ready(status_harness: StatusHarness) -> None:
     service = StatusService(
-        NODE, status_harness.clock, status_harness.group.node.coordinator, {}, status_harness.scheduler, status_harness.audit
+        NODE,
+        status_harness.clock,
+        status_harness.group.node.coordinator,
+        {},
+        status_harness.scheduler,
+        status_harness.audit,
+        empty_history(),
     )
     assert service.readiness() == (True, "running")
     assert service.status().groups == ()
@@ -154,7 +167,9 @@ async def test_node_with_only_gates_reports_an_unreachable_coordinator(status_ha
     coordinator = status_harness.group.node.coordinator
     coordinator.outage_error = CoordinationError("nobody is there")
     keeper = GateKeeper(NODE, status_harness.clock, coordinator, status_harness.scheduler, status_harness.audit)
-    service = StatusService(NODE, status_harness.clock, coordinator, {}, status_harness.scheduler, status_harness.audit, gates=keeper)
+    service = StatusService(
+        NODE, status_harness.clock, coordinator, {}, status_harness.scheduler, status_harness.audit, empty_history(), gates=keeper
+    )
     await keeper.reconfigure(parse(GATED, "f", {}))
     try:
         await eventually_async(lambda: not service.status().coordination.up)
@@ -178,6 +193,7 @@ async def test_state_directory_problems_appear_in_the_document(status_harness: S
         {},
         status_harness.scheduler,
         status_harness.audit,
+        empty_history(),
         state_dir=state_dir,
     )
     state_dir.close()
@@ -289,7 +305,14 @@ async def test_watchdog_greeting_appears_in_the_document(status_harness: StatusH
     assert status_harness.service.status().watchdog is None
     client = WatchdogClient(tmp_path, SystemClock(), UseDevice(str(tmp_path / "none"), 4))
     service = StatusService(
-        NODE, status_harness.clock, status_harness.group.node.coordinator, {}, status_harness.scheduler, status_harness.audit, client
+        NODE,
+        status_harness.clock,
+        status_harness.group.node.coordinator,
+        {},
+        status_harness.scheduler,
+        status_harness.audit,
+        empty_history(),
+        client,
     )
     assert service.status().watchdog == WatchdogStatus(alive=False)
     await client.connect(spawn=True)
@@ -317,7 +340,9 @@ async def test_sentinel_group_is_served_by_the_same_status_service(tmp_path: Pat
     sentinels.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
     scheduler = Scheduler(sentinels.clock)
     coordinator = await LocalCoordinator.open(tmp_path / "coordination.sqlite", sentinels.clock)
-    service = StatusService("r1", sentinels.clock, coordinator, {}, scheduler, sentinels.audit, sentinel_groups={"cache": sentinels.loop})
+    service = StatusService(
+        "r1", sentinels.clock, coordinator, {}, scheduler, sentinels.audit, empty_history(), sentinel_groups={"cache": sentinels.loop}
+    )
     groups = GroupOperations(sentinels.clock, coordinator, sentinels.audit, {}, {"cache": sentinels.loop})
     served = service.usable_roles("cache")
     explained = service.explain("cache")

@@ -3,7 +3,6 @@ from __future__ import annotations
 import structlog
 
 from agent.decision.event_kind import EventKind
-from agent.monitoring.check_history import CheckHistory
 from agent.monitoring.check_report import count_run, note_change, notify_service
 from agent.monitoring.rise_fall import RiseFall
 from agent.monitoring.scheduler import CheckState, Scheduler
@@ -40,7 +39,7 @@ async def test_run_is_counted_in_metrics_and_a_status_change_is_logged() -> None
     await run_now(scheduler, "east")
     state = scheduler.states()["east"]
     for check_state in (INITIAL_STATE, state):
-        count_run(metrics, CheckHistory(), check_state)
+        count_run(metrics, check_state)
     assert b'quorate_check_failures_total{check="east",kind="scripted",level="liveness"} 1.0' in render(metrics, document())
     note_change(audit, state)
     assert [(event.kind, event.sentence) for event in audit.recent()] == [(EventKind.CHECK_CHANGED, "east is unhealthy: nobody answers")]

@@ -11,6 +11,7 @@ import aiohttp
 import structlog
 
 from agent.configuration.model import ApiTls
+from agent.coordination.health_report import UptimeQuery
 from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.coordination.intents import StoredIntent
 from agent.decision.command import IntentOutcome
@@ -19,6 +20,7 @@ from agent.decision.operator.order import DataLoss, Order, OrderKind, OrderReque
 from agent.decision.operator.order_plan import OrderPlan
 from agent.decision.view import IntentKind
 from agent.engines.rules import decide
+from agent.monitoring.availability.report import Availability, Day, UptimeReport
 from agent.monitoring.check_report import CheckReport, RunStatus
 from agent.monitoring.heartbeats import Heartbeats
 from agent.monitoring.overview import Overview, node_overview
@@ -88,6 +90,8 @@ class FakeAgent:
     stored_order: Order | None = None
     on_submit: Callable[[], None] | None = None
     withdrawal_outcome: tuple[str, str] | None = None
+    availabilities: tuple[Availability, ...] = ()
+    uptime_queries: list[UptimeQuery] = field(default_factory=list)
     silences: FakeSilences = field(default_factory=FakeSilences)
 
     @property
@@ -120,13 +124,20 @@ class FakeAgent:
     def ha(self) -> HaStatus | None:
         return self.document.ha
 
-    def check(self, name: str) -> CheckReport | None:
+    async def check(self, name: str) -> CheckReport | None:
         status = next((entry for entry in self.document.checks if entry.name == name), None)
         return None if status is None else CheckReport(status, RUNS, ("asked", "answered"), {"version": "15.3"})
 
     async def overview(self) -> Overview:
-        records = ((check, RUNS, b"") for check in self.document.checks)
+        records = ((check, RUNS, Day()) for check in self.document.checks)
         return Overview((node_overview(self.document.node, self.document.wall_s, records, self.document.measurements),))
+
+    def wall_ms(self) -> int:
+        return round(1000 * self.document.wall_s)
+
+    async def uptime(self, query: UptimeQuery) -> UptimeReport:
+        self.uptime_queries.append(query)
+        return UptimeReport(query.start_ms / 1000, query.end_ms / 1000, self.availabilities)
 
     def audit(self) -> EventLog:
         return self.events

@@ -41,6 +41,7 @@ ROUTES = {
         "GET /api/v1/checks",
         "GET /api/v1/checks/{check}",
         "GET /api/v1/overview",
+        "GET /api/v1/uptime",
         "GET /api/v1/history/{group}",
         "GET /api/v1/explain/{group}",
         "GET /api/v1/events",

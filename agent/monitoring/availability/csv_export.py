@@ -1,0 +1,63 @@
+"""A report as CSV, in which a spreadsheet takes no text for a formula, a number or a date. Pure."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+
+from agent.monitoring.availability.report import Availability, Outage, UptimeReport
+from agent.toolkit.text import without_controls
+
+_SUBJECT_COLUMNS = (
+    *("kind", "name", "node", "labels", "start", "end", "availability_ratio", "available_s", "down_s", "unknown_s", "maintenance_s"),
+    *("unobserved_s", "outages", "objective_ratio", "objective_state", "budget_s", "budget_left_s"),
+)
+_OUTAGE_COLUMNS = ("kind", "name", "node", "start", "end", "down_s", "count", "cause", "message")
+_FORMULA = re.compile(r"(^|;)(?=[\s\"]*[=+\-@＝＋－＠])")  # noqa: RUF001 - spreadsheets accept the full-width forms
+"""Where a formula would begin. In some countries a spreadsheet splits a line at semicolons."""
+_VALUE = re.compile(r"[\d\s.,:/e%+-]+|true|false|(\d+-)?(jan|feb|mar|apr|may|jun|jul|aug|sept?|oct|nov|dec)(-?\d+)?", re.IGNORECASE)
+
+
+def subjects_csv(report: UptimeReport) -> str:
+    """Return a line for each check and group."""
+    return _csv(_SUBJECT_COLUMNS, (_subject_row(subject, report) for subject in report.subjects))
+
+
+def outages_csv(report: UptimeReport) -> str:
+    """Return a line for each outage. An ongoing one has no end."""
+    return _csv(_OUTAGE_COLUMNS, map(_outage_row, report.outages))
+
+
+def _subject_row(subject: Availability, report: UptimeReport) -> Sequence[object]:
+    labels = " ".join(f"{name}={value}" for name, value in sorted(subject.labels.items()))
+    objective = subject.objective
+    return (
+        *map(_text, (subject.kind, subject.name, subject.node, labels)),
+        *(_time(report.start_wall_s), _time(report.end_wall_s), subject.availability_ratio),
+        *(subject.available_s, subject.down_s, subject.unknown_s, subject.maintenance_s, subject.unobserved_s, subject.outages),
+        *((None,) * 4 if objective is None else (objective.ratio, objective.state.value, objective.budget_s, objective.budget_left_s)),
+    )
+
+
+def _outage_row(outage: Outage) -> Sequence[object]:
+    times = (_time(outage.start_wall_s), None if outage.is_ongoing else _time(outage.end_wall_s))
+    names = map(_text, (outage.kind, outage.name, outage.node))
+    return (*names, *times, outage.down_s, outage.count, _text(outage.cause), _text(outage.message))
+
+
+def _text(text: str) -> str:
+    text = _FORMULA.sub(r"\1'", without_controls(text))
+    return f"'{text}" if _VALUE.fullmatch(text) else text
+
+
+def _time(wall_s: float) -> str:
+    return f"{datetime.fromtimestamp(wall_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def _csv(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    output = io.StringIO()
+    csv.writer(output, quoting=csv.QUOTE_NONNUMERIC).writerows((columns, *rows))
+    return output.getvalue()

@@ -1,0 +1,232 @@
+"""Records the availability of this node's checks and groups, saves it every minute, and answers queries about it.
+
+No decision depends on it, so a full or hung disk causes a warning and nothing else.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from agent.configuration.check_labels import labels_of
+from agent.configuration.model import Configuration
+from agent.configuration.objective import objective_ratio
+from agent.coordination.health_report import UptimeQuery
+from agent.monitoring.availability.calculation import Definition, NodePart, is_selected, node_part
+from agent.monitoring.availability.recorder import Observation, Recorder, Subject
+from agent.monitoring.availability.report import HALF_HOUR_MS, HALF_HOURS, Day
+from agent.monitoring.availability.spans import Span, State
+from agent.monitoring.availability.store import Changes, Latencies, Store
+from agent.monitoring.scheduler import CheckState
+from agent.reporting.write_availability import WriteAvailability
+from agent.toolkit.clock import Clock
+from agent.toolkit.files import StorageError
+from agent.toolkit.instant import Instant
+from agent.toolkit.masking import mask
+from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.restarting import start_loop
+from agent.toolkit.text import without_controls
+from agent.toolkit.threads import JobTimeout, Worker
+from agent.toolkit.waiting import cancel_and_wait
+from checks.base import Status
+
+TICK_S = 1.0
+SAVE_EVERY_TICKS = 60
+SAVE_TIMEOUT_S = 30.0
+LAST_SAVE_TIMEOUT_S = 1.0
+READ_TIMEOUT_S = 4.0
+MAX_NOTE_BYTES = 120
+MAX_CAUSE_BYTES = 30
+HUNG = "the disk did not respond in time"
+
+
+class AvailabilityHistory:
+    """One node's history. `silenced` returns the names of the checks that are silenced now."""
+
+    def __init__(self, node: str, directory: Path, clock: Clock, silenced: Callable[[], Collection[str]]) -> None:
+        self._node = node
+        self._directory = directory
+        self._clock = clock
+        self._silenced = silenced
+        self._in_maintenance: frozenset[str] = frozenset()
+        self._recorder = Recorder(self._wall_offset_ms())
+        self._latencies: dict[tuple[str, int], tuple[int, float]] = {}
+        self._subjects: tuple[Subject, ...] = ()
+        self.definitions: Mapping[Subject, Definition] = {}
+        """Those of this node's checks, and of all groups."""
+        self._store: Store | None = None
+        self._thread = Worker("availability")
+        self._warning = RepeatedWarning("checks.history_not_saved", "", clock)
+        self._task: asyncio.Task[None] | None = None
+
+    def reconfigure(self, configuration: Configuration, checks: Collection[str], groups: Collection[str]) -> None:
+        """Record these checks and groups from now on."""
+        entries = {name: configuration.checks[name] for name in checks}
+        self.definitions = {
+            **{
+                Subject("check", name): Definition(objective_ratio(entry.objective), labels_of(entry.labels))
+                for name, entry in entries.items()
+            },
+            **{
+                Subject("group", name): Definition(objective_ratio(group.objectives.availability))
+                for name, group in configuration.groups.items()
+            },
+        }
+        self._subjects = tuple(subject for subject in self.definitions if subject.kind == "check" or subject.name in groups)
+        self._recorder.keep_only(frozenset(self._subjects), self._now_ms())
+        self._in_maintenance &= entries.keys()
+        if self._store is None and self._subjects:
+            intervals_s = {name: entry.every or configuration.defaults.every for name, entry in entries.items()}
+            self._store = Store(self._directory, intervals_s, self.wall_ms())
+            self._task = start_loop(self._tick_regularly, "availability")
+
+    async def close(self) -> None:
+        await cancel_and_wait(self._task)
+        await self.save(LAST_SAVE_TIMEOUT_S)
+        self._thread.stop()
+
+    def wall_ms(self) -> int:
+        return self._recorder.wall_ms(self._now_ms())
+
+    # ------------------------------------------------------------ recording
+
+    def record_check(self, state: CheckState, *, is_idle: bool = False) -> None:
+        """Record a run. An idle check is that of a service which is not meant to run on this node."""
+        subject = Subject("check", state.name)
+        now_ms = self._now_ms()
+        if state.last is None or subject not in self.definitions or (is_idle and state.status is Status.UNKNOWN):
+            self._recorder.end(subject, now_ms)
+            return
+        interval_ms = round(1000 * (state.scheduled.every_s + state.scheduled.timeout_s))
+        observation = Observation(State[state.status.name], now_ms, interval_ms)
+        if state.status is Status.UNHEALTHY:
+            cause = _bounded(next(iter(state.causes), ""), MAX_CAUSE_BYTES)
+            observation = replace(observation, cause=cause, note=_bounded(state.last.sentence, MAX_NOTE_BYTES))
+        self._recorder.observe(subject, observation)
+        if state.last.status is not Status.UNKNOWN:
+            key = (state.name, self._recorder.wall_ms(now_ms) // HALF_HOUR_MS)
+            runs, total_s = self._latencies.get(key, (0, 0.0))
+            self._latencies[key] = (runs + 1, total_s + state.last.latency_s)
+
+    def record_writes(self, group: str, writes: WriteAvailability, interval_s: float, *, is_paused: bool = False) -> None:
+        """Record whether a group accepts writes. It runs in the group's control loop, and so does no I/O."""
+        subject = Subject("group", group)
+        now_ms = self._now_ms()
+        self._recorder.set_maintenance(subject, now_ms, is_on=is_paused)
+        if writes.accepts_writes is None:
+            self._recorder.end(subject, now_ms)
+            return
+        observation = Observation(State.HEALTHY, now_ms, round(1000 * interval_s), note=writes.node or "")
+        if not writes.accepts_writes:
+            message = ": ".join(filter(None, (writes.node, writes.sentence)))
+            observation = replace(observation, state=State.UNHEALTHY, cause="no_writes", note=_bounded(message, MAX_NOTE_BYTES))
+        self._recorder.observe(subject, observation, _milliseconds(writes.since))
+
+    def follow_silences(self) -> None:
+        now_ms = self._now_ms()
+        silenced = frozenset(self._silenced())
+        for name in silenced ^ self._in_maintenance:
+            self._recorder.set_maintenance(Subject("check", name), now_ms, is_on=name in silenced)
+        self._in_maintenance = silenced
+
+    async def _tick_regularly(self) -> None:
+        async with asyncio.TaskGroup() as saves:
+            while True:
+                for _ in range(SAVE_EVERY_TICKS):
+                    self.follow_silences()
+                    await asyncio.sleep(TICK_S)
+                saves.create_task(self.save(SAVE_TIMEOUT_S))
+
+    async def save(self, timeout_s: float) -> None:
+        store = self._store
+        if store is None:
+            return
+        unsaved = self._recorder.unsaved
+        open_spans = self._recorder.open_spans(self._now_ms())
+        changes = Changes(tuple(unsaved), open_spans, self._latencies, frozenset(self._subjects), self.wall_ms())
+        self._latencies = {}
+        try:
+            await self._thread.run(lambda _: store.save(changes), timeout_s)
+        except (StorageError, JobTimeout) as error:
+            self._warning.warn(HUNG if isinstance(error, JobTimeout) else str(error))
+            return
+        self._warning.clear()
+        for entry in changes.ended:
+            if unsaved and unsaved[0] is entry:
+                unsaved.popleft()
+
+    def _now_ms(self) -> int:
+        now_ms = _milliseconds(self._clock.now())
+        self._recorder.follow_wall_clock(self._wall_offset_ms(), now_ms)
+        return now_ms
+
+    def _wall_offset_ms(self) -> int:
+        return round(1000 * self._clock.wall_s()) - _milliseconds(self._clock.now())
+
+    # ------------------------------------------------------------ queries
+
+    async def part(self, query: UptimeQuery) -> NodePart:
+        """Return this node's part of a report. If the file cannot be read, the part says so, and has only what is in memory."""
+        definitions = self.definitions
+        subjects = [subject for subject in self._subjects if is_selected(query, subject, definitions[subject])]
+        in_memory = (*self._recorder.open_spans(self._now_ms()), *self._recorder.unsaved)
+        store = self._store
+        if store is None:
+            return NodePart(query.identity)
+
+        def calculate(stored: Iterable[tuple[Subject, list[Span]]]) -> NodePart:
+            return node_part(self._node, query, definitions, _with_unsaved(stored, in_memory, query))
+
+        try:
+            return await self._thread.run(lambda _: calculate(store.read(subjects, query.start_ms, query.elapsed_end_ms)), READ_TIMEOUT_S)
+        except (StorageError, JobTimeout) as error:
+            problem = f"its history cannot be read, and counts as not observed: {HUNG if isinstance(error, JobTimeout) else error}"
+            return replace(await asyncio.to_thread(calculate, ((subject, []) for subject in subjects)), problem=problem)
+
+    async def days(self, *names: str) -> Mapping[str, Day]:
+        """Return the last 24 hours of the named checks, or of all, without latencies."""
+        wall_ms = self.wall_ms()
+        end_ms = (wall_ms // HALF_HOUR_MS + 1) * HALF_HOUR_MS
+        part = await self.part(UptimeQuery("", end_ms - HALF_HOURS * HALF_HOUR_MS, end_ms, wall_ms, names, bars=HALF_HOURS))
+        return {check.name: Day(check.availability_ratio, check.bars.replace("m", "-")) for check in part.checks}
+
+    async def day(self, check: str) -> Day:
+        """Return the last 24 hours of one check, with its latencies."""
+        day = (await self.days(check)).get(check, Day())
+        store = self._store
+        unsaved = dict(self._latencies)
+        try:
+            stored = {} if store is None else await self._thread.run(lambda _: store.latencies(check), READ_TIMEOUT_S)
+        except (StorageError, JobTimeout):
+            stored = {}
+        current = self.wall_ms() // HALF_HOUR_MS
+        numbers = range(current - HALF_HOURS + 1, current + 1)
+        return replace(day, latencies_s=tuple(_mean_s((check, number), (stored, unsaved)) for number in numbers))
+
+
+def _with_unsaved(
+    stored: Iterable[tuple[Subject, list[Span]]], in_memory: Iterable[tuple[Subject, Span]], query: UptimeQuery
+) -> Iterator[tuple[Subject, list[Span]]]:
+    unsaved: dict[Subject, dict[int, Span]] = defaultdict(dict)
+    for subject, span in in_memory:
+        if span.end_ms > query.start_ms and span.start_ms < query.elapsed_end_ms:
+            unsaved[subject][span.start_ms] = span
+    for subject, spans in stored:
+        newer = unsaved[subject]  # a save may have stored them meanwhile
+        yield subject, sorted([*(span for span in spans if span.start_ms not in newer), *newer.values()])
+
+
+def _mean_s(key: tuple[str, int], sources: Sequence[Latencies]) -> float | None:
+    runs, total_s = map(sum, zip(*(source.get(key, (0, 0.0)) for source in sources), strict=True))
+    return total_s / runs if runs else None
+
+
+def _bounded(text: str, max_bytes: int) -> str:
+    return without_controls(mask(text)).encode(errors="replace")[:max_bytes].decode(errors="ignore")
+
+
+def _milliseconds(instant: Instant) -> int:
+    return instant.boot_ns // 1_000_000

@@ -1,0 +1,127 @@
+"""Spans, the unit in which availability is recorded. Pure.
+
+A span is a period of the wall clock with the time spent in each state. Most have a single state. A summary, which replaces many short spans
+of one day, has several. Time that no span accounts for was not observed.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator, Mapping, Sequence
+from enum import IntEnum
+from itertools import groupby, pairwise
+from typing import NamedTuple
+
+DAY_MS = 86_400_000
+RETENTION_DAYS = 93
+MAX_SUMMARIES = 2 * RETENTION_DAYS
+"""A day has at most one summary, and one span that crosses its end."""
+
+
+class State(IntEnum):
+    """A state. Its value is its position in `Span.durations_ms`."""
+
+    HEALTHY = 0
+    DEGRADED = 1
+    UNHEALTHY = 2
+    UNKNOWN = 3
+    MAINTENANCE = 4
+
+
+class Span(NamedTuple):
+    """A period in the life of a check or group. It is also a row of the table `spans`."""
+
+    start_ms: int
+    end_ms: int
+    healthy_ms: int
+    degraded_ms: int
+    unhealthy_ms: int
+    unknown_ms: int
+    maintenance_ms: int
+    outages: int = 0
+    cause: str = ""
+    note: str = ""
+    """The first message of an outage, or the member that accepted a group's writes."""
+
+    @property
+    def durations_ms(self) -> tuple[int, int, int, int, int]:
+        return self[2:7]
+
+    @property
+    def state(self) -> State | None:
+        """The state of the whole span, or None for a summary."""
+        length_ms = self.end_ms - self.start_ms
+        return State(self.durations_ms.index(length_ms)) if length_ms in self.durations_ms else None
+
+
+def span_of(state: State, start_ms: int, end_ms: int, cause: str = "", note: str = "") -> Span:
+    """Return a span with a single state."""
+    durations_ms = (end_ms - start_ms if other is state else 0 for other in State)
+    return Span._make((start_ms, end_ms, *durations_ms, int(state is State.UNHEALTHY), cause, note))
+
+
+def clip(span: Span, start_ms: int, end_ms: int) -> Span:
+    """Return the part of a span that lies in a period which it overlaps. A summary is divided in proportion."""
+    if start_ms <= span.start_ms and span.end_ms <= end_ms:
+        return span
+    start_ms = max(start_ms, span.start_ms)
+    end_ms = min(end_ms, span.end_ms)
+    durations_ms = (duration_ms * (end_ms - start_ms) // (span.end_ms - span.start_ms) for duration_ms in span.durations_ms)
+    return Span._make((start_ms, end_ms, *durations_ms, span.outages, span.cause, span.note))
+
+
+def compact(spans: Sequence[Span], max_exact: int) -> list[Span]:
+    """Return the newest `max_exact` of the ordered spans unchanged, after enough daily summaries of the others for RETENTION_DAYS."""
+    older = groupby(spans[:-max_exact], key=lambda span: (span.start_ms // DAY_MS, (span.end_ms - 1) // DAY_MS))
+    return [*[_summary(tuple(of_day)) for _, of_day in older][-MAX_SUMMARIES:], *spans[-max_exact:]]
+
+
+def _summary(spans: Sequence[Span]) -> Span:
+    if len(spans) == 1:
+        return spans[0]
+    durations_ms = map(sum, zip(*(span.durations_ms for span in spans), strict=True))
+    cause = max(spans, key=lambda span: span.unhealthy_ms).cause
+    end_ms = max(span.end_ms for span in spans)
+    return Span._make((spans[0].start_ms, end_ms, *durations_ms, sum(span.outages for span in spans), cause, ""))
+
+
+def reconcile(spans_by_node: Mapping[str, Sequence[Span]]) -> list[Span]:
+    """Combine what several nodes have recorded about one group.
+
+    At each moment the primary's own agent is believed, because a partitioned node sees an outage that clients do not. Without its record,
+    an outage outranks the other states, because a node can miss a short one.
+    """
+    if len(spans_by_node) == 1:
+        return list(*spans_by_node.values())
+    result: list[Span] = []
+    for piece in _best_pieces(spans_by_node):
+        last = result[-1] if result else None
+        if last is not None and last.end_ms == piece.start_ms and (state := last.state) is not None and state is piece.state:
+            result[-1] = span_of(state, last.start_ms, piece.end_ms, last.cause, last.note)
+        else:
+            result.append(piece)
+    return result
+
+
+def _best_pieces(spans_by_node: Mapping[str, Sequence[Span]]) -> Iterator[Span]:
+    ranked = ((_rank(span, node), span) for node, spans in spans_by_node.items() for span in spans)
+    waiting = sorted(ranked, key=lambda entry: entry[1].start_ms, reverse=True)
+    boundaries_ms = sorted({time_ms for _, span in waiting for time_ms in (span.start_ms, span.end_ms)})
+    begun: list[tuple[int, Span]] = []
+    previous = None
+    for start_ms, end_ms in pairwise(boundaries_ms):
+        while waiting and waiting[-1][1].start_ms <= start_ms:
+            heapq.heappush(begun, waiting.pop())
+        while begun and begun[0][1].end_ms <= start_ms:
+            heapq.heappop(begun)
+        if begun:
+            span = begun[0][1]
+            piece = clip(span, start_ms, end_ms)
+            yield piece._replace(outages=0) if span is previous else piece
+            previous = span
+
+
+def _rank(span: Span, node: str) -> int:
+    if span.state is State.HEALTHY and span.note == node:
+        return 0
+    return {State.UNHEALTHY: 1, State.MAINTENANCE: 2, None: 4}.get(span.state, 3)

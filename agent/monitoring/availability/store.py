@@ -1,0 +1,199 @@
+"""Keeps spans and latencies in SQLite. Every method blocks, and all must be called from one thread.
+
+Spans that have ended are appended to `spans`. The current ones replace the small table `open_spans`, so that a save writes few pages.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import structlog
+
+from agent.monitoring.availability import old_history
+from agent.monitoring.availability.recorder import Subject
+from agent.monitoring.availability.report import HALF_HOUR_MS, HALF_HOURS
+from agent.monitoring.availability.spans import MAX_SUMMARIES, Span, compact
+from agent.toolkit.files import StorageError, open_regular
+
+log = structlog.get_logger()
+
+FILE_NAME = "availability.sqlite"
+FORMAT = 1
+MAX_FORMAT = 100
+"""A higher number is damage, and not the format of a newer version."""
+SHARED_SPANS = 125_000
+MIN_EXACT_SPANS = 250
+MAX_EXACT_SPANS = 2000
+"""The subjects share SHARED_SPANS equally, within these bounds. Their older spans are summarised."""
+COMPACTION_SLACK = 30
+MIN_KEPT_REMOVED_SUBJECTS = 20
+LOCK_TIMEOUT_S = 0.5
+
+_TYPES = {name: "TEXT" if name in ("cause", "note") else "INTEGER" for name in Span._fields}
+_SPAN_TABLE = f"""(
+    subject INTEGER NOT NULL, {", ".join(f"{name} {kind} NOT NULL" for name, kind in _TYPES.items())}, PRIMARY KEY (subject, start_ms)
+) WITHOUT ROWID"""
+_SCHEMA = (
+    "CREATE TABLE subjects (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL, UNIQUE (kind, name))",
+    f"CREATE TABLE spans {_SPAN_TABLE}",
+    f"CREATE TABLE open_spans {_SPAN_TABLE}",
+    """CREATE TABLE latencies (
+        half_hour INTEGER NOT NULL, subject INTEGER NOT NULL, runs INTEGER NOT NULL, total_s REAL NOT NULL, PRIMARY KEY (half_hour, subject)
+    ) WITHOUT ROWID""",
+    f"PRAGMA user_version = {FORMAT}",
+)
+_VALUES = f"VALUES (?{', ?' * len(Span._fields)})"
+# SQLite does not notice a damaged value, which the casts keep from having another type.
+_SELECT = f"""SELECT {", ".join(f"CAST({name} AS {kind})" for name, kind in _TYPES.items())} FROM spans
+    WHERE subject = ? AND start_ms < ? AND end_ms > max(?, start_ms) ORDER BY start_ms"""  # noqa: S608 - constants
+_ADD_LATENCY = """INSERT INTO latencies VALUES (?, ?, ?, ?)
+    ON CONFLICT (half_hour, subject) DO UPDATE SET runs = runs + excluded.runs, total_s = total_s + excluded.total_s"""
+_FOREVER_MS = 1 << 62
+
+Latencies = Mapping[tuple[str, int], tuple[int, float]]
+"""The number of runs and their total duration, by check and half hour."""
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """What has happened since the last save."""
+
+    ended: Sequence[tuple[Subject, Span]]
+    open: Sequence[tuple[Subject, Span]]
+    latencies: Latencies
+    subjects: Collection[Subject]
+    """All that are configured."""
+    wall_ms: int
+
+
+class Store:
+    """The file of one node. Its methods raise StorageError. A damaged file is set aside, and the next call begins a new one."""
+
+    def __init__(self, directory: Path, old_intervals_s: Mapping[str, float], wall_ms: int) -> None:
+        """The old history of the checks in `old_intervals_s` is imported, up to `wall_ms`, when the file is created."""
+        self._path = directory / FILE_NAME
+        self._old_intervals_s = old_intervals_s
+        self._started_wall_ms = wall_ms
+        self._is_prepared = False
+
+    def save(self, changes: Changes) -> None:
+        """Store the changes. To store ended spans twice is harmless."""
+        with self._transaction() as database:
+            ids = _ids(database, {*changes.subjects, *(subject for subject, _ in changes.ended)})
+            database.executemany(f"INSERT OR REPLACE INTO spans {_VALUES}", ((ids[subject], *span) for subject, span in changes.ended))
+            database.execute("DELETE FROM open_spans")
+            database.executemany(f"INSERT INTO open_spans {_VALUES}", ((ids[subject], *span) for subject, span in changes.open))
+            latencies = ((number, ids.get(Subject("check", name)), *sums) for (name, number), sums in changes.latencies.items())
+            database.executemany(_ADD_LATENCY, (row for row in latencies if row[1] is not None))
+            current = changes.wall_ms // HALF_HOUR_MS
+            database.execute("DELETE FROM latencies WHERE half_hour <= ? OR half_hour > ?", (current - HALF_HOURS, current))
+            _forget_removed(database, [number for subject, number in ids.items() if subject not in changes.subjects], len(changes.subjects))
+            max_exact = min(MAX_EXACT_SPANS, max(MIN_EXACT_SPANS, SHARED_SPANS // max(1, len(changes.subjects))))
+            for subject in {subject for subject, _ in changes.ended}:
+                _compact(database, ids[subject], max_exact)
+
+    def read(self, subjects: Iterable[Subject], start_ms: int, end_ms: int) -> Iterator[tuple[Subject, list[Span]]]:
+        """Yield each subject with its ended spans that overlap the period, in order."""
+        with self._transaction() as database:
+            ids = _ids(database, ())
+            for subject in subjects:
+                yield subject, list(map(Span._make, database.execute(_SELECT, (ids.get(subject), end_ms, start_ms))))
+
+    def latencies(self, check: str) -> Latencies:
+        statement = """SELECT CAST(half_hour AS INTEGER), CAST(runs AS INTEGER), CAST(total_s AS REAL)
+            FROM latencies JOIN subjects ON id = subject WHERE kind = 'check' AND name = ?"""
+        with self._transaction() as database:
+            return {(check, number): (runs, total_s) for number, runs, total_s in database.execute(statement, (check,))}
+
+    @contextlib.contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        try:
+            with contextlib.closing(sqlite3.connect(self._path, LOCK_TIMEOUT_S, isolation_level=None)) as database:
+                database.text_factory = _text
+                database.execute("PRAGMA cache_size = -256")
+                self._prepare(database)
+                with database:
+                    database.execute("BEGIN")
+                    yield database
+        except (sqlite3.Error, UnicodeDecodeError) as error:  # SQLite's message may quote a damaged schema
+            if isinstance(error, _Damaged | UnicodeDecodeError) or getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE_CODES:
+                self._set_aside(str(error))
+            raise StorageError(f"cannot use {self._path}: {error}") from None
+
+    def _prepare(self, database: sqlite3.Connection) -> None:
+        """Create the tables or, on first use, verify the file and end the spans that the previous agent left open."""
+        (version,) = database.execute("PRAGMA user_version").fetchone()
+        if FORMAT < version <= MAX_FORMAT:
+            raise StorageError(f"a newer version of quorate wrote {self._path}; upgrade, or move the file away")
+        if version == FORMAT and self._is_prepared:
+            return
+        with database:
+            database.execute("BEGIN")
+            if version != FORMAT:
+                for statement in _SCHEMA:
+                    database.execute(statement)
+                self._import_old_history(database)
+            elif (finding := database.execute("PRAGMA quick_check(1)").fetchone()[0]) != "ok":
+                raise _Damaged(finding)
+            database.execute("INSERT OR IGNORE INTO spans SELECT * FROM open_spans")
+        self._is_prepared = True
+
+    def _import_old_history(self, database: sqlite3.Connection) -> None:
+        path = self._path.with_name(old_history.FILE_NAME)
+        try:
+            with open_regular(path) as file:
+                content = file.read(old_history.MAX_FILE_BYTES)
+            ids = _ids(database, [Subject("check", name) for name in self._old_intervals_s])
+            for name, span, *sums in old_history.read_half_hours(content, self._old_intervals_s, self._started_wall_ms):
+                number = ids[Subject("check", name)]
+                database.execute(f"INSERT OR IGNORE INTO spans {_VALUES}", (number, *span))
+                database.execute(_ADD_LATENCY, (span.start_ms // HALF_HOUR_MS, number, *sums))
+        except FileNotFoundError:
+            pass
+        except (OSError, ValueError) as error:
+            log.warning("checks.history_lost", path=str(path), reason=str(error))
+
+    def _set_aside(self, reason: str) -> None:
+        copy = self._path.with_name(f"{FILE_NAME}.damaged")
+        with contextlib.suppress(OSError):
+            self._path.replace(copy)
+            self._path.with_name(f"{FILE_NAME}-journal").unlink(missing_ok=True)
+        log.warning("checks.history_lost", path=str(self._path), reason=f"{' '.join(reason.split())}; the file was renamed to {copy.name}")
+
+
+class _Damaged(sqlite3.DatabaseError):
+    """SQLite's own check has found damage."""
+
+
+_DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CONSTRAINT)
+"""The statements are constant, so the last two mean that the tables are not the expected ones."""
+
+
+def _text(value: bytes) -> str:
+    return value.decode(errors="replace")
+
+
+def _ids(database: sqlite3.Connection, new: Iterable[Subject]) -> dict[Subject, int]:
+    """Return the ID of every subject, after adding the new ones."""
+    database.executemany("INSERT OR IGNORE INTO subjects (kind, name) VALUES (?, ?)", new)
+    return {Subject(kind, name): number for number, kind, name in database.execute("SELECT id, kind, name FROM subjects")}
+
+
+def _forget_removed(database: sqlite3.Connection, removed: Sequence[int], configured_count: int) -> None:
+    """Keep the history of only the newest removed subjects. A check that was removed by mistake continues its history."""
+    for number in sorted(removed)[: -max(MIN_KEPT_REMOVED_SUBJECTS, configured_count // 10)]:
+        database.execute("DELETE FROM spans WHERE subject = ?", (number,))
+        database.execute("DELETE FROM latencies WHERE subject = ?", (number,))
+        database.execute("DELETE FROM subjects WHERE id = ?", (number,))
+
+
+def _compact(database: sqlite3.Connection, number: int, max_exact: int) -> None:
+    (count,) = database.execute("SELECT count(*) FROM spans WHERE subject = ?", (number,)).fetchone()
+    if count > max_exact + MAX_SUMMARIES + COMPACTION_SLACK:
+        spans = compact(list(map(Span._make, database.execute(_SELECT, (number, _FOREVER_MS, 0)))), max_exact)
+        database.execute("DELETE FROM spans WHERE subject = ?", (number,))
+        database.executemany(f"INSERT OR REPLACE INTO spans {_VALUES}", ((number, *span) for span in spans))

@@ -1,0 +1,75 @@
+"""/api/v1/uptime: the availability of all checks and groups in a period, as JSON or CSV."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from datetime import UTC
+from typing import TypeVar
+
+from aiohttp import web
+
+from agent.configuration.check_labels import parse_label_filter
+from agent.coordination.health_report import UptimeQuery
+from agent.monitoring.availability.csv_export import outages_csv, subjects_csv
+from agent.monitoring.availability.period import DEFAULT_PERIOD, parse_period
+from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, MAX_PATTERNS
+from agent.web.api import cached_json
+from agent.web.single_flight import CachedResponse, SingleFlight
+from agent.web.source import StatusSource
+
+DEFAULT_OUTAGES = 100
+MAX_PATTERN_LENGTH = 100
+PARAMETERS = ("period", "name", "label", "outages", "bars", "format")
+CSV_FORMATS = {"csv": subjects_csv, "outages-csv": outages_csv}
+
+T = TypeVar("T")
+
+
+async def read(source: StatusSource, single_flight: SingleFlight, request: web.Request) -> web.StreamResponse:
+    """Respond with a report."""
+    name = request.query.get("format", "json")
+    if name != "json" and name not in CSV_FORMATS:
+        raise web.HTTPBadRequest(text=f"format: expected json, {' or '.join(CSV_FORMATS)}")
+    query = _query(request, source.wall_ms(), MAX_OUTAGES if name == "outages-csv" else DEFAULT_OUTAGES)
+
+    async def build() -> CachedResponse:
+        report = await source.uptime(query)
+        if name == "json":
+            return await asyncio.to_thread(cached_json, report)
+        return CachedResponse((await asyncio.to_thread(CSV_FORMATS[name], report)).encode(), "text/csv; charset=utf-8")
+
+    return await single_flight.respond(request, f"uptime {request.query_string}", build)
+
+
+def _query(request: web.Request, wall_ms: int, default_outages: int) -> UptimeQuery:
+    parameters = request.query
+    if parameters.keys() - set(PARAMETERS):
+        raise web.HTTPBadRequest(text=f"expected only the parameters {', '.join(PARAMETERS)}")
+    patterns = tuple(parameters.getall("name", ()))
+    if len(patterns) > MAX_PATTERNS or any(len(pattern) > MAX_PATTERN_LENGTH for pattern in patterns):
+        raise web.HTTPBadRequest(text=f"name: expected at most {MAX_PATTERNS} names or patterns of up to {MAX_PATTERN_LENGTH} characters")
+    start_s, end_s = _parsed("period", lambda: parse_period(parameters.get("period", DEFAULT_PERIOD), wall_ms / 1000, UTC))
+    return UptimeQuery(
+        identity="",
+        start_ms=round(1000 * start_s),
+        end_ms=max(round(1000 * end_s), round(1000 * start_s) + 1),
+        now_ms=wall_ms,
+        patterns=patterns,
+        labels=_parsed("label", lambda: parse_label_filter(parameters.getall("label", ()))),
+        outages=_parsed("outages", lambda: _number(parameters.get("outages", str(default_outages)), MAX_OUTAGES)),
+        bars=_parsed("bars", lambda: _number(parameters.get("bars", "0"), MAX_BARS)),
+    )
+
+
+def _number(text: str, maximum: int) -> int:
+    if not (text.isascii() and text.isdecimal() and len(text) < 10 and int(text) <= maximum):
+        raise ValueError(f"expected a number from 0 to {maximum}")
+    return int(text)
+
+
+def _parsed(parameter: str, parse: Callable[[], T]) -> T:
+    try:
+        return parse()
+    except ValueError as error:
+        raise web.HTTPBadRequest(text=f"{parameter}: {error}") from None

@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import json
 import re
 import subprocess
 from dataclasses import replace
@@ -30,12 +29,12 @@ from agent.reporting.status import GroupStatus, MemberStatus, StatusDocument, Sy
 from checks.base import Status
 from checks.loading import known_kinds, load_kind
 from checks.measuring import HEADROOM, Sample, describe
+from tests.integration.monitoring.test_dashboard_panels import QUERIES
 from tests.plugins.left_out import require_part
 from tests.unit.agent.reporting.samples import WALL_S, check_status, document
 
 ROOT = Path(__file__).parents[4]
 ALERTS = ROOT / "alerts"
-GRAFANA = ROOT / "grafana"
 
 ALIVE = CheckKey("pg-alive", "postgres", "liveness")
 GATEWAY = CheckKey("gateway", "tcp", "liveness")
@@ -272,10 +271,8 @@ def test_runbook_documents_exactly_the_existing_states() -> None:
 
 
 def test_every_dashboard_panel_has_a_valid_query(tmp_path: Path) -> None:
-    dashboard = json.loads((GRAFANA / "dashboards" / "quorate.json").read_text())
-    expressions = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
-    assert len(expressions) > 20
-    substituted = [expression.replace("$__rate_interval", "1m").replace("$group", ".*") for expression in expressions]
-    rules = {"groups": [{"name": "panels", "rules": [{"record": f"panel:{n}", "expr": e} for n, e in enumerate(substituted)]}]}
+    expressions = [query.expression() for query in QUERIES]
+    assert len(expressions) > 100
+    rules = {"groups": [{"name": "panels", "rules": [{"record": f"panel:{n}", "expr": e} for n, e in enumerate(expressions)]}]}
     (tmp_path / "panels.yml").write_text(yaml.safe_dump(rules))
     run_promtool("check", "rules", tmp_path / "panels.yml")

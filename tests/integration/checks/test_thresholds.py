@@ -90,6 +90,18 @@ async def test_slow_or_blocked_query_is_alert_only_and_stops_on_the_server(postg
     assert (result.status, result.causes, result.is_alert_only) == (Status.UNHEALTHY, ("slow_query",), True)
 
 
+@pytest.mark.parametrize(("application", "expected"), [("pg_dump", ()), ("psql", ("slow_query",))])
+async def test_running_dump_is_not_a_slow_query(postgres: PostgresServer, application: str, expected: tuple[str, ...]) -> None:
+    dsn = f"host=127.0.0.1 port={postgres.port} user=quorate dbname=postgres password={PASSWORDS['quorate']}"
+    with psycopg.connect(dsn, application_name=application) as client:
+        client.pgconn.send_query(b"SELECT pg_sleep(600)")
+        eventually(lambda: postgres.psql("SELECT now() - query_start > '0.2 s' FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == "t")
+        _, causes, _ = await outcome(postgres_check(postgres, Level.DEEP, slow_after="100ms"), "")
+        client.cancel()
+        client.close()
+    assert causes == expected
+
+
 async def test_server_that_lacks_a_function_is_unknown_at_the_level_that_needs_it(postgres: PostgresServer) -> None:
     postgres.psql("ALTER FUNCTION pg_control_checkpoint RENAME TO absent")
     try:

@@ -143,3 +143,13 @@ def test_checks_are_generated_for_a_sentinel_its_master_and_another_server(tmp_p
             str(master.directory),
             str(other.directory),
         }
+
+
+def test_redis_in_a_container_is_not_taken_for_one_of_this_host() -> None:
+    program = require_part("Redis")
+    with RedisServer(program) as own, RedisServer(program) as contained:
+        own.start()
+        socket_options = ("--port", str(contained.port), "--unixsocket", contained.socket)
+        contained.run("unshare", "--map-root-user", "--net", program, "--dir", contained.directory, *socket_options)
+        eventually(lambda: contained.raw_reply("PING"))
+        assert {server.port for server in detect_redis.running_redis()} & {own.port, contained.port} == {own.port}

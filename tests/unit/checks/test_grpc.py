@@ -14,7 +14,9 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
 from checks.base import Level, RunLog, Status
 from checks.grpc import GrpcCheck, GrpcOptions
+from tests.plugins.left_out import require_part
 from tests.servers.static_http import answering_http
+from tests.servers.traefik import TraefikServer
 
 
 @contextmanager
@@ -76,3 +78,10 @@ async def test_http_1_server_is_unhealthy() -> None:
     async with answering_http(200, "ok") as url:
         status, _ = await probe(url.split("/")[2])
     assert status is Status.UNHEALTHY
+
+
+@pytest.mark.extended
+async def test_proxy_without_a_route_is_unknown() -> None:
+    with TraefikServer(require_part("Traefik"), "") as traefik:
+        traefik.start()
+        assert await probe(f"127.0.0.1:{traefik.web_port}") == (Status.UNKNOWN, ("endpoint_not_found",))

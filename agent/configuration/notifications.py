@@ -25,7 +25,7 @@ DEFAULT_EVENTS = (
 
 def _as_texts(value: object) -> object:
     values = value if isinstance(value, list | tuple) else [value]
-    return [label_text(item) if isinstance(item, str | int) else item for item in values]
+    return tuple(label_text(item) if isinstance(item, str | int) else item for item in values)
 
 
 LabelName = Annotated[str, Field(max_length=63)]

@@ -9,6 +9,9 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from agent.configuration import validation
+from agent.configuration.document import read_document
+from agent.configuration.model import Configuration
 from agent.decision.event_kind import EventKind
 from checks.base import AnyCheck, Level, RunLog, Status
 from checks.findings import Cause
@@ -95,6 +98,17 @@ def test_every_public_route_is_documented() -> None:
     routes = [f"`{method} {path}`" for method, path in ROUTE.findall(code.text_of("agent/web/server.py")) if path not in INTERNAL_ROUTES]
     assert routes
     code.assert_no_problems(f"{API} lacks {route}" for route in routes if route not in page)
+
+
+def test_configuration_examples_have_no_mistake_but_omitted_keys() -> None:
+    problems = []
+    for page in PAGES:
+        for example in re.findall(r"```yaml\n(\w.*?)```", code.text_of(page), re.DOTALL):
+            document = read_document(example, {})
+            if document.values.keys() <= Configuration.model_fields.keys():
+                found = validation.validate(Configuration, document.values, validation.Section(document.locations)).problems
+                problems += (f"{page}: {problem}" for problem in found if problem.path in document.locations)
+    code.assert_no_problems(problems)
 
 
 async def test_plugin_example_in_the_manual_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

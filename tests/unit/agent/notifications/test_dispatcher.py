@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -9,7 +10,7 @@ from typing import cast
 import pytest
 import structlog
 
-from agent.configuration.notifications import Channel
+from agent.configuration.loader import parse
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.notifications import dispatcher
@@ -84,6 +85,10 @@ class NodePair:
 
 @pytest.fixture
 async def pair(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[NodePair]:
+    keys = {"webhook": {"url": "http://192.0.2.1/"}, **getattr(request, "param", {})}
+    channel = parse(
+        json.dumps({"checks": {"web": {"type": "tcp", "address": "192.0.2.1:80"}}, "notifications": {"ops": keys}}), "test", {}
+    ).notifications["ops"]
     clock = ShiftedClock()
     nodes = []
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", clock)
@@ -97,13 +102,7 @@ async def pair(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[
             outboxes.append(FakeOutbox(is_taken_over, settled))
             return cast("Outbox", outboxes[0])
 
-        nodes.append(
-            Node(
-                ChannelDispatcher("ops", name, Channel(**getattr(request, "param", {})), "", clock, coordinator, make_outbox),
-                outboxes[0],
-                coordinator,
-            )
-        )
+        nodes.append(Node(ChannelDispatcher("ops", name, channel, "", clock, coordinator, make_outbox), outboxes[0], coordinator))
     yield NodePair(clock, (nodes[0], nodes[1]))
     await store.close()
 

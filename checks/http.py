@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import json
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,6 +17,7 @@ from itertools import islice
 from pathlib import Path
 from time import time
 from typing import Annotated, ClassVar, Literal
+from urllib.parse import quote
 
 import aiohttp
 from pydantic import AfterValidator, Field, SecretStr, model_validator
@@ -42,6 +44,8 @@ MAX_REDIRECTS = 10
 _REDIRECTS = (301, 302, 303, 307, 308)
 _PERCENT_ENCODED = re.compile(r"(?=.*%)(?:[\w.~:/?#\[\]@!$&'()*+,;=-]|%[0-9A-Fa-f]{2})+", re.ASCII)
 """Such a URL is sent as it is written, because it may be signed. aiohttp would decode some of it."""
+_UNDECODED_BYTE = re.compile(r"[\udc80-\udcff]")
+_Origin = tuple[str, str | None, int | None]
 
 
 def _validate_headers(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
@@ -167,13 +171,16 @@ web:
         self._expires_wall_s = None
         started_s = progress.elapsed_s
         response = await self._send(request, progress)
+        cookies: dict[_Origin, aiohttp.CookieJar] = defaultdict(partial(aiohttp.CookieJar, unsafe=True, quote_cookie=False))
         redirects = 0
         while options.follow_redirects and _is_redirect(response):
             redirects += 1
             if redirects > MAX_REDIRECTS:
                 raise ProbeFailed(Reason.FAILED, f"{options.url} redirects more than {MAX_REDIRECTS} times", Cause.UNEXPECTED_STATUS)
+            received = [value for name, value in response.headers.items() if name.lower() == "set-cookie" and value.isprintable()]
+            cookies[_origin(request.url)].update_cookies_from_headers(received, request.url)
             request = _redirected(request, response)
-            response = await self._send(request, progress)
+            response = await self._send(_with_cookies(request, cookies[_origin(request.url)]), progress)
         facts = HttpFacts(response.status, len(response.body), progress.elapsed_s - started_s, self._expires_wall_s)
         summary = f"{self._name_of(request)} returned HTTP {response.status}"
         if not response.is_one_of(options.expect_status):
@@ -265,7 +272,8 @@ def _is_redirect(response: HttpResponse) -> bool:
 def _location(request: _Request, response: HttpResponse) -> URL | None:
     """Return the target of a redirect without credentials, or None if it is not an HTTP URL."""
     with contextlib.suppress(ValueError):
-        url = request.url.join(_parse_url(response.headers["Location"]))
+        location = _UNDECODED_BYTE.sub(lambda match: quote(match[0], errors="surrogateescape"), response.headers["Location"])
+        url = request.url.join(_parse_url(location))
         if url.scheme in ("http", "https") and url.host and url.port:
             return url.with_user(None)
     return None
@@ -279,11 +287,21 @@ def _redirected(request: _Request, response: HttpResponse) -> _Request:
     if request.method == "POST" and response.status not in (307, 308):
         headers = {name: value for name, value in request.headers.items() if name.lower() != "content-type"}
         request = replace(request, method="GET", headers=headers, body=None)
-    if (url.scheme, url.raw_host, url.port) == (request.url.scheme, request.url.raw_host, request.url.port):
+    if _origin(url) == _origin(request.url):
         return replace(request, url=url)
     if request.body is not None:
         raise ProbeFailed(Reason.LOCAL, f"the body is not sent on to {_shown(url)}, which is another origin; use that URL in the check")
     return _Request(request.method, url, {}, None, replace(request.tls, cert=None, key=None, server_name=None))
+
+
+def _origin(url: URL) -> _Origin:
+    return url.scheme, url.raw_host, url.port
+
+
+def _with_cookies(request: _Request, jar: aiohttp.CookieJar) -> _Request:
+    configured = (value for name, value in request.headers.items() if name.lower() == "cookie")
+    pairs = [f"{cookie.key}={cookie.coded_value}" for cookie in jar.filter_cookies(request.url).values()]
+    return replace(request, headers=_merged(request.headers, {"Cookie": "; ".join((*configured, *pairs))})) if pairs else request
 
 
 def _redirect_advice(request: _Request, response: HttpResponse) -> str:

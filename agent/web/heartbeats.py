@@ -30,7 +30,7 @@ async def receive(heartbeats: HeartbeatSource, request: web.Request) -> web.Resp
         sentence = "expected this check's token, as a Bearer token or in the parameter `token`"
         raise web.HTTPUnauthorized(text=sentence, headers={"WWW-Authenticate": "Bearer"})
     if request.query.keys() - {"token", "exit_code"}:
-        raise web.HTTPBadRequest(text="expected only the parameters `token` and `exit_code`")
+        raise web.HTTPBadRequest(text="expected only the parameters `token` and `exit_code`; send any other field in the body")
     body = bytearray()
     while len(body) <= MAX_BODY_BYTES and (part := await request.content.readany()):
         body += part
@@ -58,7 +58,7 @@ def _exit_codes(fields: Iterable[tuple[str, str]]) -> Iterator[int]:
             if not re.fullmatch("[0-9]{1,3}", value.strip()):
                 raise web.HTTPBadRequest(text="exit_code: expected a number from 0 to 999")
             yield int(value)
-        elif name != "token" and value.strip().lower() in FAILURE_WORDS:
+        elif name != "token" and (value.strip().lower() in FAILURE_WORDS or (value.strip() == "0" and name.lower() != "status")):
             yield 1
 
 

@@ -56,11 +56,13 @@ async def handle(request: web.Request) -> web.StreamResponse:
 
 
 async def redirect(request: web.Request) -> web.Response:
-    return web.Response(status=int(request.query.get("status", "302")), headers={"Location": request.query["to"]})
+    headers = {"Location": request.query["to"], "Set-Cookie": "session=a/b=; Path=/"}
+    return web.Response(status=int(request.query.get("status", "302")), headers=headers)
 
 
 async def echo_request(request: web.Request) -> web.Response:
-    return web.json_response({"method": request.method, "key": request.headers.get("X-Key"), "body": await request.text()})
+    secrets = {"key": request.headers.get("X-Key"), "cookie": request.headers.get("Cookie")}
+    return web.json_response({"method": request.method, **secrets, "body": await request.text()})
 
 
 @asynccontextmanager
@@ -138,9 +140,9 @@ async def test_a_redirect_is_not_followed() -> None:
 @pytest.mark.parametrize(
     ("status", "is_other_origin", "echo"),
     [
-        (307, False, {"method": "POST", "key": "secret", "body": "text"}),
-        (302, False, {"method": "GET", "key": "secret", "body": ""}),
-        (303, True, {"method": "GET", "key": None, "body": ""}),
+        (307, False, {"method": "POST", "key": "secret", "cookie": "own=1; session=a/b=", "body": "text"}),
+        (302, False, {"method": "GET", "key": "secret", "cookie": "own=1; session=a/b=", "body": ""}),
+        (303, True, {"method": "GET", "key": None, "cookie": None, "body": ""}),
         (308, True, None),
     ],
 )
@@ -149,7 +151,13 @@ async def test_another_origin_receives_neither_headers_nor_body(
 ) -> None:
     ca, context = make_ca(tmp_path)
     async with serving() as server, serving(context) as other:
-        options = {"method": "POST", "body": "text", "headers": {"X-Key": "secret"}, "ca": ca, "expect_json": {"@": echo}}
+        options = {
+            "method": "POST",
+            "body": "text",
+            "headers": {"X-Key": "secret", "cookie": "own=1"},
+            "ca": ca,
+            "expect_json": {"@": echo},
+        }
         result = await probe(
             f"{server}/redirect?status={status}&to={other if is_other_origin else ''}/echo", follow_redirects=True, **options
         )
@@ -157,7 +165,10 @@ async def test_another_origin_receives_neither_headers_nor_body(
 
 
 async def test_redirects_end_after_ten_or_at_another_scheme() -> None:
-    requests, result = await requests_of(1, b"HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n", "/", follow_redirects=True)
+    requests, result = await requests_of(
+        1, b"HTTP/1.1 302 Found\r\nLocation: /\xe9\r\nContent-Length: 0\r\n\r\n", "/", follow_redirects=True
+    )
+    assert requests[1][0] == "GET /%E9 HTTP/1.1"
     assert (len(requests), result.status, result.causes) == (11, Status.UNHEALTHY, ("unexpected_status",))
     async with serving() as server:
         for target in ("file:///etc/passwd", "http://[", "http://a:b/"):

@@ -36,6 +36,8 @@ class Recorder:
         ("", '\ufeff{"log": "exit_code=0", "exitCode": 3}', [3]),
         ("", '{"status": "FAILED"}', [1]),
         ("", '{"success": false}', [1]),
+        ("", '{"ok": 0}', [1]),
+        ("", "status=0", [0]),
         ("", {"exit_code": "4"}, [4]),
         ("", '{"status": "done", "details": {"status": "error"}}', [0]),
         ("?exit_code=5", LOG * 40_000, [5]),

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, Availability, Objective, ObjectiveState, Outage, UptimeReport
-from agent.monitoring.availability.spans import Span, State, clip, reconcile
+from agent.monitoring.availability.spans import Span, clip, reconcile, with_joined_outages
 
 _BAR_LETTERS = "-mhm?du"
 """From the lowest precedence to the highest. Maintenance outranks health only if it fills half of a bar."""
@@ -57,6 +57,7 @@ def node_part(
         if subject.kind == "group":
             groups[subject.name] = tuple(spans)
             continue
+        spans = with_joined_outages(spans)
         checks.append(availability_of(subject, node, definitions[subject], spans, query))
         down = [span for span in spans if span.unhealthy_ms]
         outage_count += len(down)
@@ -76,7 +77,7 @@ def combine(query: UptimeQuery, parts: Mapping[str, NodePart], definitions: Mapp
     outages = [outage for part in parts.values() for outage in part.outages]
     for name, spans_by_node in sorted(spans_by_group.items()):
         subject = Subject("group", name)
-        spans = reconcile(spans_by_node)
+        spans = with_joined_outages(reconcile(spans_by_node))
         groups.append(availability_of(subject, "", definitions.get(subject, Definition()), spans, query))
         outages += (_outage(subject, "", span, query) for span in spans if span.unhealthy_ms)
     checks = sorted((check for part in parts.values() for check in part.checks), key=lambda check: (check.name, check.node))
@@ -170,6 +171,6 @@ def _bar_rank(span: Span, bar_ms: int) -> int:
 
 
 def _outage(subject: Subject, node: str, span: Span, query: UptimeQuery) -> Outage:
-    is_ongoing = span.state is State.UNHEALTHY and span.end_ms >= query.now_ms
+    is_ongoing = span.is_outage and span.end_ms >= query.now_ms
     times_s = (span.start_ms / 1000, span.end_ms / 1000, span.unhealthy_ms / 1000)
     return Outage(subject.kind, subject.name, node, *times_s, span.outages, span.cause, span.note, is_ongoing)

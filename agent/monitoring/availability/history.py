@@ -1,4 +1,4 @@
-"""Records the availability of this node's checks and groups, saves it every minute, and answers queries about it.
+"""Records the availability of this node's checks and groups, saves it, and answers queries about it.
 
 No decision depends on it, so a full or hung disk causes a warning and nothing else.
 """
@@ -35,6 +35,7 @@ from checks.base import Status
 
 TICK_S = 1.0
 SAVE_EVERY_TICKS = 60
+SAVE_CHANGES_EVERY_TICKS = 5
 SAVE_TIMEOUT_S = 30.0
 LAST_SAVE_TIMEOUT_S = 1.0
 READ_TIMEOUT_S = 4.0
@@ -94,10 +95,14 @@ class AvailabilityHistory:
     # ------------------------------------------------------------ recording
 
     def record_check(self, state: CheckState, *, is_idle: bool = False) -> None:
-        """Record a run. An idle check is that of a service which is not meant to run on this node."""
+        """Record a run. An idle check is that of a service which is not meant to run on this node.
+
+        A new agent's first failures, of which it needs `fall` for a verdict, count as not observed.
+        """
         subject = Subject("check", state.name)
         now_ms = self._now_ms()
-        if state.last is None or subject not in self.definitions or (is_idle and state.status is Status.UNKNOWN):
+        awaits_verdict = is_idle or state.verdict.failures > 0
+        if state.last is None or subject not in self.definitions or (awaits_verdict and state.status is Status.UNKNOWN):
             self._recorder.end(subject, now_ms)
             return
         interval_ms = round(1000 * (state.scheduled.every_s + state.scheduled.timeout_s))
@@ -135,9 +140,11 @@ class AvailabilityHistory:
     async def _tick_regularly(self) -> None:
         async with asyncio.TaskGroup() as saves:
             while True:
-                for _ in range(SAVE_EVERY_TICKS):
+                for tick in range(1, SAVE_EVERY_TICKS + 1):
                     self.follow_silences()
                     await asyncio.sleep(TICK_S)
+                    if self._recorder.unsaved and tick % SAVE_CHANGES_EVERY_TICKS == 0:
+                        break
                 saves.create_task(self.save(SAVE_TIMEOUT_S))
 
     async def save(self, timeout_s: float) -> None:

@@ -16,6 +16,8 @@ from agent.monitoring.availability.spans import Span, State, span_of
 GRACE_MS = 10_000
 """An observation may be this much later than twice its interval before the time since the last one counts as not observed."""
 MIN_CLOCK_STEP_MS = 1000
+SILENCE_DELAY_MS = 5000
+"""An agent that has just started may run a check this long before it has read the silences."""
 MAX_UNSAVED_SPANS = 10_000
 
 
@@ -90,8 +92,10 @@ class Recorder:
             self._in_maintenance.discard(subject)
         current = self._current(subject, now_ms)
         if current is not None and (state := self._effective_state(subject, current.last.state, current)) is not current.state:
-            self.end(subject, now_ms)
-            self._open[subject] = _OpenSpan(state, now_ms, current.last, current.last, follows_gap=False)
+            is_late = is_on and current.follows_gap and now_ms - current.start_ms <= SILENCE_DELAY_MS
+            start_ms = current.start_ms if is_late else now_ms
+            self.end(subject, start_ms)
+            self._open[subject] = _OpenSpan(state, start_ms, current.last, current.last, follows_gap=False)
 
     def follow_wall_clock(self, wall_offset_ms: int, now_ms: int) -> None:
         """Begin new spans if the wall clock has been set. The offset is the wall clock less the steady clock."""

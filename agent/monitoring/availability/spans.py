@@ -16,6 +16,7 @@ DAY_MS = 86_400_000
 RETENTION_DAYS = 93
 MAX_SUMMARIES = 2 * RETENTION_DAYS
 """A day has at most one summary, and one span that crosses its end."""
+MAX_GAP_IN_OUTAGE_MS = 600_000
 
 
 class State(IntEnum):
@@ -53,6 +54,11 @@ class Span(NamedTuple):
         length_ms = self.end_ms - self.start_ms
         return State(self.durations_ms.index(length_ms)) if length_ms in self.durations_ms else None
 
+    @property
+    def is_outage(self) -> bool:
+        """Whether it is one outage and nothing else."""
+        return self.outages == 1 and 0 < self.unhealthy_ms == sum(self.durations_ms)
+
 
 def span_of(state: State, start_ms: int, end_ms: int, cause: str = "", note: str = "") -> Span:
     """Return a span with a single state."""
@@ -70,10 +76,22 @@ def clip(span: Span, start_ms: int, end_ms: int) -> Span:
     return Span._make((start_ms, end_ms, *durations_ms, span.outages, span.cause, span.note))
 
 
+def with_joined_outages(spans: Sequence[Span]) -> list[Span]:
+    """Join the parts of each outage that a short gap in the observations has divided, such as a restart of the agent."""
+    result = list(spans[:1])
+    for span in spans[1:]:
+        last = result[-1]
+        if span.outages and last.outages and span.is_outage and last.is_outage and 0 <= span.start_ms - last.end_ms <= MAX_GAP_IN_OUTAGE_MS:
+            result[-1] = last._replace(end_ms=span.end_ms, unhealthy_ms=last.unhealthy_ms + span.unhealthy_ms)
+        else:
+            result.append(span)
+    return result
+
+
 def compact(spans: Sequence[Span], max_exact: int) -> list[Span]:
     """Return the newest `max_exact` of the ordered spans unchanged, after enough daily summaries of the others for RETENTION_DAYS."""
     older = groupby(spans[:-max_exact], key=lambda span: (span.start_ms // DAY_MS, (span.end_ms - 1) // DAY_MS))
-    return [*[_summary(tuple(of_day)) for _, of_day in older][-MAX_SUMMARIES:], *spans[-max_exact:]]
+    return [*[_summary(with_joined_outages(tuple(of_day))) for _, of_day in older][-MAX_SUMMARIES:], *spans[-max_exact:]]
 
 
 def _summary(spans: Sequence[Span]) -> Span:

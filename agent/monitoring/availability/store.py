@@ -120,9 +120,11 @@ class Store:
                     database.execute("BEGIN")
                     yield database
         except (sqlite3.Error, UnicodeDecodeError) as error:  # SQLite's message may quote a damaged schema
+            reason = " ".join(str(error).split())
             if isinstance(error, _Damaged | UnicodeDecodeError) or getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE_CODES:
-                self._set_aside(str(error))
-            raise StorageError(f"cannot use {self._path}: {error}") from None
+                reason = f"it is damaged ({reason}), and was renamed to {self._set_aside().name}"
+                log.warning("checks.history_lost", path=str(self._path), reason=reason)
+            raise StorageError(f"cannot use {self._path}: {reason}") from None
 
     def _prepare(self, database: sqlite3.Connection) -> None:
         """Create the tables or, on first use, verify the file and end the spans that the previous agent left open."""
@@ -157,12 +159,12 @@ class Store:
         except (OSError, ValueError) as error:
             log.warning("checks.history_lost", path=str(path), reason=str(error))
 
-    def _set_aside(self, reason: str) -> None:
+    def _set_aside(self) -> Path:
         copy = self._path.with_name(f"{FILE_NAME}.damaged")
         with contextlib.suppress(OSError):
             self._path.replace(copy)
             self._path.with_name(f"{FILE_NAME}-journal").unlink(missing_ok=True)
-        log.warning("checks.history_lost", path=str(self._path), reason=f"{' '.join(reason.split())}; the file was renamed to {copy.name}")
+        return copy
 
 
 class _Damaged(sqlite3.DatabaseError):

@@ -139,7 +139,7 @@ class GeneratedHistory:
             "unknown_s": unknown_s,
             "maintenance_s": 60 * counted.count("m"),
             "unobserved_s": 60 * counted.count("-") + skipped_s + max(0, self.wall_s(0) - start_wall_s),
-            "outages": len(re.findall("u+", counted)),
+            "outages": len(re.findall("u+(?:-{1,10}u+)*", counted)),
             "budget_left_s": round((1 - OBJECTIVE) * (available_s + down_s + unknown_s) - down_s - unknown_s, 3),
         }
 

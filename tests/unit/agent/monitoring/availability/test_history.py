@@ -6,7 +6,7 @@ import base64
 import sqlite3
 import zlib
 from contextlib import closing
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from random import Random
 
@@ -20,6 +20,7 @@ from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import Day, UptimeReport
 from agent.monitoring.availability.spans import DAY_MS, State, span_of
 from agent.monitoring.availability.store import FILE_NAME, Changes, Store
+from agent.monitoring.rise_fall import RiseFall
 from checks.base import Status
 from tests.polling import WAIT_LIMIT_S
 from tests.unit.agent.monitoring.availability.generated import GeneratedHistory, SettableClock, run_of, started_history
@@ -68,7 +69,7 @@ async def test_frozen_agent_has_observed_nothing(tmp_path: Path) -> None:
     await history.close()
 
 
-@pytest.mark.parametrize(("before", "expected_s"), [("hu", (5, 15, 10, 0)), ("hh", (10, 0, 20, 0)), ("-u", (0, 5, 20, 5))])
+@pytest.mark.parametrize(("before", "expected_s"), [("hu", (5, 15, 10, 0)), ("hh", (10, 0, 20, 0)), ("-u", (0, 0, 25, 5))])
 async def test_silence_does_not_end_an_outage_unless_the_agent_has_only_just_started(tmp_path: Path, before: str, expected_s) -> None:
     clock = SettableClock(NOW_S)
     history = started_history(tmp_path, clock, ["web"], lambda: ["web"] if clock.elapsed_s else [])
@@ -76,6 +77,24 @@ async def test_silence_does_not_end_an_outage_unless_the_agent_has_only_just_sta
     history.follow_silences()
     play(history, clock, "uuhu")
     assert await durations_s(history) == expected_s
+    await history.close()
+
+
+@pytest.mark.parametrize(("stopped_s", "outages"), [(30, [(20, True)]), (3600, [(10, True), (10, False)])])
+async def test_outage_continues_across_a_short_restart(tmp_path: Path, stopped_s: int, outages: list) -> None:
+    clock = SettableClock(NOW_S)
+    history = started_history(tmp_path, clock, ["web"])
+    play(history, clock, "huu")
+    await history.save(WAIT_LIMIT_S)
+    await history.close()
+    clock.elapsed_s += stopped_s
+    history = started_history(tmp_path, clock, ["web"])
+    first_failure = run_of("web", Status.UNHEALTHY)
+    history.record_check(replace(first_failure, verdict=RiseFall(1, 2).step(first_failure.last)))
+    play(history, clock, "-uu")
+    report = await report_of(history, NOW_S)
+    assert [(outage.down_s, outage.is_ongoing) for outage in report.outages] == outages
+    assert [(web.outages, web.unknown_s, web.unobserved_s) for web in report.subjects] == [(len(outages), 0, stopped_s + 5)]
     await history.close()
 
 

@@ -122,6 +122,7 @@ def test_group_has_one_history_however_many_nodes_observe_it(records: tuple[str,
 def test_part_that_is_too_large_for_the_coordinator_loses_its_oldest_outages() -> None:
     random = Random(1)  # noqa: S311 - test data
     spans = [span_of(State.UNHEALTHY, 2000 * number, 2000 * number + 1000, "", random.randbytes(60).hex()) for number in range(4000)]
+    spans = sorted([*spans, *(span_of(State.HEALTHY, span.end_ms, span.end_ms + 1000) for span in spans)])
     web = Subject("check", "web")
     part = node_part("n1", UptimeQuery("q", 0, 10**7, 10**7, outages=3500), {web: Definition()}, [(web, spans)])
     received = packing.unpack(NodePart, packing.pack(part, shortened))

@@ -53,7 +53,7 @@ class RiseFall:
     def _after_pass(self, status: Status) -> RiseFall:
         passes = min(self.passes + 1, self.rise)
         if self.is_down and passes < self.rise:
-            return replace(self, status=Status.UNHEALTHY, passes=passes, failures=0)
+            return replace(self, passes=passes, failures=0)
         return RiseFall(self.rise, self.fall, status, is_down=False, passes=passes, failures=0, last_passing_status=status)
 
 

@@ -103,6 +103,8 @@ class CheckState:
     """The measurements of the last run. Empty if it returned no facts."""
     causes: tuple[str, ...] = ()
     """Why `status` is not healthy: the causes of the last run with that status."""
+    failure_sentence: str = ""
+    """The message of the last unhealthy run."""
     for_actions: ComponentState | None = None
     """The state in which alert-only results count as unknown. None before the first run."""
 
@@ -121,11 +123,12 @@ class CheckState:
 
     @property
     def sentence(self) -> str:
-        """The message of the last run, with the progress towards a change of status if one is pending."""
+        """The message of the last run, or of the last failure while it is unhealthy, with the progress towards a change of status."""
         if self.last is None:
             return "the check has not run yet"
         pending = self.verdict.pending
-        return f"{self.last.sentence} ({pending})" if pending else self.last.sentence
+        sentence = self.failure_sentence if self.status is Status.UNHEALTHY and self.verdict.passes else self.last.sentence
+        return f"{sentence} ({pending})" if pending else sentence
 
 
 Listener = Callable[[CheckState], None]
@@ -300,6 +303,7 @@ class Scheduler:
             recent=(*before.recent[1 - MAX_RECENT_RUNS :], RunStatus(result.status, result.latency_s)),
             measured=measured,
             causes=causes,
+            failure_sentence=result.sentence if result.status is Status.UNHEALTHY else before.failure_sentence,
         )
         if self._on_run is not None:
             _call_listener(self._on_run, entry.state)

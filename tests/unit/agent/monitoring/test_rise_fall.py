@@ -37,7 +37,7 @@ def verdicts(results: str, rise: int = 2, fall: int = 3) -> str:
         ("h?", "h?"),
         ("h???", "h???"),
         ("huu?u", "hhh?h"),
-        ("huuu?h", "hhhu?u"),
+        ("huuu?hh", "hhhu??h"),
         ("huuu?u", "hhhu?u"),
         ("h?h", "h?h"),
     ],
@@ -62,6 +62,8 @@ def test_status_changes_only_after_enough_consecutive_results(results: str, rise
         was_down = "u" in statuses[:index] and not set(statuses[:index][statuses[:index].rindex("u") :]) & {"h", "d"}
         if letter == "u" and not was_down:
             assert results[: index + 1].endswith("u" * fall)
+        if letter == "u" and results[index] != "u":
+            assert statuses[index - 1] == "u", "a pass begins no outage"
         if letter in "hd" and was_down:
             streak = results[index + 1 - rise : index + 1]
             assert len(streak) == rise

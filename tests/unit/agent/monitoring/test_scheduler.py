@@ -93,6 +93,19 @@ async def test_check_runs_repeatedly_and_its_last_run_is_kept() -> None:
     assert check.closed == 1
 
 
+async def test_recovering_check_keeps_the_message_of_its_failure() -> None:
+    check = ScriptedCheck()
+    scheduler = Scheduler(ShiftedClock())
+    await scheduler.reload([ScheduledCheck("a", check, 60, 60, 2, 1)])
+    messages = []
+    for result in (UNHEALTHY_RESULT, HEALTHY_RESULT, HEALTHY_RESULT):
+        check.result = result
+        await run_now(scheduler, "a")
+        messages.append(scheduler.states()["a"].sentence.split()[0])
+    await scheduler.close()
+    assert messages == ["bad", "bad", "well"]
+
+
 async def test_hung_check_delays_no_other_check_and_never_runs_concurrently_with_itself() -> None:
     hung = ScriptedCheck(hang)
     healthy = ScriptedCheck()

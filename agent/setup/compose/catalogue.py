@@ -86,7 +86,8 @@ def _add_service(draft: StackDraft, service: Service) -> str:
     name = draft.add_network_check(service, service.name, check)
     has_untested_healthcheck = bool(service.healthcheck) and check["type"] == "tcp"
     if service.replicas > 1 or has_untested_healthcheck or _is_restarted(service):
-        draft.add_container_check(service, f"{service.name}-containers", requires=name)
+        # A crash loop also fails the other check, and must not be hidden by it.
+        draft.add_container_check(service, f"{service.name}-containers", requires="" if _is_restarted(service) else name)
     return name
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import json
 import shutil
 import sys
@@ -11,6 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
+import trustme
 
 from tests.lab.installation.containers.host import DockerHost, docker_host, retry_until_output
 from tests.lab.installation.containers.rollout import make_rollout_images
@@ -21,6 +23,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.m
 
 FILES = Path(__file__).with_name("containers") / "stack"
 SERVICES = ("worker", "sentinel", "redis", "db", "backend", "proxy")
+CERTIFICATE = "shop-example-test-certificate"
 PSQL = 'PGPASSWORD="it\'s \\$ecret" PGCONNECT_TIMEOUT=2 psql -h 127.0.0.1 -U shop -d postgres -qAtc'
 
 
@@ -45,9 +48,19 @@ class Stack:
         result = self.docker.try_shell(self.script("curl -fs -u any:$(cat quorate/secrets/read.token) localhost:8480/api/v1/checks"))
         return {check["name"]: check["status"] for check in json.loads(result.stdout or "[]")}
 
-    def paged(self) -> set[str]:
+    def notified(self, level: str) -> set[str]:
+        """Return the subjects of the problems of this level that the webhook has received."""
         lines = (self.directory / "pages").read_text(encoding="utf-8").splitlines()
-        return {notice["subject"] for line in lines for notice in json.loads(line)["notices"] if notice["level"] == "bad"}
+        notices = [notice for line in lines for notice in json.loads(line)["notices"] if notice["event"] == "check.changed"]
+        return {notice["subject"] for notice in notices if notice["level"] == level and notice["stage"] != "over"}
+
+    def write_certificate(self, days_left: int) -> None:
+        expires_at = dt.datetime.now(dt.UTC) + dt.timedelta(days=days_left)
+        certificate = trustme.CA().issue_cert("shop.example.test", not_before=expires_at - dt.timedelta(days=90), not_after=expires_at)
+        directory = self.directory / "tls"
+        directory.mkdir(exist_ok=True)
+        certificate.private_key_and_cert_chain_pem.write_to_path(directory / "shop.pem")
+        (directory / "tls.yaml").write_text("tls: {certificates: [{certFile: /tls/shop.pem, keyFile: /tls/shop.pem}]}", encoding="utf-8")
 
 
 @pytest.fixture(scope="module")
@@ -63,6 +76,7 @@ def stack() -> Iterator[Stack]:
         stack.directory.mkdir()
         shutil.copy(FILES / "compose.yaml", stack.directory)
         (stack.directory / "pages").touch()
+        stack.write_certificate(days_left=60)
         docker.host.start_unit(
             "webhook", [sys.executable, str(FILES / "webhook.py"), str(stack.directory / "pages"), "198.51.100.1"], stack.directory / "log"
         )
@@ -72,16 +86,29 @@ def stack() -> Iterator[Stack]:
         print(docker.try_shell(stack.script("docker compose ps -a; docker compose logs --tail 25")).stdout)  # noqa: T201 - shown after a failure
 
 
-def test_every_service_is_checked_and_its_death_pages_with_its_name(stack: Stack) -> None:
+def test_each_ordinary_outage_notifies_with_the_name_of_its_check(stack: Stack) -> None:
     # The stack's Redis has no replica, so its Sentinel cannot fail over.
-    expected = dict.fromkeys((*SERVICES, "shop-route"), "healthy") | {"sentinel": "degraded"}
+    expected = dict.fromkeys((*SERVICES, "shop-route", CERTIFICATE, "docker-disk"), "healthy") | {"sentinel": "degraded"}
     eventually(lambda: stack.statuses() == expected, 180, "all checks have their status")
     assert (stack.directory / "compose.yaml").read_bytes() == (FILES / "compose.yaml").read_bytes()
     stack.follow("Get paged")
     eventually(lambda: stack.statuses() == expected, 180, "the agent has restarted")
-    assert stack.paged() == set()
+    assert stack.notified("bad") == set()
+
+    stack.write_certificate(days_left=-1)
+    stack.shell("docker compose restart proxy; docker compose exec -T worker touch /tmp/poison")
+    stack.shell("mount -o remount,size=$(($(df -B1 --output=used /run | tail -1) * 100 / 94)) /run")  # Docker's disk
+    eventually(lambda: "docker-disk" in stack.notified("fair") and len(stack.notified("bad")) >= 2, 360, "the webhook has all three")
+    assert stack.notified("bad") == {CERTIFICATE, "worker"}
+    outages = json.loads(stack.shell("docker compose exec -T quorate quorate uptime --outages -o json"))["outages"]
+    assert {(CERTIFICATE, "certificate_expired"), ("worker", "crash_loop")} <= {(row["name"], row["cause"]) for row in outages}
+
+    stack.write_certificate(days_left=60)
+    stack.shell("mount -o remount,size=50% /run; docker compose restart proxy; docker compose up -d --force-recreate worker")
+    eventually(lambda: stack.statuses() == expected, 360, "all three are repaired")
+    (stack.directory / "pages").write_text("", encoding="utf-8")
     stack.shell(f"docker compose kill {' '.join(SERVICES)}")
-    eventually(lambda: stack.paged() == set(SERVICES), 180, "each service has paged")
+    eventually(lambda: stack.notified("bad") == set(SERVICES), 180, "each service has paged")
     stack.shell("docker compose up -d")
 
 

@@ -166,6 +166,6 @@ def test_each_file_system_of_a_database_and_each_restarted_container_is_checked(
     checks = checks_of(tmp_path, services, {}, {"data": {}, "cache": {}, "nfs": {"driver_opts": {"type": "nfs"}}})
     paths = {name: check["path"] for name, check in checks.items() if check["type"] == "storage"}
     assert paths == {"docker-disk": "/var/lib/quorate", "orders-disk": "/mnt/orders", "documents-disk": "/mnt/documents"}
-    assert [name for name, check in checks.items() if check["type"] == "docker"] == ["db-containers"]
+    assert {name: check.get("requires") for name, check in checks.items() if check["type"] == "docker"} == {"db-containers": None}
     volumes = yaml.safe_load((tmp_path / "compose.override.yaml").read_text())["services"]["quorate"]["volumes"]
     assert volumes[-2:] == ["nfs:/mnt/orders:ro", "./documents:/mnt/documents:ro"]

@@ -2,9 +2,14 @@
 services:
   proxy:
     image: traefik:v3.6
-    command: [--providers.docker, --providers.docker.exposedbydefault=false, "--entrypoints.web.address=:80"]
+    command:
+      - --providers.docker
+      - --providers.docker.exposedbydefault=false
+      - --providers.file.directory=/tls
+      - --entrypoints.web.address=:80
+      - --entrypoints.secure.address=:443
     ports: ["127.0.0.1:8000:80"]
-    volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]
+    volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro", "./tls:/tls:ro"]
   backend:
     image: traefik/whoami
     networks: [default, data]
@@ -16,9 +21,12 @@ services:
       - traefik.enable=true
       - traefik.docker.network=shop_default
       - traefik.http.routers.shop.rule=Host(`shop.example.test`)
+      - traefik.http.routers.shop.tls=true
       - traefik.http.services.shop.loadbalancer.server.port=80
   worker:
     image: traefik/whoami
+    command: sh -c 'while sleep 3; do test ! -e /tmp/poison || exit 1; done'
+    restart: unless-stopped
     networks: [data]
   migrate:
     image: traefik/whoami

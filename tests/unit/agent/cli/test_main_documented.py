@@ -89,6 +89,7 @@ def path_substitutions(config: Path, fake_agent: FakeAgent, tmp_path: Path, monk
     (tmp_path / "alert.json").write_text(alert, encoding="utf-8")
     monkeypatch.setenv("QUORATE_CONFIG", str(config))
     monkeypatch.setenv("QUORATE_NODE", "pg1")
+    monkeypatch.chdir(tmp_path)  # some commands write files
     return {
         "/etc/quorate/quorate.yaml": str(config),
         "/var/lib/quorate/pg1/records": str(tmp_path / "records"),

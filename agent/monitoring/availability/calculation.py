@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, Availability, Objective, ObjectiveState, Outage, UptimeReport
-from agent.monitoring.availability.spans import Span, clip, reconcile, with_joined_outages
+from agent.monitoring.availability.spans import Span, clipped, reconcile, with_joined_outages
 
 _BAR_LETTERS = "-mhm?du"
 """From the lowest precedence to the highest. Maintenance outranks health only if it fills half of a bar."""
@@ -53,7 +53,7 @@ def node_part(
     newest: list[tuple[Span, Subject]] = []
     outage_count = 0
     for subject, whole_spans in recorded:
-        spans = [clip(span, query.start_ms, query.elapsed_end_ms) for span in whole_spans]
+        spans = clipped(whole_spans, query.start_ms, query.elapsed_end_ms)
         if subject.kind == "group":
             groups[subject.name] = tuple(spans)
             continue
@@ -148,14 +148,16 @@ def _objective(ratio: float, observed_ms: int, unavailable_ms: int, unobserved_m
 def _bars(spans: Sequence[Span], query: UptimeQuery) -> str:
     count = min(query.bars, MAX_BARS)
     period_ms = query.end_ms - query.start_ms
-    ranks = [0] * count
-    for span in spans:
-        rank = _bar_rank(span, period_ms // count)
-        for index in range(
-            (span.start_ms - query.start_ms) * count // period_ms, (span.end_ms - 1 - query.start_ms) * count // period_ms + 1
-        ):
-            ranks[index] = max(ranks[index], rank)
-    return "".join(_BAR_LETTERS[rank] for rank in ranks)
+    origin_ms = query.start_ms
+    bar_ms = period_ms // count
+    ranges = {
+        (_bar_rank(span, bar_ms), (span.start_ms - origin_ms) * count // period_ms, (span.end_ms - 1 - origin_ms) * count // period_ms + 1)
+        for span in spans
+    }
+    letters = ["-"] * count
+    for rank, first, end in sorted(ranges):
+        letters[first:end] = _BAR_LETTERS[rank] * (end - first)
+    return "".join(letters)
 
 
 def _bar_rank(span: Span, bar_ms: int) -> int:

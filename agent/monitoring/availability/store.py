@@ -9,9 +9,11 @@ import contextlib
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import structlog
+from pydantic_core import from_json
 
 from agent.monitoring.availability import old_history
 from agent.monitoring.availability.recorder import Subject
@@ -47,12 +49,15 @@ _SCHEMA = (
     f"PRAGMA user_version = {FORMAT}",
 )
 _VALUES = f"VALUES (?{', ?' * len(Span._fields)})"
-# SQLite does not notice a damaged value, which the casts keep from having another type.
-_SELECT = f"""SELECT {", ".join(f"CAST({name} AS {kind})" for name, kind in _TYPES.items())} FROM spans
-    WHERE subject = ? AND start_ms < ? AND end_ms > max(?, start_ms) ORDER BY start_ms"""  # noqa: S608 - constants
+# SQLite does not notice a damaged value, which the casts keep from having another type. The result is one row, because the driver
+# would compete with the event loop for the interpreter lock at each row.
+_SELECT = f"""SELECT json_group_array(json_array({", ".join(f"CAST({name} AS {kind})" for name, kind in _TYPES.items())})) FROM spans
+    WHERE subject = ? AND start_ms < ? AND end_ms > max(?, start_ms)"""  # noqa: S608 - constants
 _ADD_LATENCY = """INSERT INTO latencies VALUES (?, ?, ?, ?)
     ON CONFLICT (half_hour, subject) DO UPDATE SET runs = runs + excluded.runs, total_s = total_s + excluded.total_s"""
 _FOREVER_MS = 1 << 62
+_as_span = partial(tuple.__new__, Span)
+"""Like `Span._make`, which takes three times as long."""
 
 Latencies = Mapping[tuple[str, int], tuple[int, float]]
 """The number of runs and their total duration, by check and half hour."""
@@ -101,7 +106,7 @@ class Store:
         with self._transaction() as database:
             ids = _ids(database, ())
             for subject in subjects:
-                yield subject, list(map(Span._make, database.execute(_SELECT, (ids.get(subject), end_ms, start_ms))))
+                yield subject, _select(database, ids.get(subject), start_ms, end_ms)
 
     def latencies(self, check: str) -> Latencies:
         statement = """SELECT CAST(half_hour AS INTEGER), CAST(runs AS INTEGER), CAST(total_s AS REAL)
@@ -179,6 +184,11 @@ def _text(value: bytes) -> str:
     return value.decode(errors="replace")
 
 
+def _select(database: sqlite3.Connection, number: int | None, start_ms: int, end_ms: int) -> list[Span]:
+    (rows,) = database.execute(_SELECT, (number, end_ms, start_ms)).fetchone()
+    return sorted(map(_as_span, from_json(rows)))
+
+
 def _ids(database: sqlite3.Connection, new: Iterable[Subject]) -> dict[Subject, int]:
     """Return the ID of every subject, after adding the new ones."""
     database.executemany("INSERT OR IGNORE INTO subjects (kind, name) VALUES (?, ?)", new)
@@ -196,6 +206,6 @@ def _forget_removed(database: sqlite3.Connection, removed: Sequence[int], config
 def _compact(database: sqlite3.Connection, number: int, max_exact: int) -> None:
     (count,) = database.execute("SELECT count(*) FROM spans WHERE subject = ?", (number,)).fetchone()
     if count > max_exact + MAX_SUMMARIES + COMPACTION_SLACK:
-        spans = compact(list(map(Span._make, database.execute(_SELECT, (number, _FOREVER_MS, 0)))), max_exact)
+        spans = compact(_select(database, number, 0, _FOREVER_MS), max_exact)
         database.execute("DELETE FROM spans WHERE subject = ?", (number,))
         database.executemany(f"INSERT OR REPLACE INTO spans {_VALUES}", ((number, *span) for span in spans))

@@ -11,13 +11,14 @@ const OBJECTIVE_LEVELS = { met: "good", missed: "bad", undecided: "unknown" };
 const OBJECTIVE_HELP = "An objective is undecided while the time that was not observed, or the rest of the period, could change the result";
 const source = new UptimeSource();
 const byId = (id) => document.getElementById(id);
+const readReport = (version) => source.read({ bars: chosenPeriod().bars, outages: LATEST_OUTAGES }, version);
 
 // Draws the card, and returns the report, or null until it has arrived.
 export function showUptime(status) {
   const period = chosenPeriod();
   const states = [status, ...status.others].flatMap((node) => node.checks.map((check) => check.status));
   const version = JSON.stringify([states, status.groups.map((group) => group.writes?.taken), status.silences?.length]);
-  const { report, problem } = source.read({ bars: period.bars, outages: LATEST_OUTAGES }, version);
+  const { report, problem } = readReport(version);
   byId("uptime").hidden = !status.checks.length && !status.groups.length && !report?.subjects.length;
   showPeriod(period);
   const notes = [problem, ...(report?.problems ?? []).map((text) => `The figures may be incomplete. ${text}`)].filter(Boolean);
@@ -102,3 +103,4 @@ const today_s = Date.now() / 1000;
 byId("period").append(...Object.entries(PERIODS).map(([name, { title }]) => new Option(title, name)), new Option("Dates…", "dates"));
 byId("period").addEventListener("change", ({ target }) => (target.value === "dates" ? chooseDates() : choose({ period: target.value })));
 byId("dates").addEventListener("change", chooseDates);
+readReport(null); // the first request does not wait for the status document

@@ -51,6 +51,7 @@ export class UptimeSource {
     const path = uptimePath(parameters);
     if (path !== this.#state.path) this.#state = { path, version: null, at: 0, isBusy: false, report: null, problem: "" };
     const state = this.#state;
+    state.version ??= version;
     const isDue = Date.now() - state.at > (version !== state.version || state.problem ? MIN_INTERVAL_MS : REFRESH_MS);
     if (isDue && !state.isBusy && !document.hidden) {
       Object.assign(state, { version, isBusy: true });

@@ -35,7 +35,9 @@ MAX_MEDIAN_S = 1.0
 QUORATE = (sys.executable, "-m", "agent")
 PAGE_SCRIPT = """
     return (async () => {
-        while (!document.querySelector('.check .availability b')) await painted();
+        while (!document.querySelector('.check .availability b')) {
+            await new Promise((done) => new MutationObserver(done).observe(document.body, { childList: true, subtree: true }));
+        }
         await painted();
         return performance.now() / 1000;
     })();

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -12,9 +13,6 @@ from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, Availability, Objective, ObjectiveState, Outage, UptimeReport
 from agent.monitoring.availability.spans import Span, clipped, reconcile, with_joined_outages
-
-_BAR_LETTERS = "-mhm?du"
-"""From the lowest precedence to the highest. Maintenance outranks health only if it fills half of a bar."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,30 +144,23 @@ def _objective(ratio: float, observed_ms: int, unavailable_ms: int, unobserved_m
 
 
 def _bars(spans: Sequence[Span], query: UptimeQuery) -> str:
+    """Return a letter for each bar: that of the worst state in it. Maintenance outranks health only if it fills half of a bar."""
     count = min(query.bars, MAX_BARS)
-    period_ms = query.end_ms - query.start_ms
     origin_ms = query.start_ms
-    bar_ms = period_ms // count
-    ranges = {
-        (_bar_rank(span, bar_ms), (span.start_ms - origin_ms) * count // period_ms, (span.end_ms - 1 - origin_ms) * count // period_ms + 1)
-        for span in spans
-    }
+    bar_ms = math.ceil((query.end_ms - origin_ms) / count)
+    bits = dict.fromkeys("Mhm?du", 0)  # a bit for each bar that has the state; `M` is short maintenance
+    for start_ms, end_ms, healthy, degraded, unhealthy, unknown, maintenance, _, _, _ in spans:
+        if unhealthy or degraded or unknown:
+            state = "u" if unhealthy else "d" if degraded else "?"
+        else:
+            state = "m" if 2 * maintenance >= bar_ms else "h" if healthy else "M"
+        bits[state] |= (2 << (end_ms - 1 - origin_ms) // bar_ms) - (1 << (start_ms - origin_ms) // bar_ms)
     letters = ["-"] * count
-    for rank, first, end in sorted(ranges):
-        letters[first:end] = _BAR_LETTERS[rank] * (end - first)
-    return "".join(letters)
-
-
-def _bar_rank(span: Span, bar_ms: int) -> int:
-    if span.unhealthy_ms:
-        return 6
-    if span.degraded_ms:
-        return 5
-    if span.unknown_ms:
-        return 4
-    if 2 * span.maintenance_ms >= bar_ms:
-        return 3
-    return 2 if span.healthy_ms else 1
+    for state, bars in bits.items():
+        for index in range(bars.bit_length()):
+            if bars >> index & 1:
+                letters[index] = state
+    return "".join(letters).lower()
 
 
 def _outage(subject: Subject, node: str, span: Span, query: UptimeQuery) -> Outage:

@@ -6,11 +6,13 @@ python -m tests.tidy.generate
 
 from __future__ import annotations
 
+import inspect
 import json
 import re
 import sys
 import textwrap
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -35,6 +37,9 @@ from tests.tidy.rule_table import update_page
 ROOT = Path(__file__).resolve().parents[2]
 ROUTING_INDENT = " " * 6
 HELP_COLUMNS = 110
+PAGE_COLUMNS = 140
+COMMON_FROM_USES = 4
+"""An argument or option that this many commands share is described once."""
 
 
 def check_types() -> tuple[type[AnyCheck], ...]:
@@ -68,9 +73,14 @@ def _levels(kind: type[AnyCheck]) -> str:
     return ", ".join(f"**{level}**" if level is kind.default_level else level for level in Level if level in kind.levels)
 
 
-def measurement_table(kind: type[AnyCheck]) -> str:
-    rows = (f"| `{describe(kind.kind, entry).metric}` | {', '.join(entry.labels)} | {entry.help} |\n" for entry in kind.measurements)
-    return "| metric | labels | description |\n| --- | --- | --- |\n" + "".join(rows)
+def measurement_list(kind: type[AnyCheck]) -> str:
+    items = (f"- `{_series(describe(kind.kind, entry).metric, entry.labels)}`: {entry.help}" for entry in kind.measurements)
+    return "".join(textwrap.fill(item, PAGE_COLUMNS, subsequent_indent="  ") + "\n" for item in items)
+
+
+def _series(name: str, labels: Sequence[str]) -> str:
+    """Return a metric with its labels, in Prometheus' notation."""
+    return f"{name}{{{','.join(labels)}}}" if labels else name
 
 
 def routing_table() -> str:
@@ -84,46 +94,70 @@ def routing_table() -> str:
     )
 
 
-def example_files(example: str, *names: str) -> str:
-    texts = {name: (ROOT / "config/examples" / example / name).read_text(encoding="utf-8") for name in names}
-    return "\n".join(f"`{name}`:\n\n```{'yaml' if name.endswith('.yaml') else 'shell'}\n{text}```\n" for name, text in texts.items())
-
-
 def metric_table() -> str:
-    rows = (f"| `{metric.name}` | {', '.join(metric.labels)} | {metric.help_text} |\n" for metric in METRICS)
-    return "| metric | labels | description |\n| --- | --- | --- |\n" + "".join(rows)
+    rows = (f"| `{_series(metric.name, metric.labels)}` | {metric.help_text} |\n" for metric in METRICS)
+    return "| metric | description |\n| --- | --- |\n" + "".join(rows)
 
 
 def precondition_table(severity: Severity) -> str:
     """Return a table of the preconditions that have this severity by default."""
     entries = sorted((entry for entry in all_preconditions() if entry.severity is severity), key=lambda entry: entry.name)
-    columns = ("name", "what must be true", "otherwise", "remedy", *(["shown by"] if severity is Severity.INFO else []))
-    rows = (columns, ("---",) * len(columns), *(_precondition_row(entry)[: len(columns)] for entry in entries))
-    return "".join(f"| {' | '.join(row)} |\n" for row in rows)
+    rows = (f"| `{entry.name}`{_critical_in(entry)} | {entry.description} |\n" for entry in entries)
+    return "| name | what must be true |\n| --- | --- |\n" + "".join(rows)
 
 
-def _precondition_row(entry: Precondition) -> tuple[str, ...]:
-    name = f"`{entry.name}`" + (f" (topic `{entry.topic}`)" if entry.topic else "")
-    check = "`config check --node`" if entry.only_in_check else "`config check`"
-    commands = {"`doctor`": entry.in_doctor or Severity.WARNING} if not entry.only_in_check else {}
-    commands |= {check: entry.in_check} if entry.in_check else {}
-    shown_by = ", ".join(f"{command} (critical)" if level is Severity.CRITICAL else command for command, level in commands.items())
-    return name, entry.description, entry.consequence or "depends on the cause", entry.remedy or "The message gives it", shown_by
+def _critical_in(entry: Precondition) -> str:
+    """Return a note that names the commands for which a failure is critical."""
+    commands = [name for name, level in (("doctor", entry.in_doctor), ("check", entry.in_check)) if level is Severity.CRITICAL]
+    return f" ({', '.join(commands)})" if commands else ""
 
 
 def command_reference() -> str:
-    """Return an index of the commands, followed by the help of each."""
-    commands = list(_commands(full_command_group(), None, "quorate"))
-    index = "".join(f"| [{name}](#{name.replace(' ', '-')}) | {summary} |\n" for name, summary, _ in commands)
-    sections = "".join(f"\n## {name}\n\n```text\n{text}\n```\n" for name, _, text in commands)
-    return f"| command | purpose |\n| --- | --- |\n{index}{sections}"
+    """Return an index of the commands, the parameters that many of them share, and the rest of each one's help."""
+    contexts = list(_commands(full_command_group(), None, "quorate"))
+    uses = Counter(entry for context in contexts for entry in _parameters(context))
+    common = [entry for entry, count in uses.items() if count >= COMMON_FROM_USES]
+    names = (context.command_path for context in contexts)
+    index = ",\n".join(f"[{name.removeprefix('quorate ')}](#{name.replace(' ', '-')})" for name in names)
+    formatter = contexts[0].make_formatter()
+    formatter.write_dl(common)
+    sections = {"Common arguments and options": formatter.getvalue()}
+    sections |= {context.command_path: _command_help(context, common) for context in contexts}
+    return f"The commands are:\n{index}.\n" + "".join(f"\n## {name}\n\n```text\n{text}```\n" for name, text in sections.items())
 
 
-def _commands(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str, str]]:
-    """Yield the full name, summary and help text of each visible command."""
+def _parameters(context: Any) -> list[tuple[str, str]]:
+    """Return the name and description of each argument and option, without what the usage line shows."""
+    records = filter(None, (parameter.get_help_record(context) for parameter in context.command.params))
+    return [
+        (name, text) if name.startswith("-") else (name.split()[0].strip("[]."), text.removesuffix("[required]").rstrip())
+        for name, text in records
+    ]
+
+
+def _command_help(context: Any, common: Sequence[tuple[str, str]]) -> str:
+    """Return the help of a command, in which the common options are only named."""
+    parameters = _parameters(context)
+    own = [entry for entry in parameters if entry not in common]
+    shared = [f"[{name.split()[0].rstrip(',')}]" for name, text in parameters if (name, text) in common and name.startswith("-")]
+    others = ["[OPTIONS]"] if any(name.startswith("-") for name, _ in own) else []
+    arguments = [piece for piece in context.command.collect_usage_pieces(context) if piece != "[OPTIONS]"]
+    formatter = context.make_formatter()
+    formatter.write_text(" ".join([context.command_path, *shared, *others, *arguments]))
+    with formatter.indentation():
+        formatter.write_paragraph()
+        formatter.write_text(inspect.cleandoc(context.command.help).removesuffix(f"\n\nExample: {context.command_path}"))
+        if own:
+            formatter.write_paragraph()
+            formatter.write_dl(own)
+    return str(formatter.getvalue())
+
+
+def _commands(command: Any, parent: Any, name: str) -> Iterator[Any]:
+    """Yield the context of each visible command."""
     context = command.context_class(command, parent, name, terminal_width=HELP_COLUMNS, max_content_width=HELP_COLUMNS)
     if not hasattr(command, "commands"):
-        yield context.command_path, command.get_short_help_str(limit=200), command.get_help(context)
+        yield context
         return
     order = {entry.name: index for index, entry in enumerate(COMMANDS)} if parent is None else {}
     for subcommand_name, subcommand in sorted(command.commands.items(), key=lambda entry: order.get(entry[0], 0)):
@@ -143,9 +177,8 @@ def files() -> Mapping[str, str]:
     parts = {
         "config/quorate.yaml": {"checks": check_examples(), "followers": routing_examples()},
         "docs/checks.md": {"checks": check_table()},
-        "docs/check-types.md": {kind.kind: measurement_table(kind) for kind in check_types() if kind.measurements},
+        "docs/check-types.md": {kind.kind: measurement_list(kind) for kind in check_types() if kind.measurements},
         "docs/routing.md": {"followers": routing_table()},
-        "docs/rollouts.md": {"example": example_files("rollout", "compose.yaml", "routes.yaml", "quorate.yaml", "deploy.sh")},
         "docs/metrics.md": {"metrics": metric_table()},
         "docs/preconditions.md": {severity.value: precondition_table(severity) for severity in Severity},
         "docs/commands.md": {"commands": command_reference()},

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Callable, Iterator
 from types import CodeType, ModuleType
 
 from agent.decision.command import Command, Resource
 from agent.decision.rules import TABLE, Rule
-from agent.decision.situation import Situation
 
 BEGIN = "<!-- rules:begin -->"
 END = "<!-- rules:end -->"
+LINE_LENGTH = 140
 
 
 def render() -> str:
-    """Return a flowchart of one loop iteration, followed by a table for each resource. The text ends with a newline."""
-    parts = [_flowchart(), *(_section(resource) for resource in Resource)]
-    return "\n\n".join(parts) + "\n"
+    """Return a numbered list of rules for each resource. The text ends with a newline."""
+    return "\n\n".join(_section(resource) for resource in Resource) + "\n"
 
 
 def update_page(page: str) -> str:
-    """Return the page with the current tables between its markers. Raise ValueError unless it has exactly one pair of markers."""
+    """Return the page with the current lists between its markers. Raise ValueError unless it has exactly one pair of markers."""
     if page.count(BEGIN) != 1 or page.count(END) != 1 or page.index(BEGIN) > page.index(END):
         raise ValueError(f"the page must have one {BEGIN} and then one {END}")
     before = page[: page.index(BEGIN)]
@@ -28,21 +28,10 @@ def update_page(page: str) -> str:
     return f"{before}{BEGIN}\n{render()}{after}"
 
 
-def _flowchart() -> str:
-    resource_lines = "\n".join(
-        f'    name --> {c.value}["{c.value}: first match of {len(_rules_of(c))} rules"] --> commands' for c in Resource
-    )
-    return f"""```mermaid
-flowchart LR
-    view["view, memory, now"] --> name["one of {len(Situation)} states"]
-{resource_lines}
-    commands["at most one command for each resource"] --> wake["the next wake-up time"]
-```"""
-
-
 def _section(resource: Resource) -> str:
-    rows = [f"| {n} | `{r.name}` | {r.sentence} | {_format_commands(r)} |" for n, r in enumerate(_rules_of(resource), start=1)]
-    return "\n".join([f"**{resource.value}**", "", "| | rule | condition and action | commands |", "| --- | --- | --- | --- |", *rows])
+    items = (f"{n}. `{rule.name}`: {rule.sentence}{_format_commands(rule)}" for n, rule in enumerate(_rules_of(resource), start=1))
+    lines = (textwrap.fill(item, LINE_LENGTH, subsequent_indent="    ", break_on_hyphens=False) for item in items)
+    return "\n".join([f"## {resource.value}", "", *lines])
 
 
 def _rules_of(resource: Resource) -> list[Rule]:
@@ -50,7 +39,8 @@ def _rules_of(resource: Resource) -> list[Rule]:
 
 
 def _format_commands(rule: Rule) -> str:
-    return ", ".join(f"`{name}`" for name in sorted(command_names(rule)))
+    names = ", ".join(f"`{name}`" for name in sorted(command_names(rule)))
+    return f" ({names})" if names else ""
 
 
 def command_names(rule: Rule) -> set[str]:

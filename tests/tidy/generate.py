@@ -39,7 +39,7 @@ ROUTING_INDENT = " " * 6
 HELP_COLUMNS = 110
 PAGE_COLUMNS = 140
 COMMON_FROM_USES = 4
-"""An argument or option that this many commands share is described once."""
+"""An option that this many commands share is described once."""
 
 
 def check_types() -> tuple[type[AnyCheck], ...]:
@@ -113,15 +113,15 @@ def _critical_in(entry: Precondition) -> str:
 
 
 def command_reference() -> str:
-    """Return an index of the commands, the parameters that many of them share, and the rest of each one's help."""
+    """Return an index of the commands, the options that many of them share, and the rest of each one's help."""
     contexts = list(_commands(full_command_group(), None, "quorate"))
     uses = Counter(entry for context in contexts for entry in _parameters(context))
-    common = [entry for entry, count in uses.items() if count >= COMMON_FROM_USES]
+    common = [entry for entry, count in uses.most_common() if count >= COMMON_FROM_USES and entry[0].startswith("-")]
     names = (context.command_path for context in contexts)
     index = ",\n".join(f"[{name.removeprefix('quorate ')}](#{name.replace(' ', '-')})" for name in names)
     formatter = contexts[0].make_formatter()
     formatter.write_dl(common)
-    sections = {"Common arguments and options": formatter.getvalue()}
+    sections = {"Common options": formatter.getvalue()}
     sections |= {context.command_path: _command_help(context, common) for context in contexts}
     return f"The commands are:\n{index}.\n" + "".join(f"\n## {name}\n\n```text\n{text}```\n" for name, text in sections.items())
 
@@ -139,7 +139,7 @@ def _command_help(context: Any, common: Sequence[tuple[str, str]]) -> str:
     """Return the help of a command, in which the common options are only named."""
     parameters = _parameters(context)
     own = [entry for entry in parameters if entry not in common]
-    shared = [f"[{name.split()[0].rstrip(',')}]" for name, text in parameters if (name, text) in common and name.startswith("-")]
+    shared = [f"[{name.split()[0].rstrip(',')}]" for name, text in parameters if (name, text) in common]
     others = ["[OPTIONS]"] if any(name.startswith("-") for name, _ in own) else []
     arguments = [piece for piece in context.command.collect_usage_pieces(context) if piece != "[OPTIONS]"]
     formatter = context.make_formatter()

@@ -1,4 +1,4 @@
-"""Tests docs/containers.md: the image builds, and compose.yaml starts and fails over."""
+"""Tests docs/compose.md: the image builds, and compose.yaml starts and fails over."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def compose_stack(docker: DockerHost, file: str, name: str) -> Iterator[None]:
 @pytest.fixture
 def compose(docker: DockerHost) -> Iterator[Client]:
     for _ in compose_stack(docker, "compose.yaml", "quorate"):
-        docker.shell(manual_script("Compose", "containers.md"))
+        docker.shell(manual_script("The example stack", "compose.md"))
         password = docker.shell("docker compose exec -T quorate1 cat /etc/quorate/secrets/admin.password")
         yield Client(docker, f"timeout 20 psql postgresql://postgres:{password}@127.0.0.1:15432")
 
@@ -74,7 +74,7 @@ def test_compose_stack_fails_over_without_losing_a_write(docker: DockerHost, com
     status = json.loads(docker.shell("docker compose exec -T quorate1 quorate status --output json"))
     assert status["groups"][0]["fences"]["standing"] == ["kernel", "seal", "watchdog"]
     assert docker.shell("docker exec quorate-pg1-1 ps -o uid= -C quorate,python3").split() == ["999"] * 3, "agent, watchdog, check worker"
-    docker.shell(manual_script("Test a failover", "containers.md"))
+    docker.shell(manual_script("Fail over the example", "compose.md"))
     compose.write(not_on=first)
     compose.wait_until_healthy("quorate-quorate1-1")
     retry_until_output(docker, "docker inspect -f '{{.State.Health.Status}}' quorate-quorate2-1 | grep -x healthy")

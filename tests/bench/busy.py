@@ -1,6 +1,6 @@
-"""Compares quorate with Patroni on a busy database: `python -m tests.bench.busy [--runs 5] [--only NAME] [--folder DIR] [--publish]`.
+"""Compares quorate with Patroni on a busy database: `python -m tests.bench.busy [--runs 5] [--beside COMMIT] [--etcd] [--publish]`.
 
-One lab goes through all four faults, and is healthy again before each. Every run is saved at once, so an interrupted benchmark resumes.
+One lab goes through all the faults, and is healthy again before each. Every run is saved at once, so an interrupted benchmark resumes.
 `--publish` stores a complete set of runs in the repository, and generates the README's table from it. It needs root and an idle machine.
 """
 
@@ -12,12 +12,13 @@ import random
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from tests.bench import machine, parts, report, results
 from tests.bench.busy_drivers import BusyDriver, create_driver
-from tests.bench.contenders import BUSY_CONTENDERS, Contender
+from tests.bench.contenders import BUSY_CONTENDERS, Contender, Product
 from tests.bench.faults import BUSY_FAULTS, Fault
 from tests.bench.results import MAX_REJOIN_S, Run
 from tests.bench.run import print_progress, sleep
@@ -34,6 +35,7 @@ from tests.tidy import generate
 
 SETTLE_S = 3.0
 POLL_S = 0.25
+DEAD_HOST_FAULTS = (Fault.HOST_DEAD, Fault.HOST_DEAD_CONSUL_LEADER)
 SPARE_LABS = 3
 """How many labs of each contender may fail, or have a late sampler."""
 
@@ -52,10 +54,12 @@ def read_samples(driver: BusyDriver) -> measures.Samples:
     return measures.read_sample_files([driver.lab.client.directory / "samples"])
 
 
-def prepare(driver: BusyDriver, contender: Contender) -> LabHost:
-    """Return the primary, once it has 300 MB of dirty pages and Consul's leader is on another host."""
+def prepare(driver: BusyDriver, contender: Contender, fault: Fault) -> LabHost:
+    """Return the primary, once it has 300 MB of dirty pages and the coordinator's leader is where the fault needs it."""
     primary = eventually(driver.healthy_primary, WAIT_LIMIT_S, "the group is healthy")
-    if driver.lab.observer.coordinator_leader == primary.name:
+    if fault is Fault.HOST_DEAD_CONSUL_LEADER:
+        driver.lab.make_coordinator_leader(primary.name)
+    elif driver.lab.observer.coordinator_leader == primary.name:
         driver.lab.make_coordinator_leader(next(name for name in driver.lab.hosts if name != primary.name))
     driver.run_script(primary, "dirty 300")
     sleep(SETTLE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
@@ -67,7 +71,7 @@ def prepare(driver: BusyDriver, contender: Contender) -> LabHost:
 def inject(driver: BusyDriver, fault: Fault, primary: LabHost) -> None:
     if fault is Fault.SERVICE_KILLED:
         primary.kill_service()
-    elif fault is Fault.HOST_DEAD:
+    elif fault in DEAD_HOST_FAULTS:
         primary.crash()
     elif fault is Fault.DISK_HANGS:
         primary.stall_disks([Disk.DATA])
@@ -78,7 +82,7 @@ def inject(driver: BusyDriver, fault: Fault, primary: LabHost) -> None:
 def run(driver: BusyDriver, contender: Contender, fault: Fault) -> Run:
     """Inject one fault. A dead host or a hung disk returns after the writes have resumed, or after BOUND_S."""
     lab = driver.lab
-    primary = prepare(driver, contender)
+    primary = prepare(driver, contender, fault)
     samples_before = read_samples(driver)
     earlier_rows = len(lab.client.ledger())
     fault_ns = now_ns()
@@ -86,10 +90,10 @@ def run(driver: BusyDriver, contender: Contender, fault: Fault) -> Run:
     injected_ns = now_ns() + 100_000_000  # a stalled disk still completes the writes that it has begun
     recovered = wait_until(lambda: lab.has_write_since(injected_ns), BOUND_S)
     repaired_ns = fault_ns
-    if fault in {Fault.HOST_DEAD, Fault.DISK_HANGS}:
+    if fault in {*DEAD_HOST_FAULTS, Fault.DISK_HANGS}:
         sleep(SETTLE_S)
         repaired_ns = now_ns()
-        if fault is Fault.HOST_DEAD:
+        if fault in DEAD_HOST_FAULTS:
             driver.boot(primary)
         else:
             primary.resume_disks()
@@ -131,17 +135,17 @@ def run_lab(contender: Contender, faults: Sequence[Fault], logs: Path) -> Iterat
             driver.lab.save_logs(logs)
 
 
-def missing_faults(contender: Contender, directory: Path, runs: int) -> list[Fault]:
+def missing_faults(contender: Contender, faults: Iterable[Fault], directory: Path, runs: int) -> list[Fault]:
     cells = results.by_cell(results.load_runs(directory))
-    return [fault for fault in BUSY_FAULTS if len(cells.get((contender.name, fault), ())) < runs]
+    return [fault for fault in faults if len(cells.get((contender.name, fault), ())) < runs]
 
 
-def measure(contenders: Sequence[Contender], directory: Path, runs: int) -> None:
+def measure(contenders: Sequence[Contender], faults: Sequence[Fault], directory: Path, runs: int) -> None:
     """Perform the missing runs. The contenders alternate, so that a temporary slowdown of the machine affects them equally."""
     for _ in range(runs + SPARE_LABS):
         for contender in contenders:
-            if faults := missing_faults(contender, directory, runs):
-                for result in run_lab(contender, faults, directory / contender.name):
+            if missing := missing_faults(contender, faults, directory, runs):
+                for result in run_lab(contender, missing, directory / contender.name):
                     results.append_run(directory, result)
                     print_progress(str(result))
 
@@ -150,21 +154,32 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.busy", description=__doc__)
     parser.add_argument("--runs", type=int, default=5, help="runs per cell (default 5)")
     parser.add_argument("--only", action="append", choices=[contender.name for contender in BUSY_CONTENDERS])
+    parser.add_argument("--fault", action="append", choices=[fault.value for fault in BUSY_FAULTS], help="only this fault")
+    parser.add_argument("--beside", metavar="COMMIT", action="append", default=[], help="also run this version of quorate")
+    parser.add_argument("--etcd", action="store_true", help="run quorate on etcd instead of Consul")
     parser.add_argument("--folder", type=Path, default=cache_bin().parent / "bench-runs" / "busy", help="where the runs are saved")
     parser.add_argument("--publish", action="store_true", help="update the README, if no cell lacks runs")
     options = parser.parse_args()
     contenders = [contender for contender in BUSY_CONTENDERS if options.only is None or contender.name in options.only]
+    contenders += [replace(BUSY_CONTENDERS[0], release=commit) for commit in options.beside]
+    if options.etcd:
+        contenders = [replace(entry, coordinator="etcd") if entry.product is Product.QUORATE else entry for entry in contenders]
+    faults = [fault for fault in BUSY_FAULTS if options.fault is None or fault.value in options.fault]
     if parts.prepare(contenders, print_progress):
         return 1
     with high_cpu_share():
-        measure(contenders, options.folder, options.runs)
+        measure(contenders, faults, options.folder, options.runs)
     runs = results.load_runs(options.folder)
-    sys.stdout.write(report.busy_table(results.by_cell(runs)))
-    if any(missing_faults(contender, options.folder, options.runs) for contender in (BUSY_CONTENDERS if options.publish else contenders)):
+    sys.stdout.write(report.busy_tables(results.by_cell(runs), {contender.name: contender.name for contender in contenders}))
+    if options.publish:
+        contenders = list(BUSY_CONTENDERS)
+        faults = list(BUSY_FAULTS)
+    if any(missing_faults(contender, faults, options.folder, options.runs) for contender in contenders):
         print_progress(f"some cells have fewer than {options.runs} runs")
         return 1
     if options.publish:
-        results.publish(results.Published(machine.describe(), tuple(runs)), results.PUBLISHED_BUSY)
+        published = tuple(run for run in runs if run.contender in report.BUSY_COLUMNS)
+        results.publish(results.Published(machine.describe(), published), results.PUBLISHED_BUSY)
         generate.main()
     return 0
 

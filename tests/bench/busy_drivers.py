@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from abc import ABC, abstractmethod
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from tests.lab.engines.postgres import BUSY_SETTINGS
 from tests.lab.host import LabHost, disk_path
 from tests.lab.lab import Lab
 from tests.lab.network import LabFailed
-from tests.lab.scenario import Busy, Scenario, Start
+from tests.lab.scenario import Busy, CoordinatorSpec, Scenario, Script, Start
 from tests.lab.steps import Disk
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually
@@ -28,8 +29,15 @@ STANDBYS_SQL = (
 class BusyDriver(ABC):
     """Runs three members with synchronous replication under one tool. Close `lab` afterwards."""
 
-    def __init__(self) -> None:
-        self.lab = Lab(Scenario(busy=Busy(), start=Start(leader=LEADER), group={"durability": "sync"}), lambda _line: None)
+    def __init__(self, contender: Contender) -> None:
+        scenario = Scenario(
+            busy=Busy(),
+            start=Start(leader=LEADER),
+            coordinator=CoordinatorSpec(type=contender.coordinator),
+            group={"durability": "sync"},
+            before=(Script(host=LEADER, shell=shlex.join(["start_with_release", contender.release])),) if contender.release else (),
+        )
+        self.lab = Lab(scenario, lambda _line: None)
 
     @abstractmethod
     def start(self) -> None:
@@ -70,8 +78,8 @@ class BusyQuorate(BusyDriver):
 class BusyPatroni(BusyDriver):
     """Patroni with `synchronous_mode` and `use_pg_rewind`. It adopts the data directories that the lab has prepared."""
 
-    def __init__(self, settings: PatroniSettings) -> None:
-        super().__init__()
+    def __init__(self, contender: Contender, settings: PatroniSettings) -> None:
+        super().__init__(contender)
         self._settings = settings
 
     def start(self) -> None:
@@ -120,4 +128,4 @@ def _config_file(host: LabHost) -> Path:
 
 
 def create_driver(contender: Contender) -> BusyDriver:
-    return BusyPatroni(contender.settings) if isinstance(contender.settings, PatroniSettings) else BusyQuorate()
+    return BusyPatroni(contender, contender.settings) if isinstance(contender.settings, PatroniSettings) else BusyQuorate(contender)

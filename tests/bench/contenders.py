@@ -9,6 +9,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Literal
 
 from tests.bench.faults import COMPARED_FAULTS, Fault
 from tests.bench.services import POSTGRES, PROXY_PAIR, REDIS, Service
@@ -166,12 +167,16 @@ class Contender:
     settings: Settings
     is_tuned: bool
     is_sync: bool = False
+    release: str = ""
+    """With a busy database, the commit of quorate that runs instead of this checkout."""
+    coordinator: Literal["consul", "etcd"] = "consul"
+    """With a busy database, quorate's coordinator."""
 
     @property
     def name(self) -> str:
         """The contender's name on the command line and in the stored results, such as `patroni-tuned-sync`."""
         tool = f"quorate-{self.service.name}" if self.product is Product.QUORATE else self.product.value.lower()
-        return f"{tool}-{self.category.replace(', ', '-')}"
+        return "-".join(filter(None, (tool, self.category.replace(", ", "-"), self.release, self.coordinator.replace("consul", ""))))
 
     @property
     def category(self) -> str:

@@ -38,7 +38,8 @@ COMPARED_FAULTS = tuple(HEADINGS)
 BUSY_FAULTS = {
     Fault.SERVICE_KILLED: "Postgres on the primary is killed",
     Fault.HOST_DEAD: "the primary's host dies",
-    Fault.DISK_HANGS: "its data disk hangs",
+    Fault.HOST_DEAD_CONSUL_LEADER: "that host also led Consul",
+    Fault.DISK_HANGS: "the primary's data disk hangs",
     Fault.SWITCHOVER: "switchover",
 }
 """The faults of the comparison with a busy database, and their descriptions."""

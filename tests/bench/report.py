@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import statistics
 import textwrap
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 
 from tests.bench import chart, table
@@ -16,6 +16,9 @@ from tests.bench.services import SERVICES
 OVERLOADED_CPU_SHARE = 0.9
 CHART = PurePosixPath("docs/images/failover-times.svg")
 LINE_CHARACTERS = 140
+BUSY_COLUMNS = dict(
+    zip((contender.name for contender in BUSY_CONTENDERS), ("quorate", "Patroni", "Patroni, shortest timeouts"), strict=True)
+)
 
 
 def images(results: Published) -> dict[str, str]:
@@ -24,47 +27,49 @@ def images(results: Published) -> dict[str, str]:
 
 def headline(results: Published) -> str:
     """Return the README's section, from the runs with a busy database."""
-    cells = by_cell(results.runs)
-    own, *peers = ([run for fault in BUSY_FAULTS for run in cells[contender.name, fault]] for contender in BUSY_CONTENDERS)
-    others = [run for runs in peers for run in runs]
-    return "\n".join(
-        (
-            _paragraph(
-                "Three hosts run Postgres with 1 GB of data, `fsync`, synchronous replication and 100 pgbench clients. quorate has the "
-                "settings that `init` writes. Each cell has the write downtime that a client saw, and below it the time until all "
-                f"members were back, as median (min-max) of {_runs_per_cell(cells)} on {results.machine.cores} shared cores."
-            ),
-            busy_table(cells),
-            _paragraph(
-                f"Under quorate, the longest split brain was {table.overlap_cell(own)}, and {table.loss_cell(own)} acknowledged writes "
-                f"were lost; under Patroni, {table.overlap_cell(others)} and {table.loss_cell(others)}. "
-                f"The versions were {_versions(results, ('quorate', 'Patroni', 'Postgres'))}. "
-                "[tests/bench](tests/bench/README.md#a-busy-database) has the method."
-            ),
-        )
+    introduction = (
+        "These are the median seconds without writes, for Postgres with 1 GB of data, synchronous replication and 100 clients. quorate has "
+        "its default lease (`ttl` 5 s). [Measurements](docs/measurements.md#failover-of-a-busy-database) has the ranges and the method."
     )
+    medians = _busy_table(by_cell(results.runs), BUSY_COLUMNS, lambda runs: table.format_seconds(table.median_s(runs), digits=1))
+    return f"{_paragraph(introduction)}\n{medians}"
 
 
-def busy_table(cells: Cells) -> str:
-    own, *peers = BUSY_CONTENDERS
-    rows = []
-    for fault, description in BUSY_FAULTS.items():
-        own_runs = cells.get((own.name, fault), ())
-        rows.append([description, _busy_cell(own_runs, ()), *(_busy_cell(cells.get((peer.name, fault), ()), own_runs) for peer in peers)])
-    return table.markdown(["", "quorate", "Patroni, default timeouts", "Patroni, shortest timeouts"], rows)
+def busy_section(results: Published) -> str:
+    """Return the manual's section, from the runs with a busy database."""
+    cells = by_cell(results.runs)
+    own, *peers = ([run for fault in BUSY_FAULTS for run in cells.get((name, fault), ())] for name in BUSY_COLUMNS)
+    others = [run for runs in peers for run in runs]
+    introduction = (
+        "Three hosts run Postgres with 1 GB of data, `fsync`, synchronous replication and 100 pgbench clients. quorate has the settings "
+        f"that `init` writes, with a `ttl` of 5 s. Each cell has the median (min-max) of {_runs_per_cell(cells)} with "
+        f"{_versions(results, ('quorate', 'Patroni', 'Postgres'))}. [tests/bench](../tests/bench/README.md#a-busy-database) has the "
+        "command and the method. The time until all members are back counts from the return of the host or disk, if it was away."
+    )
+    safety = table.markdown(
+        ["in all these runs", "quorate", "Patroni"],
+        [
+            ["longest split brain", *map(table.overlap_cell, (own, others))],
+            ["acknowledged writes lost", *map(table.loss_cell, (own, others))],
+        ],
+    )
+    return "\n".join((_paragraph(introduction), busy_tables(cells, BUSY_COLUMNS), safety))
 
 
-def _busy_cell(runs: Sequence[Run], quorate: Sequence[Run]) -> str:
-    """Format both times, and mark each whose median is below quorate's."""
-    downtime = table.outage_cell(runs, " s")
-    rejoin = table.rejoin_cell(runs)
-    if runs and not any(run.failed_over or run.recovered for run in runs):
-        return f"{downtime}<br>no failover"
-    if runs and quorate and table.median_s(runs) < table.median_s(quorate):
-        downtime += ", **faster**"
-    if runs and quorate and table.median_rejoin_s(runs) < table.median_rejoin_s(quorate):
-        rejoin += ", **faster**"
-    return f"{downtime}<br>{rejoin}"
+def busy_tables(cells: Cells, columns: Mapping[str, str]) -> str:
+    """Return the times of these contenders. `columns` has the heading for each contender's name."""
+    downtimes = _busy_table(cells, columns, table.outage_cell, "write downtime in s")
+    return f"{downtimes}\n{_busy_table(cells, columns, table.rejoin_cell, 'all members back, in s')}"
+
+
+def _busy_table(cells: Cells, columns: Mapping[str, str], format_cell: Callable[[Sequence[Run]], str], title: str = "") -> str:
+    def cell(runs: Sequence[Run]) -> str:
+        if not runs:
+            return table.NOT_MEASURED
+        return format_cell(runs) if any(run.failed_over or run.recovered for run in runs) else "no failover"
+
+    rows = {description: [cells.get((name, fault), ()) for name in columns] for fault, description in BUSY_FAULTS.items()}
+    return table.markdown([title, *columns.values()], [[description, *map(cell, row)] for description, row in rows.items() if any(row)])
 
 
 def _versions(results: Published, names: Iterable[str]) -> str:

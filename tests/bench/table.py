@@ -27,37 +27,30 @@ def median_s(runs: Iterable[Run]) -> float:
     return round(median, 2 if median < 10 else 1)
 
 
-def format_seconds(value: float) -> str:
-    return f"> {BOUND_S:.0f}" if value == math.inf else f"{value:.{2 if value < 10 else 1}f}"
+def format_seconds(value: float, digits: int = 2) -> str:
+    return f"> {BOUND_S:.0f}" if value == math.inf else f"{value:.{digits if value < 10 else 1}f}"
 
 
-def outage_cell(runs: Sequence[Run], unit: str = "") -> str:
+def outage_cell(runs: Sequence[Run]) -> str:
     """Format the downtime as `median (min-max)`."""
     if not runs:
         return NOT_MEASURED
     shortest = format_seconds(min(downtimes_s(runs)))
     longest = format_seconds(max(downtimes_s(runs)))
-    return f"{format_seconds(median_s(runs))}{unit}" + (f" ({shortest}-{longest})" if shortest != longest else "")
+    return format_seconds(median_s(runs)) + (f" ({shortest}-{longest})" if shortest != longest else "")
 
 
 def rejoin_times_s(runs: Iterable[Run]) -> list[float]:
     return sorted(math.inf if run.rejoin_s is None else run.rejoin_s for run in runs)
 
 
-def median_rejoin_s(runs: Iterable[Run]) -> float:
-    """Return the median time until all members were back, rounded as the table shows it."""
-    return round(statistics.median(rejoin_times_s(runs)), 0)
-
-
 def rejoin_cell(runs: Sequence[Run]) -> str:
-    """Format the time until all members were back as `median (min-max)`, in whole seconds."""
-    if not runs:
-        return NOT_MEASURED
+    """Format the time until all members were back as `median (min-max)`."""
     times_s = rejoin_times_s(runs)
     median, shortest, longest = (
-        f"> {MAX_REJOIN_S:.0f}" if value == math.inf else f"{value:.0f}" for value in (median_rejoin_s(runs), times_s[0], times_s[-1])
+        f"> {MAX_REJOIN_S:.0f}" if value == math.inf else f"{value:.1f}" for value in (statistics.median(times_s), times_s[0], times_s[-1])
     )
-    return f"{median} s" + (f" ({shortest}-{longest})" if shortest != longest else "")
+    return median + (f" ({shortest}-{longest})" if shortest != longest else "")
 
 
 def overlap_cell(runs: Sequence[Run]) -> str:

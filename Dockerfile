@@ -1,4 +1,4 @@
-# Image with quorate only, without a database. docs/containers.md explains how to run it next to one.
+# Image with quorate only, without a database. docs/compose.md explains how to run it next to one.
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm
 
 FROM ${PYTHON_IMAGE} AS build

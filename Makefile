@@ -55,7 +55,7 @@ walks: install  ## run the end-to-end tests: installation, reboots, containers, 
 	@$(VENV)/python -m tests.install.needs
 	@$(VENV)/pytest -m walk tests/lab
 
-sim: install  ## run 50,000 simulations (N=50000 SEED=0) and all mutants; a clean result is recorded in docs/measurements.md
+sim: install  ## run 50,000 simulations (N=50000 SEED=0) and all mutants; a clean result is recorded in tests/bench/figures.md
 	@$(VENV)/python -m tests.simulation.tally $(if $(N),--runs $(N)) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 lab: install  ## inject failures on three hosts and report medians; needs root (N=5 COORDINATOR=etcd SCENARIOS=tests/lab/scenarios/host_dead.yaml)

@@ -1,4 +1,4 @@
-# Three Postgres servers with quorate sidecars, three Consul servers, HAProxy, Prometheus and Alertmanager. See docs/containers.md.
+# Three Postgres servers with quorate sidecars, three Consul servers, HAProxy, Prometheus and Alertmanager. See docs/compose.md.
 # Everything runs on one Docker host, so it survives the loss of any container, but not of the host.
 name: quorate
 

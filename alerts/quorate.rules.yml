@@ -481,7 +481,7 @@ groups:
           description: "Redis reached maxclients within the last ten minutes."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateredisrejectsconnections
 
-  # docs/forecasts.md explains these rules. After a change, measure them again with `python -m tests.forecasts`.
+  # docs/metrics.md#forecasts explains these rules. After a change, measure them again with `python -m tests.forecasts`.
   - name: quorate-forecasts
     interval: 2m
     rules:

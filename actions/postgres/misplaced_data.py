@@ -52,5 +52,5 @@ def _clusters_below(directory: Path, patterns: Collection[str]) -> Iterator[Path
 def _existing_cluster_error(cluster: Path, data_dir: Path) -> ActionError:
     return ActionError(
         f"{cluster} already contains a PostgreSQL cluster. To use it, stop its server and move its files into {data_dir} (see "
-        "docs/containers.md#use-an-existing-database). To start without it, move it elsewhere or choose another data_dir"
+        "docs/compose.md#use-an-existing-database). To start without it, move it elsewhere or choose another data_dir"
     )

@@ -1,5 +1,5 @@
 # An application that runs in one of three pods, behind the Service `app-active`. Replace the image, the command, the port and the check.
-# Requires the Secret `quorate` and a coordinator; see docs/active-pod.md.
+# Requires the Secret `quorate` and a coordinator; see docs/kubernetes.md#one-active-pod.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: app}

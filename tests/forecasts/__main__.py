@@ -1,4 +1,4 @@
-"""Measures the accuracy of the shipped forecast rules in a real Prometheus, and prints the table for docs/measurements.md."""
+"""Measures the accuracy of the shipped forecast rules in a real Prometheus, and prints the table for tests/bench/figures.md."""
 
 from __future__ import annotations
 

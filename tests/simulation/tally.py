@@ -1,4 +1,4 @@
-"""`make sim`: run many seeds and every mutant before a release, and record the clean runs in docs/measurements.md.
+"""`make sim`: run many seeds and every mutant before a release, and record the clean runs in tests/bench/figures.md.
 
     python -m tests.simulation.tally [--runs 50000] [--seed 0] [--jobs J]
 
@@ -20,7 +20,7 @@ from pathlib import Path
 from agent import __version__
 
 ROOT = Path(__file__).resolve().parents[2]
-MEASUREMENTS_PAGE = ROOT / "docs" / "measurements.md"
+MEASUREMENTS_PAGE = ROOT / "tests" / "bench" / "figures.md"
 BEGIN_MARKER = "<!-- tally:begin -->"
 END_MARKER = "<!-- tally:end -->"
 RUNS = 50_000

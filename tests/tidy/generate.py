@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import posixpath
 import re
 import sys
 import textwrap
@@ -15,6 +16,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
+
+import yaml
 
 from actions.endpoint import AnyEndpoint
 from actions.loading import Package
@@ -165,6 +168,18 @@ def _commands(command: Any, parent: Any, name: str) -> Iterator[Any]:
             yield from _commands(subcommand, context, subcommand_name)
 
 
+def contents() -> str:
+    """Return the manual's table of contents, from the site's navigation and the title of each page."""
+    sections = []
+    for entry in yaml.safe_load((ROOT / "mkdocs.yml").read_text(encoding="utf-8"))["nav"]:
+        ((heading, pages),) = entry.items()
+        if isinstance(pages, list):
+            titles = {page: (ROOT / page).read_text(encoding="utf-8").partition("\n")[0].removeprefix("# ") for page in pages}
+            links = "".join(f"- [{title}]({posixpath.relpath(page, 'docs')})\n" for page, title in titles.items())
+            sections.append(f"## {heading}\n\n{links}")
+    return "\n".join(sections)
+
+
 def replace_section(text: str, name: str, part: str) -> str:
     """Return the text with `part` between the markers of the named section."""
     markers = re.compile(rf"(^ *(?:#|<!--) written:begin {name}(?: -->)?\n).*?(^ *(?:#|<!--) written:end)", re.DOTALL | re.MULTILINE)
@@ -176,6 +191,7 @@ def files() -> Mapping[str, str]:
     """Return the expected contents of each file that has generated text."""
     parts = {
         "config/quorate.yaml": {"checks": check_examples(), "followers": routing_examples()},
+        "docs/README.md": {"contents": contents()},
         "docs/checks.md": {"checks": check_table()},
         "docs/check-types.md": {kind.kind: measurement_list(kind) for kind in check_types() if kind.measurements},
         "docs/routing.md": {"followers": routing_table()},
@@ -189,6 +205,7 @@ def files() -> Mapping[str, str]:
         images = report.images(published)
     if (published := results.published(results.PUBLISHED_BUSY)) is not None:
         parts["README.md"] = {"failover-times": report.headline(published)}
+        parts.setdefault("docs/measurements.md", {})["busy"] = report.busy_section(published)
     texts = {path: (ROOT / path).read_text(encoding="utf-8") for path in parts}
     for path, sections in parts.items():
         for name, part in sections.items():
@@ -197,8 +214,8 @@ def files() -> Mapping[str, str]:
 
 
 def main() -> int:
-    contents = {**files(), "config/schema.json": json.dumps(schema(), indent=2, ensure_ascii=False) + "\n"}
-    for path, text in contents.items():
+    texts = {**files(), "config/schema.json": json.dumps(schema(), indent=2, ensure_ascii=False) + "\n"}
+    for path, text in texts.items():
         (ROOT / path).write_text(text, encoding="utf-8")
     return 0
 

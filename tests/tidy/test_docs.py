@@ -24,7 +24,6 @@ LINK = re.compile(r"\]\(([^()\s]+)\)|<img src=\"([^\"]+)\"")
 PAGE_NAME = re.compile(r"(?<![\w./-])[\w./-]*\w\.md\b")
 ROUTE = re.compile(r'"(GET|POST)", "(/[^"]*)"')
 API = "docs/api.md"
-CONTENTS = "docs/README.md"
 INTERNAL_ROUTES = {"/static/{name}", "/api/v1/peers/{group}/promise", "/api/v1/peers/{group}/connections"}
 """Routes that are not part of the public API."""
 
@@ -81,11 +80,8 @@ def test_no_file_refers_to_a_missing_page() -> None:
     )
 
 
-def test_the_contents_and_the_site_navigation_list_every_page() -> None:
-    pages = {page for page in PAGES if page.startswith("docs/")} - {CONTENTS}
-    in_contents = {resolve_link(CONTENTS, target) for target, _ in LINK.findall(code.text_of(CONTENTS))}
-    assert pages - in_contents == set()
-    assert pages - set(PAGE_NAME.findall(code.text_of("mkdocs.yml"))) == set()
+def test_the_site_navigation_lists_every_page() -> None:
+    assert {page for page in PAGES if page.startswith("docs/")} - set(PAGE_NAME.findall(code.text_of("mkdocs.yml"))) == set()
 
 
 def test_every_event_is_documented() -> None:

@@ -132,7 +132,7 @@ def watchdog_running(context: Context) -> Iterator[Observation]:
             yield failed(document.node, f"the watchdog on {document.node} is not responding")
 
 
-@_in_status(consequence="it may fence late on an overloaded host", remedy="Run it with the shipped systemd unit (docs/fencing.md)")
+@_in_status(consequence="it may fence late on an overloaded host", remedy="Run it with the shipped systemd unit (docs/safety.md#fencing)")
 def watchdog_privileges(context: Context) -> Iterator[Observation]:
     """Each watchdog has locked memory, real-time priority and protection from the OOM killer."""
     for document in _documents(context):
@@ -143,11 +143,11 @@ def watchdog_privileges(context: Context) -> Iterator[Observation]:
 
 @_in_status(
     consequence="its primary keeps accepting writes if the agent and the watchdog die together",
-    remedy="Give the agent CAP_NET_ADMIN, and the nodes numeric addresses (docs/fencing.md)",
+    remedy="Give the agent CAP_NET_ADMIN, and the nodes numeric addresses (docs/safety.md#fencing)",
     topic="missing_fence",
 )
 def kernel_fence(context: Context) -> Iterator[Observation]:
-    """The [kernel fence](fencing.md#kernel-fence) is available on every member."""
+    """The [kernel fence](safety.md#kernel-fence) is available on every member."""
     for document in _documents(context):
         for group in document.groups:
             if group.fences.kernel_problem and FenceLayer.KERNEL not in group.fences.standing:

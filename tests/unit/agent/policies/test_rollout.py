@@ -151,5 +151,5 @@ def rollout_passes(random, rate, errors, has_outage):
 def test_simulated_rollouts_pass_as_often_as_documented(errors, has_outage, expected):
     random = np.random.default_rng(34)
     pass_rates = tuple(100 * sum(rollout_passes(random, rate, errors, has_outage) for _ in range(RUNS)) / RUNS for rate in (0.5, 5, 50))
-    print(pass_rates)  # noqa: T201 - with -s, for docs/measurements.md
+    print(pass_rates)  # noqa: T201 - with -s, for tests/bench/figures.md
     assert pass_rates == pytest.approx(expected, abs=10)

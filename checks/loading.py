@@ -14,7 +14,6 @@ from collections.abc import Mapping
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 
-from agent.toolkit.extras import install_command
 from checks.base import AnyCheck, Check
 
 ENTRY_POINTS = "quorate.checks"
@@ -93,6 +92,8 @@ def _unavailable(kind: str, error: ImportError) -> KindUnavailable:
     module = (error.name or "").partition(".")[0]
     missing = f"the Python package {module} is not installed" if module else str(error).partition("\n")[0]
     if module in _EXTRAS:
+        from agent.toolkit.extras import install_command  # noqa: PLC0415 - the plugin API loads nothing of the agent
+
         package, extra = _EXTRAS[module]
         missing = f"the Python package {package} is not installed. Run: {install_command(extra)}"
     return KindUnavailable(f"checks of type {kind!r} cannot be used: {missing}")

@@ -91,11 +91,11 @@ async def test_flattened_cname_is_unverified(server: Cloudflare) -> None:
     assert "flatten" in state.warning
 
 
-@pytest.mark.parametrize("cause", ["permission", "quorate[dns]", "name_servers"])
+@pytest.mark.parametrize("cause", ["permission", "install 'dnspython", "name_servers"])
 async def test_name_is_unverified_if_no_name_server_can_be_asked(server: Cloudflare, monkeypatch: pytest.MonkeyPatch, cause: str) -> None:
     server.published = {}
     server.may_read_zone = cause != "permission"
-    if cause == "quorate[dns]":
+    if cause == "install 'dnspython":
         monkeypatch.setitem(sys.modules, "actions.dns.queries", None)
     state = await updated(server, **({"name_servers": ()} if cause == "name_servers" else {}))
     assert state.is_current

@@ -20,11 +20,12 @@ def unix(text: str) -> int:
         ("30 2 * * *", "2027-10-30T12:00Z", ["2027-10-30T02:30+02", "2027-10-31T02:30+02", "2027-11-01T02:30+01"]),
         ("*/30 2 * * *", "2027-03-27T00:00Z", ["2027-03-26T02:30+01", "2027-03-27T02:00+01", "2027-03-27T02:30+01"]),
         ("*/60 2 * * *", "2027-10-30T12:00Z", ["2027-10-30T02:00+02", "2027-10-31T02:00+02", "2027-10-31T02:00+01", "2027-11-01T02:00+01"]),
+        ("@daily", "2027-03-27T12:00Z", ["2027-03-27T00:00+01", "2027-03-28T00:00+01", "2027-03-29T00:00+02"]),
         ("0 10 * * 3#1", "2027-01-05T12:00Z", ["2026-12-02T10:00+01", "2027-01-06T10:00+01"]),
     ],
 )
 def test_previous_and_next_scheduled_times_are_consistent_across_dst_changes(cron: str, start: str, times: list[str]) -> None:
-    schedule = Schedule("g", "backup", cron, "Europe/Berlin")
+    schedule = Schedule("g", "backup", Scheduled(schedule=cron).schedule, "Europe/Berlin")
     scheduled_times = []
     for wall_s in range(unix(start), unix(start) + 2 * 86400 - 3600, 600):
         latest, following = schedule.surrounding_times(wall_s)
@@ -38,7 +39,7 @@ def test_previous_and_next_scheduled_times_are_consistent_across_dst_changes(cro
 @pytest.mark.parametrize(
     "keys",
     [
-        *({"schedule": cron} for cron in ("", "@daily", "* * * *", "* * * * * *", "61 * * * *", "0 0 30 2 *", "*/0 * * * *", "٣ * * * *")),
+        *({"schedule": cron} for cron in ("", "@reboot", "* * * *", "* * * * * *", "61 * * * *", "0 0 30 2 *", "*/0 * * * *", "٣ * * * *")),
         *({"timezone": zone} for zone in ("", "Mars/Base", "../../etc/passwd", "/etc/localtime", "Europe", "a\0b")),
     ],
 )

@@ -119,6 +119,11 @@ def is_initialised(data_dir: Path) -> bool:
     return (data_dir / "global" / "pg_control").is_file()
 
 
+def major_version(data_dir: Path) -> int:
+    """Return the major version of the data. Raises OSError and ValueError."""
+    return int((data_dir / "PG_VERSION").read_text(encoding="ascii"))
+
+
 def start_options(data_dir: Path) -> frozenset[str]:
     """Return the names of the settings on the command line of the last start. Backups do not contain postmaster.opts."""
     return frozenset(re.findall(r'"-c" "([\w.]+)=', "".join(_read_lines(data_dir / "postmaster.opts"))))

@@ -27,6 +27,7 @@ from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import (
     complete_first_segment,
     is_initialised,
+    major_version,
     newest_timeline,
     read_role_settings,
     remove_foreign_history_files,
@@ -314,7 +315,7 @@ def standby_settings(instance: PostgresInstance, upstream: Upstream | None, slot
 async def _make_statistics_directory(instance: PostgresInstance) -> None:
     """Create stats_temp_directory before Postgres 15. Debian puts it in /run, and recreates it only when its own scripts start Postgres."""
     with contextlib.suppress(ActionError, OSError, ValueError):  # it already exists, or the start reports the problem
-        if int((instance.data_dir / "PG_VERSION").read_text(encoding="ascii")) < 15:
+        if major_version(instance.data_dir) < 15:
             directory = instance.data_dir / await read_setting(instance, "stats_temp_directory")
             make_private_directory(directory, instance.data_dir.stat())
 

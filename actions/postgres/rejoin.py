@@ -198,8 +198,8 @@ class Rewind(_Rejoin):
         data_dir = self.instance.data_dir
         output = self._begin_phase("rewinding")
         source = f"--source-server={instance.remote_conninfo(self.upstream, self._login, instance.database)}"
-        arguments = ["-D", str(data_dir), source, "--no-ensure-shutdown", "--progress"]
         try:
+            arguments = ["-D", str(data_dir), source, "--no-ensure-shutdown", "--progress", *await self._archive_options()]
             result = await run(instance, "pg_rewind", *arguments, timeout_s=math.inf, login=self._login, output=output)
             if result.code != 0:
                 raise ActionError(f"pg_rewind failed: {result.error_line}")
@@ -207,6 +207,18 @@ class Rewind(_Rejoin):
             if not any(marker in output.content for marker in WRITE_MARKERS):
                 saved_files.discard_saved_files(data_dir)  # nothing was written, so the data is intact
             raise
+
+    async def _archive_options(self) -> tuple[str, ...]:
+        """Return the options with which pg_rewind fetches this member's missing WAL, if it can read a restore_command."""
+        instance = self.instance
+        with contextlib.suppress(ActionError):  # the start reports a broken configuration
+            if not await read_setting(instance, "restore_command"):
+                return ()
+            if instance.config_file in (None, instance.data_dir / MAIN_CONFIG):
+                return ("--restore-target-wal",)
+            if await asyncio.to_thread(files.major_version, instance.data_dir) >= 15:
+                return ("--restore-target-wal", f"--config-file={instance.config_file}")
+        return ()
 
     def _restore_configuration(self, facts: UpstreamFacts) -> None:
         data_dir = self.instance.data_dir

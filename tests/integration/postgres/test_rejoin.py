@@ -139,6 +139,27 @@ async def test_rewind_keeps_local_configuration_files_in_the_data_directory() ->
         assert key.read_text() == "mine"
 
 
+@pytest.mark.parametrize("config_inside", [False, True])
+async def test_rewind_fetches_the_wal_that_it_lacks_from_the_archive(config_inside: bool) -> None:
+    async with AsyncExitStack() as stack:
+        diverged = await make_diverged_pair(stack, VERSIONS[0], config_inside=config_inside, segments=2)
+        old = diverged.old.server
+        (old.data_dir / "standby.signal").unlink()
+        archive = old.directory / "archive"
+        shutil.copytree(old.data_dir / "pg_wal", archive)
+        for path in (archive, *archive.iterdir()):
+            chown_to_os_user(path)
+        old.start()
+        old.psql(f"ALTER SYSTEM SET restore_command = 'cp {archive}/%f %p'")
+        current_segment = old.psql("SELECT pg_walfile_name(pg_current_wal_lsn())")
+        old.stop()
+        for path in (old.data_dir / "pg_wal").glob("?" * 24):
+            if path.name < current_segment:
+                path.unlink()
+        await diverged.old.do(rewind(diverged))
+        await assert_rejoined(diverged)
+
+
 async def test_standby_that_was_ahead_of_the_timeline_switch_is_rewound() -> None:
     async with AsyncExitStack() as stack:
         primary = stack.enter_context(new_server(VERSIONS[0]))

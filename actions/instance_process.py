@@ -20,6 +20,9 @@ from agent.watchdog.process import age_s
 
 POLL_S = 0.005
 LOG_TAIL_BYTES = 16 * 1024
+FLAGS_FIELD = 6
+PENDING_SIGNALS_FIELD = 28
+PF_EXITING = 0x4
 EXITED_STATES = (b"Z", b"X")
 """The states of a process that has exited but has not been reaped yet."""
 
@@ -37,6 +40,15 @@ def identify_process(pid: int) -> Process | None:
         fields = stat_fields(pid)
         return None if fields[0] in EXITED_STATES else Process(pid, int(fields[START_TIME_FIELD]))
     return None
+
+
+def is_exiting(pid: int) -> bool:
+    """Return whether the process has been killed, is exiting or is gone. On a busy host, a killed process lingers until it gets a CPU."""
+    try:
+        fields = stat_fields(pid)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError | ProcessLookupError)
+    return bool(int(fields[FLAGS_FIELD]) & PF_EXITING or int(fields[PENDING_SIGNALS_FIELD]) >> (signal.SIGKILL - 1) & 1)
 
 
 def parent_of(pid: int) -> int | None:

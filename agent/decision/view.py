@@ -29,7 +29,7 @@ class ServiceState(StrEnum):
     DOWN = "down"
     """None of its processes exists."""
     STARTING = "starting"
-    """Its processes exist, but it does not respond to queries yet."""
+    """Its processes exist, but it accepts no queries, because it is starting or shutting down."""
     STANDBY = "standby"
     """It responds, and is read-only."""
     PRIMARY = "primary"
@@ -265,6 +265,8 @@ class ServiceView:
     """The Unix time up to which a standby is known to have the primary's writes, or None. Shown in plans; no rule reads it."""
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None
+    is_stopping: bool = False
+    """Whether a service in the state STARTING is in fact shutting down. Reported only; no rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -507,6 +509,8 @@ class MemberView:
     """What the name at which it is probed resolves to there (daemon/lost_names.py). No rule reads it."""
     reads_recent_history: bool = False
     """Whether its agent understands a `history` that is only the recent part (replication/recent_history.py)."""
+    is_stopping: bool = False
+    """As in ServiceView. It is not a state of its own, because older agents could not read that."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.decision.view import ServiceState
+from agent.decision.view import MemberView, ServiceState, ServiceView
 
 _NAMES = {"postgres": "PostgreSQL", "redis": "Redis", "sentinel": "Redis"}
 _STATES = {
@@ -31,7 +31,8 @@ def primary_name(engine: str) -> str:
     return "primary" if engine in _NAMES else "active instance"
 
 
-def state_text(engine: str, state: ServiceState, node: str = "") -> str:
+def state_text(engine: str, service: ServiceView | MemberView, node: str = "") -> str:
     """Return a text such as `PostgreSQL is down`, or `PostgreSQL on pg1 is down` if a node is given."""
     where = f" on {node}" if node else ""
-    return f"{service_name(engine)}{where} {_STATES_OF_ENGINE.get((engine, state), _STATES[state])}"
+    text = "is shutting down" if service.is_stopping else _STATES_OF_ENGINE.get((engine, service.state), _STATES[service.state])
+    return f"{service_name(engine)}{where} {text}"

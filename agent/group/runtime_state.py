@@ -514,6 +514,7 @@ class GroupRuntimeState:
             inventory=for_heartbeat(service.inventory, others),
             logical_slots=service.logical_slots,
             state=service.state,
+            is_stopping=service.is_stopping,
             position=service.position,
             history=service.history,
             reads_recent_history=True,

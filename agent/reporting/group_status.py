@@ -223,7 +223,7 @@ def _problem(view: View, member: MemberView | None, role: Role, leader: str | No
     if view.lease.record is not None and role is Role.STANDBY and (difference := shared_settings_mismatch(view.lease.record, member)):
         return difference
     if role is Role.LEADER and member.state is not ServiceState.PRIMARY:
-        return f"holds the lease, but {state_text(view.group.engine, member.state)}"
+        return f"holds the lease, but {state_text(view.group.engine, member)}"
     if role is Role.LEADER:
         absent = (vip.sentence or f"{vip.name} is not assigned" for vip in member.vips if vip.state is not VipState.PRESENT)
         return member.write_refusal or next(absent, member.warning)
@@ -236,7 +236,7 @@ def _standby_problem(member: MemberView, record: LeaseRecord | None, leader: str
     if member.state is ServiceState.PRIMARY:
         return "accepts writes but is not the leader"
     if member.state is not ServiceState.STANDBY:
-        return state_text(engine, member.state)
+        return state_text(engine, member)
     assigned = [vip.name for vip in member.vips if vip.present]
     if assigned and leader is not None:
         return f"has {', '.join(assigned)} but is not the leader"

@@ -94,6 +94,8 @@ def _state_text(view: View, decision: Decision, commands: tuple[Command, ...]) -
         return decision.sync_wait.sentence
     if situation is Situation.CRASHED:
         return f"{service_name(engine)} on {view.node} {_down_reason(view, decision)}"
+    if situation is Situation.PROMOTING and view.service.state is not ServiceState.STANDBY:
+        return f"{view.node} holds the lease, but {state_text(engine, view.service)}"
     if situation is Situation.REJOINING or (situation is Situation.DIVERGED and any(isinstance(c, RejoinService) for c in commands)):
         return _rejoin_text(view, holder, commands)
     if situation is Situation.DIVERGED and (diverged := decision.context.diverged) is not None:
@@ -123,6 +125,8 @@ def _down_reason(view: View, decision: Decision) -> str:
     stopping_command = _stopping_command(view)
     if stopping_command is not None:
         return f"was {'stopped' if isinstance(stopping_command, StopService) else 'fenced'} ({stopping_command.cause})"
+    if view.service.is_stopping:
+        return "is shutting down"
     if decision.context.is_past_deadline:
         return "is down, and the lease has expired"
     is_paused = view.lease.record is not None and view.lease.record.paused
@@ -157,10 +161,10 @@ def _rejoin_text(view: View, leader: str, commands: tuple[Command, ...]) -> str:
             return f"{view.node} has diverged from the primary {command.leader}; rewinding"
         if isinstance(command, RejoinService):
             return f"reinitialising {view.node} with a full copy from the primary {command.leader}"
-    local = state_text(view.group.engine, view.service.state, view.node)
+    local = state_text(view.group.engine, view.service, view.node)
     leader_member = view.members.get(leader)
     if leader == view.node:
         return f"{local}, and {leader} no longer holds a valid lease"
     if leader_member is not None and leader_member.state is not ServiceState.PRIMARY:
-        return f"{view.node} is waiting for the leader, because {state_text(view.group.engine, leader_member.state, leader)}"
+        return f"{view.node} is waiting for the leader, because {state_text(view.group.engine, leader_member, leader)}"
     return f"{local} and does not follow the leader {leader} yet"

@@ -148,7 +148,7 @@ def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObse
     if service.state is ServiceState.UNKNOWN:
         return WriteObservation(view.node, now, service.sentence or "the service has not been checked yet", accepts_writes=None)
     if service.state is not ServiceState.PRIMARY:
-        return WriteObservation(view.node, now, state_text(view.group.engine, service.state), service.since, accepts_writes=False)
+        return WriteObservation(view.node, now, state_text(view.group.engine, service), service.since, accepts_writes=False)
     return _from_primary(view.node, service.polled_at or now, *write_refusal(service, wait))
 
 
@@ -163,9 +163,7 @@ def _from_heartbeat(member: MemberView, engine: str) -> WriteObservation:
             member.name, member.heartbeat_at, "the agent cannot determine the state of the service", accepts_writes=None
         )
     if member.state is not ServiceState.PRIMARY:
-        return WriteObservation(
-            member.name, member.heartbeat_at, state_text(engine, member.state), member.heartbeat_at, accepts_writes=False
-        )
+        return WriteObservation(member.name, member.heartbeat_at, state_text(engine, member), member.heartbeat_at, accepts_writes=False)
     return _from_primary(member.name, member.heartbeat_at, member.refusal_cause, member.write_refusal)
 
 

@@ -296,6 +296,7 @@ class SceneBuilder:
             was_primary_before_bootstrap=section.pop("took_writes", default=False),
             archived_timeline=section.pop("archived_timeline", 0),
             is_busy=section.pop("is_busy", default=False),
+            is_stopping=section.pop("is_stopping", default=False),
             is_waiting_for_disk=section.pop("is_waiting_for_disk", default=False),
             pending_restore=section.pop("pending_restore", ""),
         )

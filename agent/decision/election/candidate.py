@@ -174,7 +174,7 @@ def _holder_state_text(holder: MemberView | None, engine: str) -> str:
     """Describe the lease holder as the current leader, or give the state of its service if that is not the primary."""
     if holder is None or holder.state is ServiceState.PRIMARY:
         return "current leader"
-    return f"holds the lease, but {state_text(engine, holder.state)}"
+    return f"holds the lease, but {state_text(engine, holder)}"
 
 
 def needs_only_sync_set(name: str, ranking: Ranking, replicas: tuple[Replica, ...]) -> bool:
@@ -260,7 +260,7 @@ def _objection(
     if member.has_duplicate_name:
         return Objection(ObjectionKind.NOT_HEARD, member.problem)
     if member.state is not ServiceState.STANDBY:
-        return Objection(ObjectionKind.SERVICE, state_text(group.engine, member.state))
+        return Objection(ObjectionKind.SERVICE, state_text(group.engine, member))
     if member.diverged is not None:
         return Objection(ObjectionKind.HISTORY, f"diverged: {member.diverged.sentence}")
     if member.outdated_data and name == record.holder:

@@ -93,7 +93,7 @@ def unconfirmed_members(ctx: Context) -> tuple[str, ...]:
     missing = (
         ctx.view.members[name] for name in sorted(ctx.group.members) if name not in {*confirmed, ctx.view.node} and name in ctx.view.members
     )
-    return tuple(f"{member.name} ({member.problem or state_text(ctx.group.engine, member.state)})" for member in missing)
+    return tuple(f"{member.name} ({member.problem or state_text(ctx.group.engine, member)})" for member in missing)
 
 
 def unreachable_members(ctx: Context) -> tuple[str, ...]:

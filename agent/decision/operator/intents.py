@@ -50,7 +50,7 @@ def _timed_out(ctx: Context, intent: Intent) -> IntentResult | None:
     if any(attempt.record.paused != is_paused for attempt in ctx.held_lease.attempts):
         return None
     if intent.kind is IntentKind.SWITCHOVER:
-        state = f"{ctx.view.node} holds the lease, and {state_text(ctx.group.engine, ctx.state)}"
+        state = f"{ctx.view.node} holds the lease, and {state_text(ctx.group.engine, ctx.view.service)}"
     elif not is_paused:
         state = "The group is not paused"
     elif intent.kind is IntentKind.RESUME:
@@ -80,10 +80,8 @@ def _evaluate_pause(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] |
     if not ctx.record.paused or not ctx.is_watchdog_disarmed or may_unseal(ctx):
         return None
     if ctx.state is not ServiceState.PRIMARY:
-        return (
-            IntentOutcome.DONE,
-            f"the group is paused, but {state_text(ctx.group.engine, ctx.state, ctx.view.node)}. It is not restarted until you resume",
-        )
+        state = state_text(ctx.group.engine, ctx.view.service, ctx.view.node)
+        return IntentOutcome.DONE, f"the group is paused, but {state}. It is not restarted until you resume"
     return IntentOutcome.DONE, "the group is paused. Automatic failover is off, and quorate will not start or stop the service"
 
 

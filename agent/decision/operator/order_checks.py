@@ -217,7 +217,7 @@ def reinit_refusal(ctx: Context, node: str) -> Refusal | None:
         return Refusal(f"{node} is the leader", "Switch over to another member first")
     if record.paused:
         return Refusal("the group is paused", f"Run `quorate resume {ctx.group.name}` first")
-    state = ctx.view.members[record.holder].state
-    if state is ServiceState.PRIMARY:
+    leader = ctx.view.members[record.holder]
+    if leader.state is ServiceState.PRIMARY:
         return None
-    return Refusal(f"there is no primary to copy from: {state_text(ctx.group.engine, state, record.holder)}")
+    return Refusal(f"there is no primary to copy from: {state_text(ctx.group.engine, leader, record.holder)}")

@@ -20,7 +20,7 @@ import psycopg
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import is_any_runnable, oldest_age_s, parent_of
+from actions.instance_process import is_any_runnable, is_exiting, oldest_age_s, parent_of
 from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import ControlState, read_offline
@@ -157,7 +157,7 @@ class PostgresReader:
 
     async def _read(self, timeout_s: float) -> ServiceView:
         pid = self._find_postmaster()
-        if pid is None or is_killed_but_blocked(pid):
+        if pid is None or is_killed_but_blocked(pid) or is_exiting(pid):
             return await self._read_stopped()
         self._offline = None
         process = (pid, process_start_time(pid) or 0)
@@ -169,6 +169,8 @@ class PostgresReader:
                 if facts.in_recovery:
                     must_restart = await self._restart_reason(process, facts, connection, timeout_s)
         except ProbeFailed as error:
+            if is_exiting(pid):
+                return await self._read_stopped()
             return self._unresponsive_view(process, error.failure.reason, error.failure.sentence)
         except TimeoutError:
             return self._unresponsive_view(process, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s")
@@ -294,8 +296,9 @@ class PostgresReader:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
         if reason is Reason.STARTING and self._has_lost_a_process(process):
             return ServiceView(ServiceState.CRASHED, sentence="a Postgres process has crashed, and the server is in crash recovery")
-        is_hung = self._responded_process == process and reason not in TRANSIENT_REASONS
-        return ServiceView(ServiceState.HUNG if is_hung else ServiceState.STARTING, sentence=sentence)
+        if self._responded_process == process and reason not in TRANSIENT_REASONS:
+            return ServiceView(ServiceState.HUNG, sentence=sentence)
+        return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=is_stopping(self._data_dir))
 
     def _has_lost_a_process(self, postmaster: tuple[int, int]) -> bool:
         """Return whether a postmaster that rejects connections is a primary in crash recovery, as after the death of one backend.

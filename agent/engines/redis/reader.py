@@ -17,7 +17,7 @@ from functools import partial
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import Process, is_any_runnable, oldest_age_s
+from actions.instance_process import Process, is_any_runnable, is_exiting, oldest_age_s
 from actions.redis.aof_position import last_position, record_position
 from actions.redis.files import HistoryEntry, is_sealed
 from actions.redis.instance import Address, RedisInstance
@@ -171,7 +171,7 @@ class RedisReader:
         is_busy_reply = isinstance(error, Refused) and error.code == "BUSY"  # only after busy-reply-threshold, and only in a script
         if is_busy_reply or (self._responded_process == process and reason not in TRANSIENT_REASONS):
             return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=is_busy_reply or is_any_runnable(process[:1]))
-        return ServiceView(ServiceState.STARTING, sentence=sentence)
+        return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=is_exiting(process[0]))
 
     async def _timeline_of(self, facts: RedisFacts) -> HistoryEntry | None:
         if self._history_entry is None or self._history_entry.replication_id != facts.replication_id:

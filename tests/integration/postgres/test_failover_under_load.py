@@ -244,3 +244,17 @@ async def test_killed_backend_counts_as_a_crash_unless_the_operator_controls_the
                 assert (await service.read(WAIT_LIMIT_S)).state is state
             finally:
                 await service.close()
+
+
+async def test_server_that_shuts_down_is_reported_as_stopping() -> None:
+    with new_server(VERSIONS[0]) as server:
+        server.start()
+        async with member(server, "a") as node, AsyncExitStack() as stack:
+            service = PostgresAdapter(node.instance, {}, 2.0)
+            stack.push_async_callback(service.close)
+            assert not (await service.read(WAIT_LIMIT_S)).is_stopping
+            indicator = service.crash_indicator_pid()
+            occupy_checkpointer(server)
+            os.kill(server.pid(), signal.SIGINT)
+            await eventually_async(lambda: indicator not in server.processes())
+            assert (await service.read(WAIT_LIMIT_S)).is_stopping

@@ -38,6 +38,7 @@ MEMBER = MemberView(
     ),
     ("192.0.2.11",),
     reads_recent_history=True,
+    is_stopping=True,
 )
 STORED = b"""
 {"beat":1,"incarnation":"life-1","state":"standby","position":{"timeline":2,"lsn":7},"history":[{"timeline":1,"switch_lsn":3}],
@@ -57,7 +58,7 @@ STORED = b"""
 "preconditions":{"findings":[{"name":"vip_link","node":"pg1","state":"failed","severity":"critical","group":"","subject":"","sentence":"",
 "consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1"}],"has_vip_link":false,"tested_for":"id","login_request":"own",
 "login_answers":[{"request":"other","failures":[{"purpose":"monitor login","sentence":"rejected","is_rejected":true}]}]},
-"addresses":["192.0.2.11"],"reads_recent_history":true}
+"addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true}
 """
 
 

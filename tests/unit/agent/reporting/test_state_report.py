@@ -45,3 +45,18 @@ def test_a_switchover_is_not_reported_as_a_crash() -> None:
     decision = decide(Memory(last_primary_epoch=7), view.view, view.now)
     assert "was stopped (switchover)" in state_report(view.view, decision)
     assert is_routine(view.view, decision)
+
+
+@pytest.mark.parametrize(
+    ("service", "situation", "fragment"),
+    [
+        ({"state": "starting", "is_stopping": True}, "crashed", "is shutting down"),
+        ({"state": "starting"}, "promoting", "is starting"),
+        ({"state": "unknown"}, "promoting", "unknown state"),
+    ],
+)
+def test_a_leader_reports_the_state_that_its_service_is_in(service: dict, situation: str, fragment: str) -> None:
+    view = scene({"node": "pg1", "service": service})
+    decision = decide(Memory(last_primary_epoch=7), view.view, view.now)
+    assert decision.situation.value == situation
+    assert fragment in state_report(view.view, decision)

@@ -531,3 +531,14 @@ async def test_writes_are_refused_from_the_age_at_which_postgres_stops_assigning
     server.answer = replace(FACTS, in_recovery=False)
     server.reader.refusals.transaction_age = age
     assert (await server.reader.read(WAIT_LIMIT_S)).refusal_cause == cause
+
+
+async def test_postmaster_that_is_killed_during_a_poll_has_crashed(server: FakeServer) -> None:
+    async def connect_while_killed() -> Connection:
+        server.stop()
+        raise ProbeFailed(Reason.REFUSED, "it refuses connections")
+
+    server.start()
+    server.oldest_process_age_s = 60.0
+    server.reader._connect = connect_while_killed
+    assert (await server.reader.read(WAIT_LIMIT_S)).state is ServiceState.CRASHED

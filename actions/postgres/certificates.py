@@ -6,9 +6,11 @@ import contextlib
 from collections.abc import Iterable
 from pathlib import Path
 
+import psycopg
+
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import request_reload
-from actions.postgres.session import PostgresSession
+from actions.postgres.session import PostgresSession, error_summary
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import Tls, TlsError
@@ -22,8 +24,20 @@ async def tls_files(instance: PostgresInstance, session: PostgresSession) -> dic
     return {str(name): instance.data_dir / file for name, file in await session.rows(_FILES, (list(_SETTINGS),)) if file}
 
 
+async def unreadable_tls_file(instance: PostgresInstance, session: PostgresSession) -> str:
+    """Return why the server cannot open one of its TLS files, or "". It tries that itself, because the agent may be another user."""
+    for name in await tls_files(instance, session):
+        try:
+            await session.rows("SELECT pg_read_binary_file(current_setting(%s), 0, 0)", (name,))
+        except (psycopg.errors.UndefinedFile, psycopg.errors.InsufficientPrivilege) as error:
+            return error_summary(error)
+    return ""
+
+
 async def unusable_certificate(instance: PostgresInstance, session: PostgresSession) -> str:
     """Return why a running server could not load its certificate and key if it were restarted, or "". An encrypted key is not tested."""
+    if problem := await unreadable_tls_file(instance, session):
+        return problem
     files = await tls_files(instance, session)
     if not files or (await session.rows("SHOW ssl_passphrase_command"))[0][0]:
         return ""

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from actions.instance_process import last_lines
 from actions.postgres.instance import PostgresInstance
+from actions.postgres.process import current_postmaster
 from agent.toolkit.masking import mask
 
 _MESSAGE = re.compile(r"\b(?:DEBUG|LOG|INFO|NOTICE|WARNING|ERROR|FATAL|PANIC|DETAIL|HINT|CONTEXT|STATEMENT|QUERY|LOCATION):  .*")
@@ -46,11 +47,14 @@ def start_error(instance: PostgresInstance, offset: int = 0) -> str:
 
 
 def log_sizes(instance: PostgresInstance) -> dict[Path, int]:
-    """Return the size of each log that the server may be writing. Blocks."""
+    """Return the size of each log that the server may be writing, including the standard error of an adopted one. Blocks."""
+    postmaster = current_postmaster(instance.data_dir)
+    standard_error = None if postmaster is None else Path(f"/proc/{postmaster.pid}/fd/2")
     sizes = {}
-    for log in filter(None, (_collector_log(instance.data_dir), instance.log_file)):
+    for log in filter(None, (_collector_log(instance.data_dir), instance.log_file, standard_error)):
         with contextlib.suppress(OSError):
-            sizes[log] = log.stat().st_size
+            if log.is_file():
+                sizes[log] = log.stat().st_size
     return sizes
 
 

@@ -9,9 +9,11 @@ from typing import TypeVar
 
 from pydantic import TypeAdapter
 
+from actions.postgres.certificates import unreadable_tls_file
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.managed_files import BEGIN, Contents
 from actions.postgres.server_log import tls_reload_error
+from actions.postgres.session import PostgresSession
 from agent.configuration.document import Problem
 from agent.engines.contract import SettingsRefused
 from agent.engines.postgres.probe import declines_tls
@@ -70,11 +72,19 @@ async def require_loaded(
         raise SettingsRefused([Problem(wanted.rules_place[:-1], "Postgres did not reload its configuration; see its log for the cause")])
     place = next((wanted.places[name] for name in wanted.changed_from(old.parameters) if name.lower().startswith("ssl")), None)
     if place is not None and has_tls:
-        if cause := await asyncio.to_thread(tls_reload_error, log_sizes):
+        if cause := await asyncio.to_thread(tls_reload_error, log_sizes) or await _unreadable_tls_file(instance):
             raise SettingsRefused([Problem(place, f"Postgres rejects the TLS settings: {cause}")])
         if await declines_tls(wanted.logins[1].target):
             sentence = "Postgres could not turn TLS on; check ssl_cert_file and ssl_key_file, and see the server's log for the cause"
             raise SettingsRefused([Problem(place, sentence)])
+
+
+async def _unreadable_tls_file(instance: PostgresInstance) -> str:
+    session = PostgresSession(instance)
+    try:
+        return await unreadable_tls_file(instance, session)
+    finally:
+        await session.disconnect()
 
 
 async def describe_values(instance: PostgresInstance, wanted: WantedSettings, changed: Collection[str]) -> list[str]:

@@ -274,7 +274,7 @@ class ManagedSettings:
         await self._load(old)
         remaining = lockouts.first_new(before, await lockouts.local_lockouts(wanted))
         outcome = "The previous settings do not help; check the server's other files" if remaining else "The change was undone"
-        place = wanted.rules_place if new.hba != old.hba else wanted.rules_place[:-1]
+        place = wanted.rules_place if new.hba != old.hba and not changed else wanted.rules_place[:-1]
         if len(places := [wanted.places[name] for name in changed if name in wanted.places]) == 1 and new.hba == old.hba:
             place = places[0]
         raise SettingsRefused([Problem(place, f"with these settings, {lockout}. {outcome}")])

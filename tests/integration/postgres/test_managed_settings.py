@@ -192,14 +192,22 @@ async def test_reload_reports_what_a_new_session_has(node: Node) -> None:
     assert await agent.apply_settings(node.configuration(parameters)) == (notes[1], notes[3])
 
 
-async def test_tls_settings_that_postgres_ignores_are_refused() -> None:
+@pytest.mark.parametrize("log", ["quorate's", "its own", "silent"])
+async def test_tls_settings_that_postgres_ignores_are_refused(log: str) -> None:
     """Postgres only logs that it keeps its previous TLS settings, and would not start again."""
     with PostgresServer() as server:
         initdb_with_tls(server, trustme.CA())
+        mistakes = {"ssl_key_file": "missing.key", "ssl_ciphers": "NONE"}
+        if log != "quorate's":
+            (server.data_dir / "standby.signal").touch()
+            server.start()
+        if log == "silent":
+            server.psql("ALTER SYSTEM SET log_min_messages = panic")
+            del mistakes["ssl_ciphers"]
         node = Node(server)
         agent = await node.running_agent()
         try:
-            for name, value in (("ssl_key_file", "missing.key"), ("ssl_ciphers", "NONE")):
+            for name, value in mistakes.items():
                 before = server.psql(f"SHOW {name}")
                 with pytest.raises(SettingsRefused) as refusal:
                     await agent.apply_settings(node.configuration({name: value}))

@@ -1,39 +1,67 @@
-"""Recognises a crash loop: a container or unit that is restarted again and again, and so is running whenever it is probed. Pure."""
+"""Recognises a crash loop: a container or unit that is restarted again and again, and so is running whenever it is probed."""
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from pydantic import TypeAdapter
 
 from checks.base import Level
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, alert_only
+from checks.network import Progress
+from checks.state_file import StatefulOptions
+from checks.stored_entries import StoredEntries
 
 RESTARTS = 3
 WINDOW_S = 600
 
 
+class RestartWatchOptions(DefaultLevelOptions, StatefulOptions):
+    """The options of a check type that recognises crash loops."""
+
+
+@dataclass(frozen=True, slots=True)
+class Restarts:
+    """A counter of automatic restarts, and when the last few were seen."""
+
+    count: int
+    seen_wall_s: tuple[float, ...] = ()
+
+    def recent_wall_s(self, now_wall_s: float) -> tuple[float, ...]:
+        return tuple(wall_s for wall_s in self.seen_wall_s if abs(now_wall_s - wall_s) <= WINDOW_S)
+
+    def updated(self, count: int, now_wall_s: float) -> Restarts:
+        """Apply a reading. A counter that falls belongs to something that was recreated or started by hand, and begins again."""
+        if count < self.count:
+            return Restarts(count)
+        new_wall_s = (now_wall_s,) * min(count - self.count, RESTARTS)
+        return Restarts(count, (*self.recent_wall_s(now_wall_s), *new_wall_s)[-RESTARTS:])
+
+
+_STORED = TypeAdapter(dict[str, dict[str, Restarts]])
+
+
 class RestartWatch:
-    """Follows the counters of automatic restarts. Restarts before the first reading do not count, because their times are unknown."""
+    """Follows the counters on one `host`. Restarts before the first reading do not count, because their times are unknown."""
 
-    def __init__(self, level: Level, options: DefaultLevelOptions) -> None:
+    def __init__(self, level: Level, options: RestartWatchOptions, host: str = "") -> None:
         self.is_enabled = level is not Level.LIVENESS or options.has_default_level
-        self._counts: dict[str, int] = {}
-        self._times_s: dict[str, deque[float]] = {}
+        self._stored = StoredEntries(options.state_file, host, _STORED, "recent restarts")
+        self._restarts: dict[str, Restarts] = {}
 
-    def update(self, counts: Mapping[str, int], now_s: float) -> None:
-        """Take a reading, by name. A counter that falls belongs to something that was recreated or started by hand, and begins again."""
-        self._times_s = {name: times_s for name, times_s in self._times_s.items() if counts.get(name, -1) >= self._counts[name]}
-        for name, count in counts.items():
-            if (new := count - self._counts.get(name, count)) > 0:
-                self._times_s.setdefault(name, deque(maxlen=RESTARTS)).extend([now_s] * min(new, RESTARTS))
-        self._counts = dict(counts)
-
-    def findings(self, now_s: float) -> Iterator[Finding]:
-        """Yield a finding for each crash loop. It is alert-only, because it outlasts the last crash."""
-        for name, times_s in self._times_s.items() if self.is_enabled else ():
-            if len(times_s) == RESTARTS and now_s - times_s[0] <= WINDOW_S:
-                sentence = (
-                    f"{name} is in a crash loop: at least {RESTARTS} restarts in {WINDOW_S // 60} min, and {self._counts[name]} in all"
-                )
-                yield alert_only(Cause.CRASH_LOOP, sentence)
+    async def findings(self, counts: Mapping[str, int], now_wall_s: float, progress: Progress) -> list[Finding]:
+        """Take a reading, by name, and return a finding for each crash loop. It is alert-only, because it outlasts the last crash."""
+        if not self.is_enabled:
+            return []
+        stored = await self._stored.load_once(progress)
+        known = self._restarts | {name: restarts for name, restarts in stored.items() if restarts.recent_wall_s(now_wall_s)}
+        self._restarts = {name: known.get(name, Restarts(count)).updated(count, now_wall_s) for name, count in counts.items()}
+        await self._stored.save({name: restarts for name, restarts in self._restarts.items() if restarts.seen_wall_s}, progress)
+        rate = f"at least {RESTARTS} restarts in {WINDOW_S // 60} min"
+        return [
+            alert_only(Cause.CRASH_LOOP, f"{name} is in a crash loop: {rate}, and {restarts.count} in all")
+            for name, restarts in self._restarts.items()
+            if len(restarts.seen_wall_s) == RESTARTS
+        ]

@@ -13,7 +13,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from importlib import import_module
-from itertools import islice
 from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field, model_validator
@@ -21,8 +20,7 @@ from pydantic import AfterValidator, Field, model_validator
 from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState, DockerClient, DockerError, Replicas
 from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
-from checks.crash_loop import RestartWatch
-from checks.default_level import DefaultLevelOptions
+from checks.crash_loop import RestartWatch, RestartWatchOptions
 from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown
 from checks.network import Progress, Reason, TargetCheck
 from checks.tls_trust import TlsCheckOptions, explain_connect_error
@@ -44,7 +42,7 @@ def _validate_host(value: str) -> str:
     return value
 
 
-class DockerOptions(TlsCheckOptions, DefaultLevelOptions):
+class DockerOptions(TlsCheckOptions, RestartWatchOptions):
     """Options of `type: docker`."""
 
     container: Annotated[str, Field(pattern=f"^{_NAME}$")] | None = None
@@ -127,7 +125,7 @@ shop-container:
         super().__init__(level, options, "the Docker Engine")
         import_module(SDK_MODULE)  # a check is built in a worker or a thread, and no run has to wait for this
         self._restarts: int | None = None
-        self._watch = RestartWatch(level, options)
+        self._watch = RestartWatch(level, options, options.host)
         self._engine = DockerClient(options.host, math.inf, options.client_tls)
 
     async def _probe_target(self, progress: Progress) -> Result:
@@ -135,7 +133,7 @@ shop-container:
         try:
             async with asyncio.timeout(TIMEOUT_SHARE * progress.timeout_s):
                 if self.options.container is None:
-                    return await self._probe_service()
+                    return await self._probe_service(progress)
                 container = await self._engine.inspect(self.options.container)
         except TimeoutError:
             return alert_only(Cause.TIMEOUT, f"Docker did not respond within {progress.timeout_s:g} s").result()
@@ -146,15 +144,15 @@ shop-container:
             self._restarts = container.restarts
         finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
         facts = DockerFacts(container.state.value, container.health, container.restarts, container.image)
-        return self._conclude(finding, {self.options.container: container}, facts)
+        return await self._conclude(progress, finding, {self.options.container: container}, facts)
 
-    def _conclude(self, finding: Finding, containers: Mapping[str, Container], facts: Facts) -> Result:
-        now_s = time.monotonic()
-        self._watch.update({name: container.restarts for name, container in containers.items()}, now_s)
-        findings = (*islice(self._watch.findings(now_s), 1), finding)
+    async def _conclude(self, progress: Progress, finding: Finding, containers: Mapping[str, Container], facts: Facts) -> Result:
+        counts = {name: container.restarts for name, container in containers.items()}
+        crash_loops = await self._watch.findings(counts, time.time(), progress)
+        findings = (*crash_loops[:1], finding)
         return conclude(findings, joined(findings), facts)
 
-    async def _probe_service(self) -> Result:
+    async def _probe_service(self, progress: Progress) -> Result:
         options = self.options
         name = options.compose_service or options.swarm_service or ""
         containers: Mapping[str, Container] = {}
@@ -176,7 +174,7 @@ shop-container:
             finding = healthy(sentence)
         else:
             finding = (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, sentence)
-        return self._conclude(finding, containers, facts)
+        return await self._conclude(progress, finding, containers, facts)
 
 
 def _engine_failure(error: DockerError) -> Finding:

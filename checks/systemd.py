@@ -10,15 +10,13 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from itertools import islice
 from typing import Annotated, ClassVar
 
 from pydantic import Field
 
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.command import output_of
-from checks.crash_loop import RestartWatch
-from checks.default_level import DefaultLevelOptions
+from checks.crash_loop import RestartWatch, RestartWatchOptions
 from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown
 from checks.network import Progress, TargetCheck, join_some
 
@@ -26,7 +24,7 @@ PROPERTIES = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts", "Co
 MAX_LISTED = 3
 
 
-class SystemdOptions(DefaultLevelOptions):
+class SystemdOptions(RestartWatchOptions):
     """Options of `type: systemd`."""
 
     unit: Annotated[str, Field(pattern=r"^[A-Za-z0-9:_.@\\-]+\.[a-z]+$")] | None = None
@@ -96,7 +94,7 @@ exporter:
             output = await _systemctl(progress, "list-units", "--failed", "--plain", "--no-legend", "--no-pager")
             failed = tuple(line.split()[0] for line in output.splitlines() if line.strip())
             services = await _show(progress, ("Id", "NRestarts"), "*.service") if self._watch.is_enabled else []
-            return self._conclude(_host_finding(failed), services, HostFacts(failed))
+            return await self._conclude(progress, _host_finding(failed), services, HostFacts(failed))
         properties = (await _show(progress, PROPERTIES, unit))[0]
         restarts = int(properties.get("NRestarts") or 0)
         previous_restarts = self._restarts
@@ -107,12 +105,14 @@ exporter:
         if finding.status is Status.HEALTHY and properties.get("SubState") == "exited" and instances:
             units = await _show(progress, ("Id", "ActiveState", "NRestarts"), *sorted(instances))
             finding = _instances_finding(unit, units)
-        return self._conclude(finding, units, SystemdFacts(properties.get("ActiveState", ""), properties.get("SubState", ""), restarts))
+        return await self._conclude(
+            progress, finding, units, SystemdFacts(properties.get("ActiveState", ""), properties.get("SubState", ""), restarts)
+        )
 
-    def _conclude(self, finding: Finding, units: Iterable[Mapping[str, str]], facts: Facts) -> Result:
-        now_s = time.monotonic()
-        self._watch.update({unit.get("Id", ""): int(unit.get("NRestarts") or 0) for unit in units}, now_s)
-        findings = (*islice(self._watch.findings(now_s), MAX_LISTED), finding)
+    async def _conclude(self, progress: Progress, finding: Finding, units: Iterable[Mapping[str, str]], facts: Facts) -> Result:
+        counts = {unit.get("Id", ""): int(unit.get("NRestarts") or 0) for unit in units}
+        crash_loops = await self._watch.findings(counts, time.time(), progress)
+        findings = (*crash_loops[:MAX_LISTED], finding)
         return conclude(findings, joined(findings), facts)
 
 

@@ -47,6 +47,8 @@ class AlertCondition:
     is_down: bool = True
     """False for a check that is only degraded or unknown. It is notified again when it becomes unhealthy."""
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
+    has_verdict: bool = True
+    """False for a check that is unknown, as a failing one is for a few runs after a restart."""
 
     @property
     def is_urgent(self) -> bool:
@@ -64,6 +66,8 @@ class AlertCondition:
         """Return the condition as a channel with this lowest severity sees it. Below that severity it counts as resolved."""
         if not self.is_failing or reaches(self.level, lowest):
             return self
+        if not self.has_verdict:
+            return replace(self, is_failing=None, sentence="")
         return replace(self, is_failing=False, resolved_text=f"{self.subject} is no longer {lowest}, although not yet healthy,")
 
     @property
@@ -144,7 +148,8 @@ def _check_conditions(document: StatusDocument, check_nodes: Mapping[str, frozen
             yield AlertCondition(ConditionKind.CHECK, name, None, resolved_text)
         elif problem is not None:
             verdict = replace(problem.verdict, level=LEVELS[problem.severity])
-            yield _condition(ConditionKind.CHECK, name, resolved_text, verdict, is_down=problem.status is Status.UNHEALTHY)
+            condition = _condition(ConditionKind.CHECK, name, resolved_text, verdict, is_down=problem.status is Status.UNHEALTHY)
+            yield replace(condition, has_verdict=problem.status is not Status.UNKNOWN)
         else:
             is_healthy = name in healthy or any((node, name) not in listed for node in nodes & reporting)
             yield AlertCondition(ConditionKind.CHECK, name, False if is_healthy else None, resolved_text)

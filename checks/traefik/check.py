@@ -162,9 +162,6 @@ edge:
         untracked = (*options.optional_routers, *options.routers)  # the latter are required anyway
         self._known_routers = KnownRouters(options.url, untracked, options.forget_routers_after, options.state_file)
 
-    async def close(self) -> None:
-        self._known_routers.close()
-
     def _headers(self) -> dict[str, str]:
         password = secret_of("password_file", self.options.password, self.options.password_file)
         headers: dict[str, str] = {}

@@ -12,15 +12,13 @@ from itertools import islice
 
 from pydantic import TypeAdapter
 
-from agent.toolkit.files import StorageError
-from agent.toolkit.threads import JobTimeout, Worker
 from checks.findings import Cause, Finding, alert_only
 from checks.network import Progress, join_some
 from checks.state_file import StateFile
+from checks.stored_entries import StoredEntries
 from checks.traefik.facts import Router, State
 
 MAX_ROUTERS = 10_000
-DISK_TIMEOUT_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +31,6 @@ class KnownRouter:
 
 
 _STORED = TypeAdapter(dict[str, dict[str, KnownRouter]])
-"""The file's format: by Traefik's URL, so that a check with another target starts empty, and then by router name."""
 
 
 def updated_routers(
@@ -67,52 +64,18 @@ class KnownRouters:
     """The routers of one check. If its file cannot be used, they are kept in memory, and the run's log says why."""
 
     def __init__(self, url: str, optional: Sequence[str], forget_after_s: float, file: StateFile | None) -> None:
-        self._url = url
         self._optional = (*optional, "*@internal")
         self._forget_after_s = forget_after_s
-        self._file = file
-        self._disk = Worker("traefik routers")
+        self._stored = StoredEntries(file, url, _STORED, "known routers")
         self._known: dict[str, KnownRouter] = {}
-        self._stored: dict[str, KnownRouter] | None = None
-        """The content of the file, or None until it has been read."""
 
     async def compare(self, routers: Sequence[Router], now_wall_s: float, progress: Progress) -> list[Finding]:
         """Remember the current routers, and return findings for the previously known routers that have disappeared."""
-        if self._file is not None and self._stored is None:
-            await self._load(self._file, progress)
+        self._known = await self._stored.load_once(progress) | self._known
         known = updated_routers(self._known, routers, now_wall_s, self._forget_after_s)
         self._known = {name: router for name, router in known.items() if not self._is_optional(name)}
-        if self._file is not None and self._stored not in (None, self._known):
-            await self._save(self._file, progress)
+        await self._stored.save(self._known, progress)
         return list(_findings(self._known, routers))
-
-    def close(self) -> None:
-        self._disk.stop()
 
     def _is_optional(self, name: str) -> bool:
         return any(fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}@*") for pattern in self._optional)
-
-    async def _load(self, file: StateFile, progress: Progress) -> None:
-        try:
-            content = await self._disk.run(lambda _: file.read(), _disk_timeout_s(progress))
-            self._stored = _STORED.validate_json(content).get(self._url, {})
-        except (FileNotFoundError, ValueError):
-            self._stored = {}
-        except (OSError, JobTimeout) as error:
-            progress.log.add(f"cannot read the known routers from {file.path}: {error}")
-        else:
-            self._known = self._stored | self._known
-
-    async def _save(self, file: StateFile, progress: Progress) -> None:
-        content = _STORED.dump_json({self._url: self._known})
-        try:
-            await self._disk.run(lambda _: file.write(content), _disk_timeout_s(progress))
-        except (StorageError, JobTimeout) as error:
-            progress.log.add(f"cannot save the known routers: {error}")
-        else:
-            self._stored = self._known
-
-
-def _disk_timeout_s(progress: Progress) -> float:
-    """Return the deadline for a file operation. It is short, because a slow disk must not make the probe time out."""
-    return min(DISK_TIMEOUT_S, (progress.timeout_s - progress.elapsed_s) / 3)

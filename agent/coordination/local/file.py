@@ -73,7 +73,10 @@ def describe_error(error: sqlite3.Error, path: Path) -> str:
     if code in {PERM, READONLY, CANTOPEN}:
         return f"this user cannot open {path} for writing"
     if code in {CORRUPT, NOTADB}:
-        return f"{path} is corrupt or is not a quorate store ({error})"
+        return (
+            f"{path} is corrupt or is not a quorate store ({error}). To begin a new store, stop the agents and move the file away."
+            " Silences, jobs and traffic weights are then lost, and each group needs `quorate recover`"
+        )
     if code == IOERR:
         return f"I/O error on {path} ({getattr(error, 'sqlite_errorname', error)})"
     return f"{path}: {error}"

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from checks.base import Level, Result, RunLog, Status
 from checks.docker import DockerCheck, DockerFacts, DockerOptions, ServiceFacts
+from checks.state_file import StateFile
 from tests.polling import eventually_async
 from tests.servers.docker import IMAGE, DockerServer
 
@@ -100,14 +102,16 @@ async def test_replicas_of_a_compose_service_are_counted(engine: DockerServer) -
     assert await state() == (Status.UNHEALTHY, too_few, ServiceFacts(0, 2))
 
 
-async def test_compose_service_in_a_crash_loop_is_unhealthy(engine: DockerServer) -> None:
+async def test_compose_service_in_a_crash_loop_is_unhealthy(engine: DockerServer, tmp_path: Path) -> None:
     labels = (f"--label=com.docker.compose.{label}" for label in ("project=shop", "service=worker", "oneoff=False"))
     engine.create("shop-worker-1", "sleep 1; exit 3", "--restart=always", *labels)
     engine.cli("start", "shop-worker-1")
-    check = DockerCheck(Level.READINESS, DockerOptions(compose_service="shop/worker", host=engine.host))
+    file = StateFile(tmp_path / "checks" / "worker.json")
+    options = DockerOptions(compose_service="shop/worker", host=engine.host).with_state_file(file)
+    first_check = DockerCheck(Level.READINESS, options)
 
     async def result_while_it_runs() -> Result | None:
-        result = await probe(check)
+        result = await probe(DockerCheck(Level.READINESS, options) if file.path.exists() else first_check)  # as after a restart
         return result if result.causes == ("crash_loop",) else None
 
     result = await eventually_async(result_while_it_runs)

@@ -2,7 +2,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from agent.decision.event_kind import ConditionKind, EventKind
+from agent.decision.severity import Severity
 from agent.decision.view import ServiceState
 from agent.notifications.conditions import AlertCondition, alert_conditions, channel_condition, event_notice, is_wanted
 from agent.notifications.notices import Stage
@@ -71,6 +74,12 @@ def test_failing_check_is_one_condition_however_many_nodes_report_it() -> None:
     assert condition_of(ConditionKind.CHECK, replace(document(), checks=(), others=unreachable)).is_failing is None, (
         "no reachable node runs the check"
     )
+
+
+@pytest.mark.parametrize(("status", "is_failing"), [("unhealthy", True), ("unknown", None), ("degraded", False), ("healthy", False)])
+def test_a_check_without_a_verdict_does_not_resolve_a_page(status: str, is_failing: bool | None) -> None:
+    condition = condition_of(ConditionKind.CHECK, replace(document(), checks=(replace(check_status(status=status), severity="critical"),)))
+    assert condition.limited_to(Severity.CRITICAL).is_failing is is_failing
 
 
 def test_gate_that_only_waits_for_its_hold_time_is_not_failing() -> None:

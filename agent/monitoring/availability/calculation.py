@@ -14,6 +14,10 @@ from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, Availability, Objective, ObjectiveState, Outage, UptimeReport
 from agent.monitoring.availability.spans import Span, clipped, reconcile, with_joined_outages
 
+_BAR_LETTERS = "-mhm?du"
+_SHORT_MAINTENANCE, _HEALTHY, _MAINTENANCE, _UNKNOWN, _DEGRADED, _UNHEALTHY = range(1, len(_BAR_LETTERS))
+"""The rank of each state in a bar, which is also the position of its letter."""
+
 
 @dataclass(frozen=True, slots=True)
 class Definition:
@@ -97,11 +101,11 @@ def shortened(part: NodePart) -> NodePart:
 
 def availability_of(subject: Subject, node: str, definition: Definition, spans: Sequence[Span], query: UptimeQuery) -> Availability:
     """Return the figures for spans that lie within the elapsed part of the period."""
-    columns = tuple(zip(*spans, strict=True))[2:8] or ((),) * 6
-    healthy_ms, degraded_ms, down_ms, unknown_ms, maintenance_ms, outages = map(sum, columns)
+    starts_ms, ends_ms, *counts = tuple(zip(*spans, strict=True))[:8] or ((),) * 8
+    healthy_ms, degraded_ms, down_ms, unknown_ms, maintenance_ms, outages = map(sum, counts)
     available_ms = healthy_ms + degraded_ms
     observed_ms = available_ms + down_ms + unknown_ms
-    covered_ms = observed_ms + maintenance_ms - sum(_overlaps_ms(spans))
+    covered_ms = observed_ms + maintenance_ms - sum(_overlaps_ms(starts_ms, ends_ms))
     unobserved_ms = max(0, query.elapsed_end_ms - query.start_ms - covered_ms)
     objective = None
     if (ratio := definition.objective_ratio) is not None:
@@ -123,13 +127,15 @@ def availability_of(subject: Subject, node: str, definition: Definition, spans: 
     )
 
 
-def _overlaps_ms(spans: Sequence[Span]) -> Iterator[int]:
+def _overlaps_ms(starts_ms: Iterable[int], ends_ms: Iterable[int]) -> Iterator[int]:
     """Yield the periods that were recorded twice, because the clock was set back."""
     covered_until_ms = 0
-    for span in spans:
-        if span.start_ms < covered_until_ms:
-            yield min(span.end_ms, covered_until_ms) - span.start_ms
-        covered_until_ms = max(covered_until_ms, span.end_ms)
+    for start_ms, end_ms in zip(starts_ms, ends_ms, strict=True):
+        if start_ms < covered_until_ms:
+            yield min(end_ms, covered_until_ms) - start_ms
+            covered_until_ms = max(covered_until_ms, end_ms)
+        else:
+            covered_until_ms = end_ms
 
 
 def _objective(ratio: float, observed_ms: int, unavailable_ms: int, unobserved_ms: int, future_ms: int) -> Objective:
@@ -148,19 +154,19 @@ def _bars(spans: Sequence[Span], query: UptimeQuery) -> str:
     count = min(query.bars, MAX_BARS)
     origin_ms = query.start_ms
     bar_ms = math.ceil((query.end_ms - origin_ms) / count)
-    bits = dict.fromkeys("Mhm?du", 0)  # a bit for each bar that has the state; `M` is short maintenance
+    bar_starts_ms = [origin_ms + index * bar_ms for index in range(count + 1)]
+    ranks = [0] * count
     for start_ms, end_ms, healthy, degraded, unhealthy, unknown, maintenance, _, _, _ in spans:
         if unhealthy or degraded or unknown:
-            state = "u" if unhealthy else "d" if degraded else "?"
+            rank = _UNHEALTHY if unhealthy else _DEGRADED if degraded else _UNKNOWN
         else:
-            state = "m" if 2 * maintenance >= bar_ms else "h" if healthy else "M"
-        bits[state] |= (2 << (end_ms - 1 - origin_ms) // bar_ms) - (1 << (start_ms - origin_ms) // bar_ms)
-    letters = ["-"] * count
-    for state, bars in bits.items():
-        for index in range(bars.bit_length()):
-            if bars >> index & 1:
-                letters[index] = state
-    return "".join(letters).lower()
+            rank = _MAINTENANCE if 2 * maintenance >= bar_ms else _HEALTHY if healthy else _SHORT_MAINTENANCE
+        index = (start_ms - origin_ms) // bar_ms
+        while bar_starts_ms[index] < end_ms:
+            if ranks[index] < rank:  # noqa: PLR1730 - max() would double the time
+                ranks[index] = rank
+            index += 1
+    return "".join([_BAR_LETTERS[rank] for rank in ranks])
 
 
 def _outage(subject: Subject, node: str, span: Span, query: UptimeQuery) -> Outage:

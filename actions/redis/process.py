@@ -8,23 +8,14 @@ accepts no connections and exits by itself, but is still a process of the servic
 from __future__ import annotations
 
 import contextlib
-import shutil
 from pathlib import Path
 
 from actions.instance_process import Process, all_pids, has_working_directory, identify_process, runs_as_owner
+from agent.toolkit.redis_programs import SERVER_PROGRAMS
 
 ROLE_FILE = "quorate.role"
-SERVER_PROGRAMS = ("redis-server", "valkey-server")
-"""The possible names of the server's program."""
 CHILD_TITLES = (b"redis-rdb", b"redis-aof", b"redis-module", b"valkey-rdb", b"valkey-aof", b"valkey-module")
 """The prefixes of the process titles of its forked children."""
-
-
-def find_server_program(directory: Path | None, name: str | None) -> str:
-    """Return the server's program in `directory` or on PATH: the one called `name`, or else whichever is installed."""
-    names = SERVER_PROGRAMS if name is None else (name,)
-    program = next((candidate for candidate in names if shutil.which(candidate, path=directory)), names[0])
-    return program if directory is None else str(directory / program)
 
 
 def recorded_process(data_dir: Path) -> Process | None:

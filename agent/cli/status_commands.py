@@ -11,7 +11,8 @@ from agent.cli.api_client import ApiClient
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, GroupArgument, Output, client_command, console, echo, echo_json, echo_stderr
 from agent.coordination.history import HistoryEntry
-from agent.decision.forecast import NO_CANDIDATE, Blocker
+from agent.decision.blocker import Blocker
+from agent.decision.forecast import NO_CANDIDATE
 from agent.decision.situation import Situation
 from agent.reporting.check_verdicts import backup_verdict
 from agent.reporting.explanation import Explanation

@@ -12,7 +12,8 @@ from rich.text import Text
 
 from agent.cli.traffic_view import traffic_lines
 from agent.coordination.history import LEADER_CHANGES, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
-from agent.decision.forecast import PAUSED, Blocker
+from agent.decision.blocker import Blocker
+from agent.decision.forecast import PAUSED
 from agent.decision.group import FenceLayer
 from agent.decision.view import ServiceState, VipState
 from agent.reporting.backup_status import BackupStatus

@@ -4,45 +4,43 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.peers.keys import AcceptedKeys
-from agent.group.disk.decision_record import RecordRing
-from agent.group.disk.journal import Journal
-from agent.group.disk.state_directory import StateDirectory
-from agent.group.failsafe_voter import FailsafeVoter
-from agent.group.fences.watchdog_client import WatchdogClient
-from agent.group.loop import GroupLoop
 from agent.reporting.events import EventLog
-from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import Metrics
 from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:
     from agent.coordination.peers.client import PeerClient
     from agent.engines.sentinel.loop import SentinelLoop
+    from agent.group.failsafe_voter import FailsafeVoter
+    from agent.group.fences.watchdog_client import WatchdogClient
+    from agent.group.loop import GroupLoop
     from agent.jobs.service import Jobs
+    from agent.reporting.group_watch import GroupWatch
     from agent.web.tokens import TokenFile
 
 
 @dataclass(slots=True)
 class Parts:
-    """The groups of this node, and what their control loops need."""
+    """What the agent's components share. groups.py adds the watchdog and the groups, if the node is in any."""
 
     configuration: Configuration
     node: str
     incarnation: str
     clock: Clock
-    state_dir: StateDirectory
-    journal: Journal
-    decision_records: RecordRing
+    directory: Path
+    """This node's state directory."""
+    lock_fd: int
+    """Holds the lock on `directory`."""
     coordinator: Coordinator
     """The coordinator of this node's own site."""
     coordinators: Mapping[str, Coordinator]
     """The coordinators by site, if each site has its own."""
-    watchdog: WatchdogClient | None
     audit: EventLog
     metrics: Metrics
     configuration_digest: bytes = b""
@@ -50,6 +48,7 @@ class Parts:
     tokens: TokenFile | None = None
     peer_keys: AcceptedKeys | None = None
     peers: PeerClient | None = None
+    watchdog: WatchdogClient | None = None
     failsafe_voters: dict[str, FailsafeVoter] = field(default_factory=dict)
     groups: dict[str, GroupLoop] = field(default_factory=dict)
     sentinel_groups: dict[str, SentinelLoop] = field(default_factory=dict)

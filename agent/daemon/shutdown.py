@@ -9,11 +9,14 @@ import asyncio
 import signal
 from collections.abc import Mapping
 from enum import Enum
+from typing import TYPE_CHECKING
 
 import structlog
 
-from agent.group.loop import GroupLoop
 from agent.toolkit import sd_notify
+
+if TYPE_CHECKING:
+    from agent.group.loop import GroupLoop
 
 log = structlog.get_logger()
 

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.configuration.model import Configuration, Group, RemoteFence
-from agent.configuration.routing import commands_of
+from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.peers.keys import AcceptedKeys
-from agent.group.context import RemoteFence as Means
-from agent.routing.hooks import HookSpec
 from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:
@@ -32,19 +29,6 @@ def peers_of(configuration: Configuration, node: str, keys: AcceptedKeys, clock:
     tls = configuration.api.tls
     addresses = {name: other.api for name, other in configuration.nodes.items()}
     return PeerClient(node, addresses, keys, clock, None if tls is None else peer_tls_context(tls))
-
-
-def build_remote_fencer(configuration: Configuration, fence: RemoteFence) -> Means:
-    """Build the operator's remote fencing method, which stops a former primary on another host."""
-    from agent.group.fences.remote_fence import RemoteFencer  # noqa: PLC0415 - imported only when needed
-
-    return RemoteFencer(fence, {name: node.address for name, node in configuration.nodes.items()})
-
-
-def hooks_of(group: Group) -> tuple[HookSpec, ...]:
-    """Return the group's hook commands, in the order of the configuration file."""
-    hooks = [entry.hook for entry in group.follows_leader if entry.hook is not None]
-    return tuple(HookSpec(role, command, hook.timeout) for hook in hooks for role, command in commands_of(hook))
 
 
 async def open_coordinator(configuration: Configuration, clock: Clock, site: str | None = None) -> Coordinator:

@@ -104,7 +104,7 @@ class RecoverGroup(Command, resource=Resource.LEASE):
 class RequestPromises(Command, resource=Resource.FAILSAFE, stored_as="AskPromises"):
     """Request a failsafe acknowledgement from every voter, to extend this node's lease while no renewal commits.
 
-    `wrote_to` and `awaited_standbys` report the state of the primary to the voters; see `failsafe.PromiseRequest`.
+    `wrote_to` and `awaited_standbys` report the state of the primary to the voters; see `promise.PromiseRequest`.
     """
 
     wrote_to: Position | None = None

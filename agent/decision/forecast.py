@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from enum import StrEnum
 
+from agent.decision.blocker import Blocker
 from agent.decision.conditions import is_waiting_for_other_site
 from agent.decision.context import Context
 from agent.decision.election.candidate import ObjectionKind, Ranking
@@ -21,29 +21,6 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.safeguards import missing_fences_for_promotion
 from agent.decision.situation import Situation
 from agent.decision.view import ServiceState
-
-
-class Blocker(StrEnum):
-    """The stable name of a reason that blocks or delays a failover. Used as a metric label."""
-
-    NO_LEASE = "no_lease"
-    BLIND = "blind"
-    WENT_BACK = "went_back"
-    PAUSED = "paused"
-    NO_HEIR = "no_heir"
-    LAG = "lag"
-    SYNC_SET = "sync_set"
-    TERMS_DIFFER = "terms_differ"
-    TOO_FEW_VOTERS = "too_few_voters"
-    VETO = "veto"
-    PROMISE = "promise"
-    NO_SESSION = "no_session"
-    FENCES_MISSING = "fences_missing"
-    DEBTS = "debts"
-    COOLDOWN = "cooldown"
-    LOSS = "loss"
-    AWAITING_SITE = "awaiting_site"
-    SITE_DELAY = "site_delay"
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,11 +12,11 @@ from enum import StrEnum
 from typing import ClassVar
 
 from agent.decision.command import Command, HookRole
-from agent.decision.failsafe import Promise
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import HeldLease, LeaseRecord, ObservedLease, Position, Receipt
 from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder, OrderKind
 from agent.decision.preconditions import PreconditionReport
+from agent.decision.promise import Promise
 from agent.decision.transaction import Entry
 from agent.toolkit.instant import Instant
 

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Protocol, cast
 from actions.base import ActionTooLate, CancellableWait, Guard
 from agent.coordination.coordinator import Coordinator
 from agent.decision.command import Command, SetSyncNames, StopReceiving
-from agent.decision.failsafe import PromiseReply, PromiseRequest, covers_epoch, is_in_force
+from agent.decision.failsafe import covers_epoch, is_in_force
 from agent.decision.group import FenceLayer
 from agent.decision.operator.order import OrderRequest
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.decision.sites import is_move
 from agent.engines.contract import Service
 from agent.group.disk.journal import JournalOutcome

@@ -12,18 +12,10 @@ import contextlib
 from dataclasses import replace
 
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
-from agent.decision.failsafe import (
-    Promise,
-    PromiseReply,
-    PromiseRequest,
-    StoredPromise,
-    VoterState,
-    is_in_force,
-    new_promise,
-    refusal_reason,
-)
+from agent.decision.failsafe import VoterState, is_in_force, new_promise, refusal_reason
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord, LeaseState
+from agent.decision.promise import Promise, PromiseReply, PromiseRequest, StoredPromise
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_directory import GroupState
 from agent.group.runtime_state import GroupRuntimeState

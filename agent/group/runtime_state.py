@@ -17,12 +17,12 @@ from agent.decision import failsafe
 from agent.decision.command import Command, IntentOutcome, RunHooks
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.election.veto import primaries_to_watch
-from agent.decision.failsafe import Promise, PromiseRequest
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, Position, reconcile
 from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder
 from agent.decision.preconditions import PreconditionReport
+from agent.decision.promise import Promise, PromiseRequest
 from agent.decision.replication.durability import SyncWait, with_signs_of_life, write_refusal
 from agent.decision.replication.recent_history import MAX_BRANCHES, recent_history
 from agent.decision.settings import for_heartbeat

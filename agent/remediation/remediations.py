@@ -10,10 +10,8 @@ from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator, Refused
 from agent.coordination.remediation_runs import KEY_PREFIX, PAUSE_KEY, STEP_GUARD_KEY, StoredPause, parse_runs, write_operation
 from agent.coordination.values import encode
-from agent.daemon.group_operations import GroupOperations
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
-from agent.group.loop import GroupLoop
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.silences import Silences
 from agent.policies.alert_matching import MatchedAlerts
@@ -30,6 +28,7 @@ TIMEOUT_S = 5.0
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
+    from agent.group.loop import GroupLoop
     from agent.remediation.remediator import Remediator
 
 
@@ -50,8 +49,11 @@ class Remediations:
         self._clock = clock
         self._coordinator = coordinator
         self._audit = audit
-        groups = GroupOperations(clock, coordinator, audit, loops, sentinel_groups)
-        self._remediator_args = (node, clock, coordinator, gates, audit, groups, silences)
+        self._node = node
+        self._gates = gates
+        self._loops = loops
+        self._sentinel_groups = sentinel_groups
+        self._silences = silences
         self.intake = AlertIntake(clock, coordinator, audit)
         self._remediator: Remediator | None = None
 
@@ -59,10 +61,12 @@ class Remediations:
         """Apply a new configuration, and start the remediator if this is the first one with remediations."""
         self.intake.reconfigure(configuration)
         if self._remediator is None and configuration.remediations:
-            await import_in_thread("agent.remediation.remediator")  # it loads an HTTP client
+            await import_in_thread("agent.remediation.remediator")  # it loads an HTTP client and the operations on groups
+            from agent.daemon.group_operations import GroupOperations  # noqa: PLC0415
             from agent.remediation.remediator import Remediator  # noqa: PLC0415
 
-            self._remediator = Remediator(*self._remediator_args)
+            groups = GroupOperations(self._clock, self._coordinator, self._audit, self._loops, self._sentinel_groups)
+            self._remediator = Remediator(self._node, self._clock, self._coordinator, self._gates, self._audit, groups, self._silences)
         if self._remediator is not None:
             self._remediator.reconfigure(configuration)
 

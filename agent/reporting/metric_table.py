@@ -13,7 +13,7 @@ from functools import partial
 from itertools import permutations
 from typing import TYPE_CHECKING
 
-from agent.decision.forecast import Blocker
+from agent.decision.blocker import Blocker
 from agent.decision.group import FenceLayer
 from agent.decision.situation import SentinelSituation, Situation
 from agent.decision.view import CircuitState, EndpointView, RefusalCause

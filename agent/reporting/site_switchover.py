@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision.forecast import Blocker
+from agent.decision.blocker import Blocker
 from agent.decision.view import ServiceState
 from agent.reporting.orders import PlanStatus
 from agent.reporting.status import GroupStatus

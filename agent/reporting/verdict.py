@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
-from agent.decision.forecast import Blocker
+from agent.decision.blocker import Blocker
 from agent.decision.operator.order import OrderKind
 from agent.decision.operator.order_advice import Advice
 from agent.decision.situation import Situation

@@ -8,7 +8,7 @@ from __future__ import annotations
 import abc
 from collections.abc import Callable
 
-from agent.decision.failsafe import PromiseReply, PromiseRequest
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.group.context import ExecutorContext
 from agent.group.failsafe_voter import FailsafeVoter
 from agent.group.loop import GroupLoop
@@ -106,7 +106,7 @@ class AgentProcess(abc.ABC):
 
     @abc.abstractmethod
     def on_watchdog_started(self) -> None:
-        """Reconnect to a restarted watchdog, as app.py does."""
+        """Reconnect to a restarted watchdog, as daemon/groups.py does."""
 
     def on_service_exit(self) -> None:
         self.group.on_service_exit()

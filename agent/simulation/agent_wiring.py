@@ -1,4 +1,4 @@
-"""Connects the agent's real control loop and executors to simulated I/O, as daemon/app.py does to real I/O."""
+"""Connects the agent's real control loop and executors to simulated I/O, as daemon/groups.py does to real I/O."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from collections.abc import Callable
 from agent.coordination.two_sites import ActiveSiteCoordinator
 from agent.decision.command import CommandResult, RenewLease
 from agent.decision.decide import Decision
-from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.decision.group import FenceLayer
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.decision.view import View
 from agent.group.context import ExecutorContext
 from agent.group.disk.persistent_state import PersistentGroupState

@@ -14,7 +14,6 @@ from typing import Any
 from agent.decision.command import Command, HookRole, IntentOutcome, RejoinMode
 from agent.decision.context import Context
 from agent.decision.election.quorum import votes_needed
-from agent.decision.failsafe import Promise
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import (
     Acknowledged,
@@ -32,6 +31,7 @@ from agent.decision.lease import (
 from agent.decision.memory import Memory
 from agent.decision.operator.order import Divergence, NodeEpochState
 from agent.decision.preconditions import PreconditionReport, PreconditionResult
+from agent.decision.promise import Promise
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import (

@@ -7,8 +7,9 @@ from dataclasses import replace
 
 from agent.coordination.values import VoteValue, encode
 from agent.decision.command import CastVote, Command
-from agent.decision.failsafe import PromiseReply, PromiseRequest, new_promise, refusal_reason
+from agent.decision.failsafe import new_promise, refusal_reason
 from agent.decision.lease import vote_key
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.decision.transaction import Operation, Verb
 from agent.group.commands import executor
 from agent.group.commands import votes as vote_writer

@@ -63,7 +63,7 @@ def is_within(name: str, package: str) -> bool:
 
 CORE = (
     *("agent.toolkit.instant", "agent.decision.transaction", "agent.decision.lease", "agent.decision.lease_record"),
-    "agent.decision.failsafe",
+    *("agent.decision.failsafe", "agent.decision.promise"),
 )
 
 ENGINE_RULES = ("agent.decision", "agent.toolkit.instant", *(f"agent.engines.{name}.rules" for name in ("postgres", "redis", "service")))
@@ -86,6 +86,7 @@ LAYERS = (
     Layer("agent.coordination.coordinator", PURE, ("agent.decision.transaction",)),
     Layer("agent.decision.lease_record", PURE),
     Layer("agent.decision.lease", PURE, ("agent.toolkit.instant", "agent.decision.transaction", "agent.decision.lease_record")),
+    Layer("agent.decision.promise", PURE, ("agent.toolkit.instant", "agent.decision.lease_record")),
     Layer("agent.decision.failsafe", PURE, CORE),
     Layer("agent.monitoring.rise_fall", PURE, ("checks.base", "agent.toolkit.instant")),
     Layer("agent.decision", PURE, (*CORE, "agent.toolkit.text")),

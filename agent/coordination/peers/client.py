@@ -18,7 +18,7 @@ import aiohttp
 
 from agent.coordination.peers.keys import AcceptedKeys, PeerKeys
 from agent.coordination.peers.signing import MAC_HEADER, PEER_HEADER, STAMP_HEADER, SignedReply, SignedRequest, find_signing_key
-from agent.decision.failsafe import PromiseReply, PromiseRequest
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import PeerError

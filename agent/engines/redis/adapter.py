@@ -20,7 +20,7 @@ from actions.redis.diverged_files import keep_files
 from actions.redis.files import HistoryEntry
 from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
 from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, StartFailed, Stop
-from actions.redis.process import find_server, find_server_program, recorded_process
+from actions.redis.process import find_server, recorded_process
 from actions.redis.replication import (
     Copy,
     Follow,
@@ -46,6 +46,7 @@ from agent.engines.redis.resync import ResyncForecast
 from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_rewrite, record_start
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.redis_programs import find_server_program
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.watchdog.deadline import TargetKind
 from checks.network import ProbeFailed, Reason

@@ -12,8 +12,8 @@ from dataclasses import replace
 
 from agent.decision import failsafe
 from agent.decision.command import RequestPromises
-from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.decision.lease import HeldLease
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.group.commands.lease import arm_fences
 from agent.group.context import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused, PeerError

@@ -10,9 +10,9 @@ from typing import Protocol
 
 from agent.decision import failsafe
 from agent.decision.command import HookRole
-from agent.decision.failsafe import StoredPromise
 from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark
 from agent.decision.lease import HeldLease, LeaseRecord
+from agent.decision.promise import StoredPromise
 from agent.decision.view import LastHookRun
 from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, TakeoverIntent, Writer
 from agent.toolkit.files import StorageError, WriteOutcomeUnknown

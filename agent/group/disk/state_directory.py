@@ -1,4 +1,4 @@
-"""The node's state directory: the files of each group, and a lock that admits only one agent.
+"""The files of each group in the node's state directory.
 
 State on which other nodes' safety depends (a vote, a takeover, a promotion) is durable before it is sent. The high-water mark (epoch,
 sequence) has its own file, written without fsync, so a power failure can lose only its latest value.
@@ -13,9 +13,7 @@ Those that always are, `joined_epoch`, `seen_timeline` and a lease record's `ack
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import json
-import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,14 +21,13 @@ from typing import Any
 
 import structlog
 
-from agent.decision.failsafe import StoredPromise
 from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark, TimedMark
 from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import Acknowledged
+from agent.decision.promise import StoredPromise
 from agent.decision.view import LastHookRun
 from agent.toolkit.codec import CodecError, dumps, loads, to_json
-from agent.toolkit.errors import AlreadyRunning
-from agent.toolkit.files import StorageError, WriteOutcomeUnknown, make_private_dir, reason_of, replace_file, write_error
+from agent.toolkit.files import StorageError, WriteOutcomeUnknown, make_private_dir, reason_of, replace_file
 from agent.toolkit.threads import JobTimeout, Ticket, Worker
 
 log = structlog.get_logger()
@@ -128,13 +125,12 @@ class GroupState:
 
 
 class StateDirectory:
-    """One node's state directory, locked by this process. Create it with `open`."""
+    """One node's state directory, which the caller has locked (daemon/state_lock.py). Create it with `open`."""
 
-    def __init__(self, path: Path, writer: Writer, lock_fd: int) -> None:
+    def __init__(self, path: Path, writer: Writer) -> None:
         self.path = path
         self.writer = writer
         """The current process, which is recorded in each saved state."""
-        self._lock_fd = lock_fd
         self._worker = Worker("quorate-state")
         self._write_error = ""
         self._reset_messages: dict[str, str] = {}
@@ -147,18 +143,9 @@ class StateDirectory:
 
     @classmethod
     def open(cls, path: Path, writer: Writer) -> StateDirectory:
-        """Lock the directory, creating it with mode 0700 if necessary. Raises `AlreadyRunning` or `StorageError`.
-
-        It blocks, so call it only at startup.
-        """
-        make_private_dir(path)
-        lock_fd = _lock_directory(path / "agent.lock")
-        try:
-            make_private_dir(path / "groups")
-        except StorageError:
-            os.close(lock_fd)
-            raise
-        return cls(path, writer, lock_fd)
+        """Create the directories with mode 0700 if necessary. It blocks, so call it only at startup. Raises `StorageError`."""
+        make_private_dir(make_private_dir(path) / "groups")
+        return cls(path, writer)
 
     def load(self, group: str) -> GroupState:
         """Load a group's state. A state copied from another machine counts as lost. It blocks, so call it only at startup."""
@@ -269,11 +256,7 @@ class StateDirectory:
         _write_number(self._timeline_file(group), state.seen_timeline)
 
     def close(self) -> None:
-        """Unlock the directory."""
         self._worker.stop()
-        if self._lock_fd >= 0:
-            os.close(self._lock_fd)
-            self._lock_fd = -1
 
     def _file(self, group: str) -> Path:
         return self.path / "groups" / f"{group}.json"
@@ -315,31 +298,3 @@ def _encode(state: GroupState) -> bytes:
             if not json_object.get(name):
                 json_object.pop(name, None)
     return json.dumps(fields, separators=(",", ":")).encode()
-
-
-def _lock_directory(path: Path) -> int:
-    try:
-        lock_fd = os.open(path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
-    except OSError as error:
-        raise write_error(path, error) from error
-    try:
-        fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        holder = os.pread(lock_fd, 32, 0).decode("ascii", "replace").strip()
-        os.close(lock_fd)
-        owner = f"pid {holder}" if holder else "pid unknown"
-        raise AlreadyRunning(f"another agent ({owner}) is using the state directory {path.parent}") from None
-    except OSError as error:
-        os.close(lock_fd)
-        raise write_error(path, error) from error
-    _write_pid(lock_fd)
-    return lock_fd
-
-
-def _write_pid(lock_fd: int) -> None:
-    """Overwrite the pid in place, which needs no free space on most file systems. Only `config reload` and messages depend on it."""
-    length = 0
-    with contextlib.suppress(OSError):
-        length = os.pwrite(lock_fd, f"{os.getpid()}\n".encode(), 0)
-    with contextlib.suppress(OSError):
-        os.ftruncate(lock_fd, length)

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from agent.configuration.check_labels import labels_of
 from agent.configuration.model import Configuration
@@ -21,7 +22,6 @@ from agent.monitoring.availability.report import HALF_HOUR_MS, HALF_HOURS, Day
 from agent.monitoring.availability.spans import Span, State
 from agent.monitoring.availability.store import Changes, Latencies, Store
 from agent.monitoring.scheduler import CheckState
-from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant
@@ -32,6 +32,9 @@ from agent.toolkit.text import without_controls
 from agent.toolkit.threads import JobTimeout, Worker
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
+
+if TYPE_CHECKING:
+    from agent.reporting.write_availability import WriteAvailability
 
 TICK_S = 1.0
 SAVE_EVERY_TICKS = 60

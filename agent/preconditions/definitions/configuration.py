@@ -15,7 +15,7 @@ from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
 from agent.configuration.postgres_settings import durability_risk, lacks_address, parameter_path, value_text
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.severity import Severity
-from agent.preconditions.catalogue import all_preconditions
+from agent.preconditions.catalogue import OPTIONAL_SUBJECTS, all_preconditions
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_duration
@@ -28,10 +28,12 @@ _risk = partial(precondition, Scope.FILE, Severity.INFO, in_check=Severity.WARNI
 def accepted_names(context: Context) -> Iterator[Observation]:
     """Each entry of `preconditions.accept` names a known precondition, node and group."""
     configuration = context.configuration
+    engines = {group.engine for group in configuration.groups.values()}
     for index, entry in enumerate(configuration.preconditions.accept):
-        names = [known.name for known in all_preconditions({group.engine for group in configuration.groups.values()})]
-        if entry.name not in names:  # this may import the client library of another engine
-            names = [known.name for known in all_preconditions()]
+        for subjects in ((), {"group", "doctor", *engines}, OPTIONAL_SUBJECTS):  # each imports more than the one before
+            names = [known.name for known in all_preconditions(subjects)]
+            if entry.name in names:
+                break
         for key, value, known in (
             ("name", entry.name, names),
             ("node", entry.node, configuration.nodes),

@@ -12,7 +12,6 @@ from collections.abc import AsyncIterator, Iterator
 from functools import partial
 from pathlib import Path
 
-from actions.redis.process import find_server_program
 from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.document import Path as Place
 from agent.configuration.document import dotted_path
@@ -24,6 +23,7 @@ from agent.daemon.start_files import start_files
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.toolkit.files import is_locked
+from agent.toolkit.redis_programs import find_server_program
 from checks.network import RESOLVER, ProbeFailed
 
 RESOLVE_TIMEOUT_S = 2.0

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 from agent.decision import failsafe
 from agent.decision.context import Context
-from agent.decision.failsafe import Promise, VoterSet, VoterState
+from agent.decision.failsafe import VoterSet, VoterState
 from agent.decision.lease import HeldLease, LeaseRecord, Terms
+from agent.decision.promise import Promise
 from agent.group import failsafe_voter
 from agent.group.context import ExecutorContext
 from agent.group.disk.state_directory import GroupState

@@ -16,8 +16,8 @@ from typing import cast
 from actions.base import ActionError, Guard
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
 from agent.decision.command import RejoinMode
-from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.decision.lease import Position, Promotion
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.decision.transaction import Transaction
 from agent.decision.view import ServiceState, ServiceView
 from agent.group.context import CommandJournal

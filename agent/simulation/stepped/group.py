@@ -12,8 +12,8 @@ from dataclasses import replace
 from typing import NamedTuple, cast
 
 from agent.coordination.coordinator import Committed, Refused
-from agent.decision.failsafe import PromiseRequest
 from agent.decision.lease import LeaseState
+from agent.decision.promise import PromiseRequest
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.simulation.scheduler import InvariantViolation
 from agent.simulation.stepped.host import Event, HostFacts

@@ -20,9 +20,9 @@ from typing import NamedTuple, cast
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.heartbeat import Heartbeat, encode_heartbeat
-from agent.decision.failsafe import PromiseRequest
 from agent.decision.lease import LeaseRecord, LeaseState, Position, decode_record, lease_key, member_key
 from agent.decision.memory import Memory
+from agent.decision.promise import PromiseRequest
 from agent.decision.transaction import Entry
 from agent.decision.view import Branch, MemberView, Observation, ServiceState
 from agent.engines.rules import decide

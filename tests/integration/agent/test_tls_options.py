@@ -18,7 +18,8 @@ from actions.base import ActionError, Guard
 from actions.endpoint import Leader
 from agent.configuration.check_kinds import build_check
 from agent.configuration.loader import parse
-from agent.daemon.wiring import build_remote_fencer, open_coordinator
+from agent.daemon.groups import build_remote_fencer
+from agent.daemon.wiring import open_coordinator
 from agent.notifications.transports import build_transport
 from agent.remediation.alertmanagers import fetch_open_alerts
 from agent.remediation.remediator import execute_step

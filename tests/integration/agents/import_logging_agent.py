@@ -14,9 +14,9 @@ if __name__ == "__main__":
     sys.addaudithook(log_import)
 
     from agent import __main__
-    from agent.daemon import app
+    from agent.daemon import groups
     from agent.reporting.log_setup import LineWriter
 
     LineWriter.write = lambda _, line: sys.stderr.write(f"{line}\n")  # a queued line could appear after later imports
-    app.FIRST_RENEWAL_TIMEOUT_S = 60.0  # the order must not depend on this machine's speed
+    groups.FIRST_RENEWAL_TIMEOUT_S = 60.0  # the order must not depend on this machine's speed
     sys.exit(__main__.main())

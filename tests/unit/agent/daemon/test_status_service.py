@@ -15,7 +15,8 @@ from agent.coordination.intents import StoredIntent
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode
 from agent.daemon.group_operations import GroupOperations
-from agent.daemon.status_service import COORDINATOR_TIMEOUT_S, StatusService
+from agent.daemon.group_status_service import COORDINATOR_TIMEOUT_S, GroupStatusService
+from agent.daemon.status_service import StatusService
 from agent.decision.event_kind import EventKind
 from agent.decision.lease import intent_key, member_key
 from agent.decision.rules import TABLE
@@ -55,7 +56,13 @@ class StatusHarness:
         self.scheduler = Scheduler(self.clock)
         self.audit = EventLog(self.clock, structlog.get_logger())
         self.service = StatusService(
-            NODE, self.clock, group.node.coordinator, {SPEC.name: group.loop}, self.scheduler, self.audit, empty_history()
+            NODE,
+            self.clock,
+            group.node.coordinator,
+            GroupStatusService(NODE, self.clock, {SPEC.name: group.loop}),
+            self.scheduler,
+            self.audit,
+            empty_history(),
         )
         self.groups = GroupOperations(self.clock, group.node.coordinator, self.audit, {SPEC.name: group.loop}, {})
 
@@ -153,7 +160,7 @@ async def test_node_without_groups_is_ready(status_harness: StatusHarness) -> No
         NODE,
         status_harness.clock,
         status_harness.group.node.coordinator,
-        {},
+        None,
         status_harness.scheduler,
         status_harness.audit,
         empty_history(),
@@ -168,7 +175,7 @@ async def test_node_with_only_gates_reports_an_unreachable_coordinator(status_ha
     coordinator.outage_error = CoordinationError("nobody is there")
     keeper = GateKeeper(NODE, status_harness.clock, coordinator, status_harness.scheduler, status_harness.audit)
     service = StatusService(
-        NODE, status_harness.clock, coordinator, {}, status_harness.scheduler, status_harness.audit, empty_history(), gates=keeper
+        NODE, status_harness.clock, coordinator, None, status_harness.scheduler, status_harness.audit, empty_history(), gates=keeper
     )
     await keeper.reconfigure(parse(GATED, "f", {}))
     try:
@@ -190,11 +197,10 @@ async def test_state_directory_problems_appear_in_the_document(status_harness: S
         NODE,
         status_harness.clock,
         status_harness.group.node.coordinator,
-        {},
+        GroupStatusService(NODE, status_harness.clock, {}, state_dir=state_dir),
         status_harness.scheduler,
         status_harness.audit,
         empty_history(),
-        state_dir=state_dir,
     )
     state_dir.close()
     assert ["cache" in problem for problem in service.status().state_problems] == [True]
@@ -308,11 +314,10 @@ async def test_watchdog_greeting_appears_in_the_document(status_harness: StatusH
         NODE,
         status_harness.clock,
         status_harness.group.node.coordinator,
-        {},
+        GroupStatusService(NODE, status_harness.clock, {}, client),
         status_harness.scheduler,
         status_harness.audit,
         empty_history(),
-        client,
     )
     assert service.status().watchdog == WatchdogStatus(alive=False)
     await client.connect(spawn=True)
@@ -340,9 +345,8 @@ async def test_sentinel_group_is_served_by_the_same_status_service(tmp_path: Pat
     sentinels.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
     scheduler = Scheduler(sentinels.clock)
     coordinator = await LocalCoordinator.open(tmp_path / "coordination.sqlite", sentinels.clock)
-    service = StatusService(
-        "r1", sentinels.clock, coordinator, {}, scheduler, sentinels.audit, empty_history(), sentinel_groups={"cache": sentinels.loop}
-    )
+    statuses = GroupStatusService("r1", sentinels.clock, {}, sentinel_groups={"cache": sentinels.loop})
+    service = StatusService("r1", sentinels.clock, coordinator, statuses, scheduler, sentinels.audit, empty_history())
     groups = GroupOperations(sentinels.clock, coordinator, sentinels.audit, {}, {"cache": sentinels.loop})
     served = service.usable_roles("cache")
     explained = service.explain("cache")

@@ -9,8 +9,9 @@ from hypothesis import strategies as st
 
 from agent.decision import failsafe as rules
 from agent.decision.election.quorum import votes_needed
-from agent.decision.failsafe import Promise, PromiseReply, PromiseRequest, StoredPromise, VoterState
+from agent.decision.failsafe import VoterState
 from agent.decision.lease import Attempt, Debt, HeldLease, LeaseRecord, LeaseState, Receipt, Terms, reconcile, with_attempt
+from agent.decision.promise import Promise, PromiseReply, PromiseRequest, StoredPromise
 from agent.toolkit.instant import Instant
 
 NOW = Instant(1_000 * 10**9, 700 * 10**9)

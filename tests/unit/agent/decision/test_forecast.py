@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from agent.decision.forecast import Blocker, FailoverForecast, Reason, failover_forecast
+from agent.decision.blocker import Blocker
+from agent.decision.forecast import FailoverForecast, Reason, failover_forecast
 from agent.decision.situation import Situation
 from tests.scenarios.building import context
 

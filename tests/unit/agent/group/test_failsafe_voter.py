@@ -12,8 +12,9 @@ import pytest
 from agent.coordination.coordinator import Committed
 from agent.coordination.values import VoteValue, encode
 from agent.decision.command import CastVote, TakeLease
-from agent.decision.failsafe import Promise, PromiseReply, PromiseRequest, StoredPromise, binding_period_s
+from agent.decision.failsafe import binding_period_s
 from agent.decision.lease import LeaseRecord, LeaseState, encode_record, lease_key, vote_key
+from agent.decision.promise import Promise, PromiseReply, PromiseRequest, StoredPromise
 from agent.decision.transaction import Operation, Verb
 from agent.group.commands import lease as lease_writer
 from agent.group.commands import votes as vote_writer

@@ -8,7 +8,6 @@ from actions.base import ActionError
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import encode
 from agent.decision.command import FenceService, StartService
-from agent.decision.failsafe import Promise, PromiseRequest
 from agent.decision.group import FenceLayer, Sites
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import (
@@ -24,6 +23,7 @@ from agent.decision.lease import (
     order_key,
 )
 from agent.decision.operator.order import Order, OrderKind, OrderRequest, slot_of
+from agent.decision.promise import Promise, PromiseRequest
 from agent.decision.transaction import Entry
 from agent.decision.view import Branch, FenceView, InFlight, Observation, Replica, ServiceState, ServiceView
 from agent.group.runtime_state import GroupRuntimeState

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision.forecast import Blocker
+from agent.decision.blocker import Blocker
 from agent.decision.view import EndpointView, ServiceState
 from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
 from agent.reporting.verdict import FIX_ROUTE, STEPS, WAIT_FOR_FAILOVER, with_verdict

@@ -19,7 +19,7 @@ from agent.coordination.peers.signing import (
     SignedRequest,
     find_signing_key,
 )
-from agent.decision.failsafe import PromiseReply, PromiseRequest
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.reporting.metrics import Metrics
 from agent.routing.connection_lists import ConnectionUpdate
 from agent.routing.vip_connections import VipConnections
@@ -76,7 +76,7 @@ async def peer() -> AsyncIterator[Peer]:
         FakeAgent().sources,
         Metrics(),
         Access(None),
-        PeerHandlers(PeerVerifier("pg2", KEYS, ShiftedClock()), {"pg": voter}, {"pg": vips.receive}),
+        PeerHandlers(PeerVerifier("pg2", KEYS, ShiftedClock()), {"pg": voter}, {"pg": vips.receive_encoded}),
     )
     server = await serve(app, "127.0.0.1", 0)
     yield Peer(server, voter)

@@ -18,7 +18,7 @@ from agent.configuration.model import ApiTls
 from agent.coordination.peers.client import PeerClient, peer_tls_context
 from agent.coordination.peers.keys import AcceptedKeys, PeerKeyFile, PeerKeys
 from agent.coordination.peers.signing import STAMP_TTL_S, PeerVerifier
-from agent.decision.failsafe import PromiseReply, PromiseRequest
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.reporting.metrics import Metrics
 from agent.toolkit.codec import dumps
 from agent.toolkit.errors import PeerError

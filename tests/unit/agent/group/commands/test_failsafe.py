@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from agent.decision.command import RequestPromises
-from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.decision.lease import Attempt, HeldLease, LeaseState, with_attempt
+from agent.decision.promise import PromiseReply, PromiseRequest
 from agent.group.commands.failsafe import request_promises
 from agent.toolkit.errors import CoordinationRefused, PeerError
 from tests.polling import eventually_async

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.failsafe import StoredPromise
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import HeldLease
+from agent.decision.promise import StoredPromise
 from agent.group.disk import state_directory as node_state
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent

@@ -3,10 +3,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import resource
 import stat
-import subprocess
-import sys
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -19,7 +16,6 @@ from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease_record import Acknowledged, LeaseRecord, LeaseState, Override, Position, Terms
 from agent.group.disk import state_directory as node_state
 from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent, Writer
-from agent.toolkit.errors import AlreadyRunning
 from agent.toolkit.files import StorageError
 from tests.polling import WAIT_LIMIT_S
 
@@ -57,41 +53,11 @@ def open_state_dir(path: Path) -> Iterator[OpenStateDir]:
         state_dir.close()
 
 
-# ---------------------------------------------------------------------------------------------------- one agent per directory
+# ---------------------------------------------------------------------------------------------------- opening
 
 
 def test_state_directory_is_accessible_only_to_its_owner(open_state_dir: OpenStateDir) -> None:
     assert stat.S_IMODE(open_state_dir().path.stat().st_mode) == 0o700
-
-
-@pytest.mark.extended
-def test_second_agent_is_refused_with_the_pid_of_the_first(path: Path, open_state_dir: OpenStateDir) -> None:
-    code = f"""
-import sys
-from pathlib import Path
-from agent.group.disk.state_directory import StateDirectory, Writer
-folder = StateDirectory.open(Path({str(path)!r}), Writer("b", "m", "i"))
-print("held", flush=True)
-sys.stdin.read()
-"""
-    child = subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    assert child.stdout is not None
-    assert child.stdout.readline() == b"held\n"
-    with pytest.raises(AlreadyRunning, match=rf"another agent \(pid {child.pid}\) is using the state directory {path}"):
-        open_state_dir()
-    child.kill()
-    child.communicate()
-    open_state_dir()
-
-
-def test_lock_file_without_a_pid_still_locks(path: Path, open_state_dir: OpenStateDir) -> None:
-    first = open_state_dir()
-    (path / "agent.lock").write_text("", encoding="ascii")
-    with pytest.raises(AlreadyRunning, match="pid unknown"):
-        StateDirectory.open(path, WRITER)
-    first.close()
-    first.close()
-    StateDirectory.open(path, WRITER).close()
 
 
 def test_unusable_state_directory_raises_a_storage_error(path: Path, tmp_path: Path) -> None:
@@ -104,22 +70,6 @@ def test_unusable_state_directory_raises_a_storage_error(path: Path, tmp_path: P
         StateDirectory.open(path, WRITER)
     (path / "groups").unlink()
     StateDirectory.open(path, WRITER).close()
-    (path / "agent.lock").unlink()
-    (path / "agent.lock").mkdir()
-    with pytest.raises(StorageError, match=r"cannot write .*agent\.lock: Is a directory"):
-        StateDirectory.open(path, WRITER)
-
-
-def test_directory_is_locked_although_the_disk_is_full(path: Path) -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (0, hard))
-    try:
-        first = StateDirectory.open(path, WRITER)
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
-    with pytest.raises(AlreadyRunning):
-        StateDirectory.open(path, WRITER)
-    first.close()
 
 
 # ---------------------------------------------------------------------------------------------------- saving and loading

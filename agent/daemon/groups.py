@@ -1,0 +1,308 @@
+"""Builds, starts and stops this node's groups. Whatever this module imports delays the first lease renewal after a restart."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING
+
+import structlog
+
+from agent.configuration.address import host_and_port
+from agent.configuration.group_spec import group_spec_of
+from agent.configuration.model import Configuration, Group, RemoteFence
+from agent.configuration.routing import commands_of
+from agent.coordination.host_identity import describe_host
+from agent.coordination.two_sites import ActiveSiteCoordinator
+from agent.daemon.parts import Parts
+from agent.decision.command import Resource
+from agent.decision.event_kind import EventKind
+from agent.decision.group import FenceLayer, GroupSpec
+from agent.engines.contract import LeaderProbe
+from agent.engines.parts import build_sentinel_loop, parts_of
+from agent.group.commands.lease import shutdown_warning
+from agent.group.context import ExecutorContext
+from agent.group.context import RemoteFence as Means
+from agent.group.crash_points import CrashPoint
+from agent.group.disk.decision_record import RecordRing
+from agent.group.disk.decision_recorder import Recorder
+from agent.group.disk.journal import Journal, JournalEntry, JournalOutcome
+from agent.group.disk.persistent_state import PersistentGroupState
+from agent.group.disk.state_directory import StateDirectory, Writer
+from agent.group.failsafe_voter import FailsafeVoter, restore_saved_state
+from agent.group.fences.kernel_lease import build_kernel_lease, remove_stale_rules
+from agent.group.fences.watchdog_client import WatchdogClient
+from agent.group.fences.watchdog_settings import may_start_watchdog, needs_watchdog, watchdog_device
+from agent.group.loop import GroupLoop, LoopCallbacks
+from agent.group.runtime_state import GroupRuntimeState
+from agent.reporting.group_reporter import GroupReporter
+from agent.routing.hooks import HookSpec
+from agent.routing.vip_builder import build_vips
+from agent.routing.vips import Vips
+from agent.toolkit.errors import WatchdogError
+from agent.toolkit.files import StorageError
+from agent.toolkit.instant import Instant, has_passed, remaining_s
+from agent.toolkit.machine import boot_id, machine_id
+from agent.toolkit.resolver import is_address
+
+if TYPE_CHECKING:
+    from agent.engines.sentinel.loop import SentinelLoop
+
+log = structlog.get_logger()
+
+SESSION_CLOSE_TIMEOUT_S = 0.3
+WATCHDOG_CONNECT_ATTEMPTS = 2
+"""How often to try to connect to the watchdog at startup.
+
+The watchdog has the lease deadline of the previous agent process. Without it, a healthy primary appears to be running without a lease.
+"""
+WATCHDOG_RETRY_S = 0.2
+FIRST_RENEWAL_TIMEOUT_S = 1.0
+"""How long the rest of the agent waits for the first renewal, which never comes if the coordinator and the peers are unreachable."""
+FIRST_RENEWAL_POLL_S = 0.01
+
+
+def build_remote_fencer(configuration: Configuration, fence: RemoteFence) -> Means:
+    """Build the operator's remote fencing method, which stops a former primary on another host."""
+    from agent.group.fences.remote_fence import RemoteFencer  # noqa: PLC0415 - imported only when needed
+
+    return RemoteFencer(fence, {name: node.address for name, node in configuration.nodes.items()})
+
+
+def hooks_of(group: Group) -> tuple[HookSpec, ...]:
+    """Return the group's hook commands, in the order of the configuration file."""
+    hooks = [entry.hook for entry in group.follows_leader if entry.hook is not None]
+    return tuple(HookSpec(role, command, hook.timeout) for hook in hooks for role, command in commands_of(hook))
+
+
+def _with_lost_names(probe: LeaderProbe, parts: Parts, runtime_state: GroupRuntimeState) -> LeaderProbe:
+    """Add the fallback for names that no longer resolve, if a member has a host name."""
+    nodes = [parts.configuration.nodes[name] for name in runtime_state.group.members]
+    if all(is_address(node.address) and is_address(host_and_port(node.api)[0]) for node in nodes):
+        return probe
+    from agent.daemon.lost_names import LostNameProbe, probed_endpoints  # noqa: PLC0415 - only for such a group
+
+    return LostNameProbe(probe, probed_endpoints(parts.configuration, runtime_state.group.name), runtime_state, parts.clock)
+
+
+class Groups:
+    """The control loops of one node, with their watchdog and their files."""
+
+    def __init__(self, parts: Parts, environment: Mapping[str, str]) -> None:
+        self._parts = parts
+        self._environment = environment
+        self.state_dir = StateDirectory.open(parts.directory, Writer(boot_id(), machine_id(), parts.incarnation))
+        self._journal = Journal.open(parts.directory, parts.incarnation, parts.clock)
+        self._decision_records = RecordRing.open(parts.directory)
+        self.watchdog_lost = asyncio.Event()
+
+    async def build(self) -> None:
+        """Add the watchdog's client and the groups to the agent's parts."""
+        parts = self._parts
+        configuration = parts.configuration
+        node = parts.node
+        if needs_watchdog(configuration, node):
+            parts.watchdog = WatchdogClient(parts.directory, parts.clock, watchdog_device(configuration, node))
+        for name, group in configuration.groups.items():
+            spec = group_spec_of(configuration, name)
+            if node in spec.nodes and group.has_external_failover:
+                parts.sentinel_groups[name] = self._build_sentinel_group(spec)
+            elif node in spec.nodes:
+                parts.groups[name] = self._build_group(spec)
+        host = await describe_host(other.address for name, other in configuration.nodes.items() if name != node) if parts.groups else ""
+        for loop in parts.groups.values():
+            loop.context.runtime_state.host = host
+
+    def _build_sentinel_group(self, spec: GroupSpec) -> SentinelLoop:
+        from agent.engines.sentinel.reporter import SentinelReporter  # noqa: PLC0415 - only if there is such a group
+
+        parts = self._parts
+        name = spec.name
+        node = parts.node
+        group = parts.configuration.groups[spec.name]
+        vips = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
+        persistent_state = PersistentGroupState(self.state_dir, name)
+        loop = build_sentinel_loop(parts.configuration, name, node, parts.clock, parts.audit, persistent_state, hooks_of(group), vips)
+        reporter = SentinelReporter(name, node, parts.clock, parts.audit, parts.metrics, parts.coordinator)
+        loop.on_verdict = reporter.on_verdict
+        loop.drill_note = reporter.drill_note = partial(parts.drill_note, name)
+        return loop
+
+    def _build_group(self, spec: GroupSpec) -> GroupLoop:
+        parts = self._parts
+        engine = parts_of(parts.configuration, spec.name)
+        persistent_state = PersistentGroupState(self.state_dir, spec.name)
+        highest = persistent_state.state.highest
+        runtime_state = GroupRuntimeState(parts.node, parts.incarnation, spec, highest)
+        runtime_state.is_agent_starting = True
+        runtime_state.own_timelines = persistent_state.own_timelines
+        runtime_state.took_writes = persistent_state.state.took_writes
+        restore_saved_state(runtime_state, persistent_state.state, parts.clock.now())
+        active_site = runtime_state.group.active_site
+        coordinator = parts.coordinator if active_site is None else ActiveSiteCoordinator(parts.coordinators, active_site)
+        is_member = parts.node in spec.members
+        group = parts.configuration.groups[spec.name]
+        kernel = None
+        kernel_unavailable_reason = ""
+        if is_member:
+            on_kernel_fence = partial(parts.metrics.service_fenced, spec.name, FenceLayer.KERNEL)
+            kernel, kernel_unavailable_reason = build_kernel_lease(parts.configuration, spec, parts.node, parts.clock, on_kernel_fence)
+            if kernel is None:
+                remove_stale_rules(parts.configuration, spec, parts.node)
+        context = ExecutorContext(
+            clock=parts.clock,
+            coordinator=coordinator,
+            runtime_state=runtime_state,
+            persistent_state=persistent_state,
+            journal=self._journal,
+            service=engine.service(parts.configuration, spec.name, parts.node) if is_member else None,
+            watchdog=parts.watchdog if is_member and group.fence != () else None,
+            crash_point=CrashPoint(self._environment, parts.directory),
+            kernel=kernel,
+            kernel_unavailable_reason=kernel_unavailable_reason,
+            hooks=hooks_of(group) if is_member else (),
+            peers=parts.peers,
+        )
+        parts.failsafe_voters[spec.name] = FailsafeVoter(runtime_state, persistent_state, parts.clock)
+        runtime_state.last_hook_run = persistent_state.state.told
+        reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, self.state_dir.last_seen(spec.name))
+        reporter.drill_note = partial(parts.drill_note, spec.name)
+        parts.watches[spec.name] = reporter.watch
+        recorder = Recorder(self._decision_records, parts.clock)
+        loop = GroupLoop(
+            context,
+            _with_lost_names(engine.probe(parts.configuration, spec.name), parts, runtime_state),
+            LoopCallbacks(on_decision=(reporter.on_decision, recorder.on_decision), on_finished=(reporter.on_finished,)),
+        )
+        if is_member and group.remote_fence is not None:
+            context.remote_fence = build_remote_fencer(parts.configuration, group.remote_fence)
+        if is_member and (vips := build_vips(spec.name, group, parts.node, spec.site_of(parts.node))):
+            context.vips = Vips(vips, parts.clock, loop.on_vips_changed)
+        return loop
+
+    async def start(self) -> None:
+        """Start the control loops, and wait until they have renewed the leases that this node held before the restart."""
+        parts = self._parts
+        interrupted = self._journal.unfinished()
+        if parts.watchdog is not None:
+            parts.watchdog.on_death = self._on_watchdog_death
+            for _ in range(WATCHDOG_CONNECT_ATTEMPTS):
+                with contextlib.suppress(WatchdogError):
+                    await parts.watchdog.connect(spawn=may_start_watchdog(self._environment))
+                    break
+        # No group waits for another's service.
+        inherited_deadlines = await asyncio.gather(*(self._start_group(loop) for loop in parts.groups.values()))
+        with contextlib.suppress(StorageError):  # if the disk is full, they are dropped at a later start
+            await self._drop_interrupted(interrupted)
+        for sentinel in parts.sentinel_groups.values():
+            await sentinel.start()
+        await asyncio.gather(*map(self._await_first_renewal, parts.groups.values(), inherited_deadlines))
+
+    async def _start_group(self, loop: GroupLoop) -> Instant | None:
+        """Start a group's control loop, and return the deadline that the watchdog is counting down to, if any."""
+        runtime_state = loop.context.runtime_state
+        previous = await loop.context.persistent_state.note_shared_settings(runtime_state.group.shared_settings)
+        runtime_state.previous_shared_settings = (previous,) if previous else ()
+        await loop.start()
+        return None if runtime_state.fences.suspended else runtime_state.fences.armed_deadline
+
+    async def _await_first_renewal(self, loop: GroupLoop, inherited_deadline: Instant | None) -> None:
+        """Wait until the first lease renewal has given the watchdog, the kernel fence and the VIPs a new deadline.
+
+        `inherited_deadline` is the deadline that the previous agent process left. The wait ends when it passes, or after
+        FIRST_RENEWAL_TIMEOUT_S.
+        """
+        runtime_state = loop.context.runtime_state
+        clock = loop.context.clock
+        if inherited_deadline is None:
+            return
+        limit = inherited_deadline.earlier(clock.now().after(FIRST_RENEWAL_TIMEOUT_S))
+        while not has_passed(limit, clock.now()):
+            is_writing = any(flight.command.resource is Resource.LEASE for flight in runtime_state.in_flight.values())
+            if runtime_state.fences.armed_deadline != inherited_deadline and not is_writing:
+                if runtime_state.held_lease is not None:
+                    log.info(
+                        "lease.first_renewal",
+                        group=runtime_state.group.name,
+                        margin_s=round(remaining_s(inherited_deadline, clock.now()), 2),
+                    )
+                return
+            await asyncio.sleep(FIRST_RENEWAL_POLL_S)
+
+    async def _drop_interrupted(self, interrupted: tuple[JournalEntry, ...]) -> None:
+        """Close the journal entries of the commands that a previous agent process left unfinished.
+
+        They are not resumed. The decision core evaluates the current state, which either completes or undoes their work.
+        """
+        parts = self._parts
+        for entry in interrupted:
+            begun = entry.begun
+            last_step = entry.steps[-1] if entry.steps else "begin"
+            sentence = (
+                f"{begun.command} in epoch {begun.epoch} was interrupted at step {last_step} and is not resumed; "
+                "the agent re-evaluates the "
+                "state"
+            )
+            await self._journal.end(begun.entry, JournalOutcome.DROPPED, sentence)
+            parts.audit.note(EventKind.COMMAND_FAILED, begun.group, begun.epoch, sentence)
+
+    def on_agent_started(self) -> None:
+        for loop in self._parts.groups.values():
+            loop.context.runtime_state.is_agent_starting = False
+            loop.wake()
+
+    async def ensure_watchdog(self) -> None:
+        """If the connection to the watchdog is lost, reconnect or start a new watchdog."""
+        parts = self._parts
+        if parts.watchdog is None or parts.watchdog.alive:
+            return
+        has_just_died = self.watchdog_lost.is_set()
+        self.watchdog_lost.clear()
+        try:
+            await parts.watchdog.connect(spawn=may_start_watchdog(self._environment), wait=has_just_died)
+        except WatchdogError as error:
+            log.warning("watchdog.missing", reason=str(error))
+            await asyncio.sleep(WATCHDOG_RETRY_S)
+            return
+        parts.audit.note(EventKind.WATCHDOG_FOUND, None, None, "connected to the watchdog")
+        for loop in parts.groups.values():
+            await loop.on_watchdog_restart()
+
+    def _on_watchdog_death(self) -> None:
+        parts = self._parts
+        parts.audit.note(
+            EventKind.WATCHDOG_LOST, None, None, "lost the connection to the watchdog; a primary on this node is stopped unless it returns"
+        )
+        self.watchdog_lost.set()
+        for loop in parts.groups.values():
+            loop.wake()
+
+    async def stop(self) -> dict[str, str]:
+        """Stop the loops, keeping each held lease and its session. Return what will happen to those groups without an agent."""
+        parts = self._parts
+        for is_leader in (False, True):  # leaders stop last, because their leases must last until the next agent renews them
+            loops = [loop for loop in parts.groups.values() if (loop.context.runtime_state.held_lease is not None) is is_leader]
+            await asyncio.gather(*(loop.stop() for loop in loops))
+        for sentinel in parts.sentinel_groups.values():
+            await sentinel.stop()
+        stop_messages = {name: shutdown_warning(loop.context) for name, loop in parts.groups.items()}
+        if parts.watchdog is not None:
+            parts.watchdog.on_death = None
+            await parts.watchdog.close()
+        idle_sessions = [
+            (loop.context.coordinator, loop.context.runtime_state.session)
+            for name, loop in parts.groups.items()
+            if stop_messages[name] is None
+        ]
+        with contextlib.suppress(TimeoutError):  # the sessions also expire by themselves
+            async with asyncio.timeout(SESSION_CLOSE_TIMEOUT_S):
+                closing = [coordinator.close_session(session) for coordinator, session in idle_sessions if session is not None]
+                await asyncio.gather(*closing, return_exceptions=True)
+        return {name: sentence for name, sentence in stop_messages.items() if sentence is not None}
+
+    async def close_files(self) -> None:
+        await self._journal.close()
+        await self._decision_records.close()
+        self.state_dir.close()

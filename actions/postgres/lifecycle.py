@@ -17,7 +17,7 @@ from pathlib import Path
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import Process, poll_until, signal_process
+from actions.instance_process import Process, identify_process, poll_until, signal_process
 from actions.ownership import create_file
 from actions.postgres import local_wal
 from actions.postgres.action import PostgresAction
@@ -367,7 +367,7 @@ class Stop(PostgresAction[OfflineFacts]):
             return True
         try:
             async with asyncio.timeout(self.instance.stop_timeout_s):
-                await poll_until(lambda: asyncio.to_thread(_is_shut_down, data_dir, unrelated_pids))
+                await poll_until(lambda: asyncio.to_thread(_is_shut_down, postmaster, data_dir, unrelated_pids))
         except TimeoutError:
             return False
         with contextlib.suppress(TimeoutError):
@@ -376,10 +376,13 @@ class Stop(PostgresAction[OfflineFacts]):
         return True
 
 
-def _is_shut_down(data_dir: Path, unrelated_pids: frozenset[int]) -> bool:
+def _is_shut_down(postmaster: Process, data_dir: Path, unrelated_pids: frozenset[int]) -> bool:
     """Return whether the data is complete and has been sent to every standby, even if some processes are still running."""
+    is_complete = is_shut_down(data_dir)
+    if not is_complete and identify_process(postmaster.pid) == postmaster:
+        return False  # without a scan of all processes, which would compete with the shutdown
     remaining = [pid for pid in processes_of(data_dir) if pid not in unrelated_pids]
-    return not remaining or (is_shut_down(data_dir) and not any(": walsender" in process_title(pid) for pid in remaining))
+    return not remaining or (is_complete and not any(": walsender" in process_title(pid) for pid in remaining))
 
 
 async def flush(session: PostgresSession, timeout_s: float) -> None:

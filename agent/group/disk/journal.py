@@ -1,4 +1,7 @@
-"""The command journal: each command's start, steps and outcome. A line is on disk before the action that it describes.
+"""The command journal: each command's start, steps and outcome. A line is written before the action that it describes.
+
+Only a start is synced to disk. The other lines outlast a crash of the agent anyway, and after a power failure they would only make a
+message more precise, which is not worth a dozen syncs in each failover.
 
 At startup the agent reads which commands a crash interrupted. They are finished or undone by new decisions; a step is never resumed
 blindly. A line torn by a crash is dropped, and one that a full disk truncated is removed so that the next is intact. At 1 MiB the file is
@@ -145,7 +148,8 @@ class Journal:
         ticket.claim()
         try:
             write_all(self._fd, content)
-            os.fsync(self._fd)
+            if isinstance(line, Begun):
+                os.fsync(self._fd)
         except OSError:
             os.ftruncate(self._fd, self._size)
             raise

@@ -67,7 +67,7 @@ async def test_unfinished_commands_are_listed_with_their_steps_after_a_restart(r
     assert (await reopen("life-3")).unfinished() == ()
 
 
-async def test_each_line_is_on_the_disk_before_the_call_returns(reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_each_line_is_written_at_once_and_a_start_is_synced(reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     journal = await reopen()
     synced = []
     real = os.fsync
@@ -80,7 +80,7 @@ async def test_each_line_is_on_the_disk_before_the_call_returns(reopen: Reopen, 
     entry = await journal.begin("StartService", 3, "pg")
     await journal.step(entry, "start")
     await journal.end(entry, JournalOutcome.DONE, "")
-    assert synced == [1, 2, 3]
+    assert (synced, (tmp_path / "journal.jsonl").read_bytes().count(b"\n")) == ([1], 3)
     assert stat.S_IMODE((tmp_path / "journal.jsonl").stat().st_mode) == 0o600
 
 

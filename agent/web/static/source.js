@@ -3,6 +3,7 @@
 const TIMEOUT_MS = 5000;
 const POLL_MS = 1000; // the poll interval without an event stream
 const STREAM_TIMEOUT_MS = 8000; // the agent signals at least every 5 s
+const FIRST_SIGNAL_MS = 300; // a new stream signals at once, so an earlier poll would only be repeated
 const HIDDEN_POLL_MS = 10000; // a hidden tab still updates its title and icon
 const RECONNECT_MS = 30000;
 
@@ -19,7 +20,7 @@ export function problemOf(error) {
   return error instanceof TypeError || error.name === "TimeoutError" ? "This agent is unreachable" : error.message;
 }
 
-// Calls `refresh` immediately, after every change, and at least every few seconds, but never concurrently.
+// Calls `refresh` at the start, after every change, and at least every few seconds, but never concurrently.
 export function follow(refresh) {
   let stream = null;
   let timer = null;
@@ -57,5 +58,5 @@ export function follow(refresh) {
   document.addEventListener("visibilitychange", listen);
   setInterval(() => stream?.readyState === EventSource.CLOSED && listen(), RECONNECT_MS);
   listen();
-  poll();
+  timer = setTimeout(poll, FIRST_SIGNAL_MS);
 }

@@ -17,7 +17,7 @@ const readReport = (version) => source.read({ bars: chosenPeriod().bars, outages
 export function showUptime(status) {
   const period = chosenPeriod();
   const states = [status, ...status.others].flatMap((node) => node.checks.map((check) => check.status));
-  const version = JSON.stringify([states, status.groups.map((group) => group.writes?.taken), status.silences?.length]);
+  const version = JSON.stringify([states, status.groups.map((group) => [group.epoch, group.writes?.taken]), status.silences?.length]);
   const { report, problem } = readReport(version);
   byId("uptime").hidden = !status.checks.length && !status.groups.length && !report?.subjects.length;
   showPeriod(period);

@@ -12,6 +12,7 @@ from tests.bench.contenders import Contender, PatroniSettings
 from tests.bench.testbed import LEADER, as_postgres
 from tests.lab import busy
 from tests.lab.engines.postgres import BUSY_SETTINGS
+from tests.lab.group_file import API_PORT
 from tests.lab.host import LabHost, disk_path
 from tests.lab.lab import Lab
 from tests.lab.network import LabFailed
@@ -21,9 +22,11 @@ from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually
 from tests.servers.ownership import chown_tree
 
-STANDBYS_SQL = (
-    "SELECT count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')) > 0 FROM pg_stat_replication WHERE state = 'streaming'"
-)
+STANDBYS_SQL = """
+SELECT count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')) > 0 FROM pg_stat_replication
+WHERE state = 'streaming' AND replay_lsn IS NOT NULL
+"""
+"""A base backup streams too, but replays nothing."""
 
 
 class BusyDriver(ABC):
@@ -49,7 +52,7 @@ class BusyDriver(ABC):
 
     @abstractmethod
     def switch_over(self, primary: LabHost) -> None:
-        """Request a switchover to the member that the tool chooses."""
+        """Request a switchover through the tool's API, and wait until the member that it chooses is the leader."""
 
     def healthy_primary(self) -> LabHost | None:
         """Return the primary if there is exactly one, both standbys stream from it, and one of them is synchronous."""
@@ -72,7 +75,10 @@ class BusyQuorate(BusyDriver):
         host.boot()
 
     def switch_over(self, primary: LabHost) -> None:
-        self.run_script(primary, "quorate switchover main --yes")
+        body = json.dumps({"kind": "switchover", "group": "main"})
+        token = '-H "Authorization: Bearer $(< "$QUORATE_TOKEN_FILE")"'
+        self.run_script(primary, f"curl -sS --fail-with-body {token} --json '{body}' http://{primary.address}:{API_PORT}/api/v1/intents")
+        eventually(lambda: self.lab.leader() != primary.name, WAIT_LIMIT_S, "another member has the lease")
 
 
 class BusyPatroni(BusyDriver):

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import math
 import re
-import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from importlib import import_module
@@ -17,6 +16,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field, model_validator
 
+from agent.toolkit.clock import SystemClock
 from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState, DockerClient, DockerError, Replicas
 from agent.toolkit.text import clean
 from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
@@ -148,7 +148,7 @@ shop-container:
 
     async def _conclude(self, progress: Progress, finding: Finding, containers: Mapping[str, Container], facts: Facts) -> Result:
         counts = {name: container.restarts for name, container in containers.items()}
-        crash_loops = await self._watch.findings(counts, time.time(), progress)
+        crash_loops = await self._watch.findings(counts, SystemClock().wall_s(), progress)
         findings = (*crash_loops[:1], finding)
         return conclude(findings, joined(findings), facts)
 

@@ -7,13 +7,13 @@ the instances determine its status.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Annotated, ClassVar
 
 from pydantic import Field
 
+from agent.toolkit.clock import SystemClock
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.command import output_of
 from checks.crash_loop import RestartWatch, RestartWatchOptions
@@ -111,7 +111,7 @@ exporter:
 
     async def _conclude(self, progress: Progress, finding: Finding, units: Iterable[Mapping[str, str]], facts: Facts) -> Result:
         counts = {unit.get("Id", ""): int(unit.get("NRestarts") or 0) for unit in units}
-        crash_loops = await self._watch.findings(counts, time.time(), progress)
+        crash_loops = await self._watch.findings(counts, SystemClock().wall_s(), progress)
         findings = (*crash_loops[:MAX_LISTED], finding)
         return conclude(findings, joined(findings), facts)
 

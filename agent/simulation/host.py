@@ -31,6 +31,8 @@ class Surroundings(Protocol):
 
     def on_fence(self, host: Host, cause: str) -> None: ...
 
+    def on_restore(self, host: Host) -> None: ...
+
     def on_topology_change(self) -> None: ...
 
 
@@ -195,6 +197,7 @@ class Host(Machine):
         self.power_off()
         self.scheduler.log_event(self.name, "disk.restored", f"to {len(snapshot.log)} writes{', with its state directory' * with_state}")
         self.was_restored = True
+        self._surroundings.on_restore(self)
         database = self.database
         database.log = list(snapshot.log)
         database.timeline = snapshot.timeline

@@ -6,11 +6,12 @@ sealed, and a former primary comes up writable if it is not. LSNs count writes. 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import ClassVar
 
 from agent.decision.lease import Position
+from agent.decision.lease_record import Promotion
 from agent.decision.view import Branch, Replica, ServiceState
 from agent.group.disk.state_directory import GroupState
 from agent.simulation.machine import Machine
@@ -101,6 +102,11 @@ class Database:
     @property
     def position(self) -> Position:
         return Position(self.timeline, self.lsn)
+
+    @property
+    def known_position(self) -> Position:
+        """The position that its agent reports."""
+        return self.position
 
     @property
     def is_running(self) -> bool:
@@ -230,6 +236,16 @@ class Database:
     def can_send_wal(self) -> bool:
         """Whether a standby can stream from this server."""
         return self.is_running and not self.is_frozen
+
+    def has_diverged_from(self, promotions: Iterable[Promotion]) -> bool:
+        """Return whether it has writes past the point at which the newest timeline, or an ancestor of it, began."""
+        by_timeline = {promotion.timeline: promotion for promotion in promotions if not promotion.is_reserved}
+        ancestor = by_timeline.pop(max(by_timeline, default=0), None)
+        while ancestor is not None and ancestor.timeline > self.known_position.timeline:
+            if self.lsn > ancestor.switch_lsn:
+                return True
+            ancestor = by_timeline.pop(ancestor.parent_timeline, None)
+        return False
 
     def is_prefix_of(self, other: Database) -> bool:
         return other.lsn >= self.lsn and other.log[: self.lsn] == self.log

@@ -11,7 +11,6 @@ the position next to that file, with a short delay.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
@@ -19,7 +18,6 @@ from typing import NamedTuple
 from actions.base import ActionError, Guard
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position
-from agent.decision.lease_record import Promotion
 from agent.decision.view import Branch, ServiceState, ServiceView
 from agent.simulation.clocks import UNIX_TIME_S
 from agent.simulation.postgres import Database
@@ -98,16 +96,6 @@ class RedisServer(Database):
     def known_position(self) -> Position:
         """The position that its agent reports: the recorded one if there is one, and otherwise the server's own."""
         return self.recorded_position or self.position
-
-    def has_diverged_from(self, promotions: Iterable[Promotion]) -> bool:
-        """Return whether it has writes past the point at which the newest timeline, or an ancestor of it, began."""
-        by_timeline = {promotion.timeline: promotion for promotion in promotions if not promotion.is_reserved}
-        ancestor = by_timeline.pop(max(by_timeline, default=0), None)
-        while ancestor is not None and ancestor.timeline > self.known_position.timeline:
-            if self.lsn > ancestor.switch_lsn:
-                return True
-            ancestor = by_timeline.pop(ancestor.parent_timeline, None)
-        return False
 
     @property
     def _is_append_only(self) -> bool:

@@ -49,6 +49,9 @@ class World(Cluster):
     def on_promotion(self, host: Host, requester: AgentProcess) -> None:
         self.invariants.on_promotion(host, requester)
 
+    def on_restore(self, host: Host) -> None:
+        self.invariants.writes.on_restore(host)
+
     def on_fence(self, host: Host, cause: str) -> None:
         self.invariants.on_fence(host, cause)
 

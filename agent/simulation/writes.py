@@ -59,6 +59,17 @@ class Writes:
         if database.state is ServiceState.PRIMARY and not self.tolerates_any_loss:
             (self.given_up if database.host is self.wrongly_assumed_down else self.acknowledged).update(writes)
 
+    def on_restore(self, host: Host) -> None:
+        """Give up the writes that only a paused leader had, in `async`, and that no renewal had recorded (see docs/safety.md).
+
+        A paused lease does not expire, so nothing limits how many of them an isolated primary accepts.
+        """
+        record = self._cluster.lease()
+        if record is None or not record.paused or record.holder != host.name or record.sync_set is not None or record.wrote_to is None:
+            return
+        copies = (member.database.log for member in self._cluster.members if member is not host)
+        self.acknowledged -= set(host.database.log[record.wrote_to.lsn :]).difference(*copies)
+
     def on_heartbeat(self, host: Host, value: bytes) -> None:
         heartbeat = decode_heartbeat(host.name, value)
         member = None if heartbeat is None else heartbeat.member
@@ -105,6 +116,8 @@ class Writes:
     def can_be_elected(self, database: Database, record: LeaseRecord) -> bool:
         """Return whether the member still has the data that the lease record requires of a candidate."""
         if not database.initialised:  # an interrupted rewind leaves nothing that can be started
+            return False
+        if database.has_diverged_from(record.promotions):
             return False
         required_lsn = 0 if record.acknowledged is None else record.acknowledged.lsn
         if record.sync_set is None:

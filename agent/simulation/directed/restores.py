@@ -170,3 +170,48 @@ def restored_leader_has_no_successor(scenario: Scenario) -> Script:
     is_released = scenario.record is not None and scenario.record.is_cleanly_released
     scenario.expect(is_released, "progress-after-heal", "a member that cannot be promoted keeps the lease")
     scenario.expect(request == OrderRequest(OrderKind.FAILOVER, standby.name), "progress-after-heal", f"status names {request}")
+
+
+@directed("paused-isolated-and-restored", plan=default_plan(70.0, durability=Durability.ASYNC, max_lag_bytes=10))
+def paused_leader_is_isolated_and_restored(scenario: Scenario) -> Script:
+    """A paused leader accepts writes while it is isolated, and is then restored. The failover loses those writes, and no others."""
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
+    snapshot = _snapshot(holder)
+    scenario.submit_request(IntentKind.PAUSE)
+    yield 6.0
+    scenario.isolate(holder)
+    scenario.partition_from_consul(holder)
+    replicated = list(standby.database.log)
+    yield 25.0
+    holder.restore(snapshot, with_state=False)
+    scenario.reconnect(holder.name, [*scenario.world.hosts, *scenario.world.consul.servers])
+    holder.power_on()
+    yield 5.0
+    scenario.submit_request(IntentKind.RESUME)
+    yield from scenario.expect_other_primary(holder, "no standby took over from the restored leader")
+    scenario.expect(standby.database.log[: len(replicated)] == replicated, "no-acknowledged-loss", "replicated writes were lost")
+
+
+@directed(
+    "restored-beside-a-diverged-member",
+    plan=default_plan(50.0, durability=Durability.ASYNC, max_lag_bytes=30, members=SPEC_WITH_WITNESS.members, witnesses=("h3",)),
+)
+def leader_is_restored_before_a_rewind(scenario: Scenario) -> Script:
+    """A new leader is restored before the old primary is rewound. Neither is eligible, so the group waits for an operator."""
+    yield from scenario.wait_until_stable()
+    holder, standby, witness = scenario.hosts_by_role()
+    snapshot = _snapshot(standby)
+    yield 8.0
+    scenario.partition(holder.name, [standby.name])
+    yield 1.5
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "the standby is within max_lag and does not take over")
+    yield 1.5
+    standby.restore(snapshot, with_state=False)
+    scenario.reconnect(holder.name, [standby.name])
+    for host in (holder, standby):
+        host.power_on()
+    yield 25.0
+    request = scenario.world.operator.advised_request(witness)
+    scenario.expect(request == OrderRequest(OrderKind.RECOVER, holder.name), "progress-after-heal", f"status names {request}")

@@ -20,6 +20,7 @@ from yarl import URL
 
 from agent.toolkit.http_response import BODY_LIMIT_BYTES, HttpResponse
 from agent.toolkit.http_session import fetch, open_session
+from agent.toolkit.json_validation import validate_json
 from agent.toolkit.tls import Tls
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, Resolver, explain_os_error
 from checks.tls_trust import context_for, explain_certificate, explain_handshake
@@ -157,7 +158,7 @@ def note_status(progress: Progress, status: int) -> None:
 def parse_json(adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:
     """Return the body as a typed value. Raises ProbeFailed(GARBAGE) if it does not match."""
     try:
-        return adapter.validate_json(response.body)
+        return validate_json(adapter, response.body)
     except ValidationError:
         size_note = f" (it exceeds the limit of {BODY_LIMIT_BYTES >> 20} MiB)" if len(response.body) >= BODY_LIMIT_BYTES else ""
         raise ProbeFailed(Reason.GARBAGE, f"{name} sent an invalid response{size_note}") from None

@@ -10,6 +10,8 @@ from typing import Any, TypeVar
 
 from pydantic import TypeAdapter
 
+from agent.toolkit.json_validation import validate_json
+
 MAX_STORED_BYTES = 192 << 10
 MAX_UNPACKED_BYTES = 8 << 20
 MAX_SHORTENINGS = 64
@@ -34,7 +36,7 @@ def pack(value: T, shortened: Callable[[T], T]) -> bytes:
 def unpack(kind: type[T], packed: bytes) -> T | None:
     """Decode a value, or return None if it is unreadable."""
     try:
-        value: T = _adapter(kind).validate_json(zlib.decompressobj().decompress(base64.b64decode(packed), MAX_UNPACKED_BYTES))
+        value: T = validate_json(_adapter(kind), zlib.decompressobj().decompress(base64.b64decode(packed), MAX_UNPACKED_BYTES))
     except (ValueError, zlib.error):
         return None
     return value

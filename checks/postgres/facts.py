@@ -17,6 +17,7 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from pydantic import AfterValidator, TypeAdapter, ValidationError
 
+from agent.toolkit.json_validation import validate_json
 from checks.base import Facts
 from checks.network import ProbeFailed, Reason
 from checks.postgres.client import Connection, query_value
@@ -244,7 +245,7 @@ async def query_json(connection: Connection, sql: str, timeout_s: float, name: s
 
 def _parse(adapter: TypeAdapter[F], text: str, name: str) -> F:
     try:
-        return adapter.validate_json(text)
+        return validate_json(adapter, text)
     except ValidationError:
         raise ProbeFailed(Reason.GARBAGE, f"{name} returned invalid status data") from None
 

@@ -18,6 +18,7 @@ from pydantic import TypeAdapter
 
 from agent.monitoring.facts import MAX_TEXT, ReceivedFacts, as_json
 from agent.monitoring.probing import MAX_LOG_LINES, Bug, Outcome, without_secrets
+from agent.toolkit.json_validation import validate_json
 from checks.base import Facts, Result, Status
 from checks.measuring import Description, Measured, Sample
 
@@ -131,7 +132,7 @@ def _adapter() -> TypeAdapter[Reply]:
 
 def decode_reply(line: bytes) -> Reply:
     """Parse one line from a worker. Raises ValueError if it is not a valid reply."""
-    reply = _adapter().validate_json(line)
+    reply = validate_json(_adapter(), line)
     _decode_descriptions(reply.descriptions)
     return reply
 

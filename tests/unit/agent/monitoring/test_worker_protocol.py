@@ -75,3 +75,10 @@ async def test_an_exception_that_a_built_in_check_catches_keeps_its_traceback() 
     assert (outcome.result.status, outcome.result.sentence) == (Status.UNKNOWN, "the check of db failed with an internal error (KeyError)")
     assert outcome.bug is not None
     assert outcome.bug.traceback.endswith("in _probe_target\n    raise KeyError(progress.step)\nKeyError: 'start'\n")
+
+
+def test_messages_of_past_runs_are_not_kept_in_memory() -> None:
+    line = encode_reply(reply_of(1, Outcome(Result(Status.HEALTHY, "responded in 12.3 ms")), ""))
+    sentence = decode_reply(line).sentence
+    assert sentence == "responded in 12.3 ms"
+    assert decode_reply(line).sentence is not sentence

@@ -6,7 +6,7 @@ While a condition is unknown (None), neither its start nor its resolution is rep
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
@@ -14,6 +14,7 @@ from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.severity import Severity
 from agent.notifications.notices import Notice, Stage
 from agent.policies.remediation import Verdict as Outcome
+from agent.reporting.backup_status import backup_check_name
 from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, unreported_verdict
 from agent.reporting.events import Event
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict
@@ -167,6 +168,20 @@ def _backup_conditions(document: StatusDocument) -> Iterator[AlertCondition]:
         is_down = backups.status == Status.UNHEALTHY
         condition = _condition(ConditionKind.CHECK, name, f"{name} is healthy again", backup_verdict(backups), is_down=is_down)
         yield replace(condition, is_failing=None) if backups.status == Status.UNKNOWN else condition
+
+
+def unknown_backup_conditions(document: StatusDocument, groups: Iterable[str]) -> Iterator[AlertCondition]:
+    """Yield an unknown condition for each of these groups whose backups this node has no status of, so that none counts as removed."""
+    for group in sorted({*groups} - {backups.group for backups in document.backups}):
+        yield AlertCondition(ConditionKind.CHECK, backup_check_name(group), None, "")
+
+
+def withdrawn_conditions(notified: Iterable[str], selected: Collection[str]) -> Iterator[AlertCondition]:
+    """Yield a resolved condition for each notified check that was removed, or that the channel no longer selects. Both hold keys."""
+    for key in notified:
+        event, _, subject = key.partition("/")
+        if event == ConditionKind.CHECK and key not in selected:
+            yield AlertCondition(ConditionKind.CHECK, subject, False, f"{subject} may still be failing, but was removed from this channel")  # noqa: FBT003
 
 
 def _gate_conditions(document: StatusDocument) -> Iterator[AlertCondition]:

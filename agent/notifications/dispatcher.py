@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from agent.configuration.notifications import Channel
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.decision.event_kind import ConditionKind, EventKind
-from agent.notifications.conditions import AlertCondition, event_notice, is_wanted, reaches
+from agent.notifications.conditions import AlertCondition, event_notice, is_wanted, reaches, withdrawn_conditions
 from agent.notifications.dedup import (
     KEY_PREFIX,
     ChannelTiming,
@@ -119,6 +119,7 @@ class ChannelDispatcher:
         channel = self._channel
         wanted = (condition for condition in conditions if condition.is_selected_by(channel.events) and channel.selects(condition.labels))
         selected = {condition.key: condition.limited_to(channel.severity) for condition in wanted}
+        selected |= {condition.key: condition for condition in withdrawn_conditions(self._notified(), selected)}
         self._observed = update_observations(self._observed, selected.values(), now)
         self._pending_events = tuple(
             event for event in self._pending_events if not event.mark or event.mark not in self._stored.sent_log.marks

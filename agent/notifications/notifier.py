@@ -20,7 +20,7 @@ from agent.configuration.notifications import Channel
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.watch import Then, watch
 from agent.monitoring.gates import GateKeeper
-from agent.notifications.conditions import alert_conditions, channel_condition
+from agent.notifications.conditions import alert_conditions, channel_condition, unknown_backup_conditions
 from agent.notifications.dedup import KEY_PREFIX, RateLimit, VersionedLog, parse_logs
 from agent.notifications.dispatcher import ChannelDispatcher
 from agent.notifications.notices import VERSION, escape_for_chat, format_timestamp
@@ -76,6 +76,7 @@ class Notifier:
         self._channels: dict[str, RunningChannel] = {}
         self._check_nodes: Mapping[str, frozenset[str]] = {}
         self._check_labels: Mapping[str, Mapping[str, str]] = {}
+        self._groups_with_backups: tuple[str, ...] = ()
         self._sent_logs: dict[str, VersionedLog] = {}
         self._is_disconnected = False
         self._is_single_node = False
@@ -92,6 +93,7 @@ class Notifier:
         self._is_single_node = len(configuration.nodes) == 1
         self._check_nodes = {name: frozenset(check.on or configuration.nodes) for name, check in configuration.checks.items()}
         self._check_labels = {name: labels_of(check.labels) for name, check in configuration.checks.items()}
+        self._groups_with_backups = tuple(name for name, group in configuration.groups.items() if group.backups is not None)
         configured = {name: (channel, link) for name, channel in configuration.notifications.items()}
         for name in [name for name, running in self._channels.items() if configured.get(name) != running.settings]:
             await self._stop_channel(self._channels.pop(name))
@@ -161,7 +163,9 @@ class Notifier:
                     polled_at = self._clock.now()
 
     async def _poll(self, dispatchers: list[ChannelDispatcher]) -> None:
-        conditions = alert_conditions(self._status(), self._check_nodes, self._check_labels)
+        status = self._status()
+        known = alert_conditions(status, self._check_nodes, self._check_labels)
+        conditions = (*known, *unknown_backup_conditions(status, self._groups_with_backups))
         problems = self.problems
         reachable_nodes = self._gates.reachable_nodes()
         channel_conditions = {name: channel_condition(self._node, name, problems.get(name, "")) for name in self._channels}

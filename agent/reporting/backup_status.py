@@ -81,7 +81,11 @@ class BackupStatus:
 
     @property
     def check_name(self) -> str:
-        return f"{self.group}-backup"
+        return backup_check_name(self.group)
+
+
+def backup_check_name(group: str) -> str:
+    return f"{group}-backup"
 
 
 def utc_text(wall_s: float) -> str:

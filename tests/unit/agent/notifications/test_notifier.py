@@ -95,6 +95,18 @@ async def test_reconfiguration_applies_new_events_without_repeating_sent_notific
     assert harness.notifier.problems == {}
 
 
+@pytest.mark.parametrize(
+    "checks", ["{web: {%s, labels: {team: data}}}", "{shop: {%s, labels: {team: shop}}}"], ids=["relabelled", "removed"]
+)
+async def test_problem_is_closed_on_a_channel_that_no_longer_has_its_check(harness: NotifierHarness, receiver: Receiver, checks) -> None:
+    channel = f'{{webhook: {{url: "{receiver.url}"}}, after: 100ms, labels: {{team: shop}}}}'
+    for count, text in enumerate(("{web: {%s, labels: {team: shop}}}", checks), 1):
+        section = text % 'type: tcp, address: "127.0.0.1:1"'
+        await harness.notifier.reconfigure(parse(f"nodes: {{pg1: {{}}}}\nchecks: {section}\nnotifications: {{ops: {channel}}}", "f", {}))
+        await harness.clock.advance_until(lambda count=count: len(receiver.notices()) == count)
+    assert [(notice["subject"], notice["stage"]) for notice in receiver.notices()] == [("web", "began"), ("web", "over")]
+
+
 async def test_failing_channel_is_reported_through_the_other_channels(harness: NotifierHarness, receiver: Receiver) -> None:
     async with receiving() as broken:
         broken.status = 500

@@ -138,7 +138,8 @@ class Subsystems:
 
     def _record_run(self, state: CheckState) -> None:
         count_run(self._parts.metrics, state)
-        self._history.record_check(state, is_idle=SKIPPED in state.causes and self._is_check_idle(state.name))
+        is_idle = SKIPPED in state.causes and self._is_check_idle(state.name)
+        self._history.record_check(state, is_idle=is_idle, is_uncalled=state.name in self._heartbeats.uncalled)
 
     def _silenced_checks(self) -> list[str]:
         return [silence.check for silence in self._silences.active()]

@@ -27,14 +27,20 @@ class Heartbeats:
         self._clock = clock
         self._options: dict[str, HeartbeatOptions] = {}
         self._writing = asyncio.Lock()
+        self.uncalled: set[str] = set()
+        """The checks that wait for their first heartbeat."""
 
     async def reconfigure(self, catalogue: Iterable[ScheduledCheck]) -> None:
         """Apply a new catalogue. The wait for the first heartbeat of a new check begins now."""
         self._options = {entry.name: options for entry in catalogue if isinstance(options := entry.check.options, HeartbeatOptions)}
+        self.uncalled &= self._options.keys()
         for check, options in self._options.items():
             try:
                 async with asyncio.timeout(TIMEOUT_S), self._writing:
-                    if await asyncio.to_thread(read_last_heartbeat, options.state_file) is None:
+                    last = await asyncio.to_thread(read_last_heartbeat, options.state_file)
+                    if last is None or last.exit_code is None:
+                        self.uncalled.add(check)
+                    if last is None:
                         await self._write(options, None)
             except (QuorateError, TimeoutError) as error:
                 log.warning("heartbeat.not_stored", check=check, sentence=str(error) or "the state directory does not respond")
@@ -56,6 +62,7 @@ class Heartbeats:
         try:
             async with asyncio.timeout(TIMEOUT_S), self._writing:
                 await self._write(options, exit_code)
+                self.uncalled.discard(check)
         except TimeoutError:
             raise QuorateError("the heartbeat may not have been stored, because the state directory does not respond") from None
 

@@ -97,15 +97,17 @@ class AvailabilityHistory:
 
     # ------------------------------------------------------------ recording
 
-    def record_check(self, state: CheckState, *, is_idle: bool = False) -> None:
+    def record_check(self, state: CheckState, *, is_idle: bool = False, is_uncalled: bool = False) -> None:
         """Record a run. An idle check is that of a service which is not meant to run on this node.
 
-        A new agent's first failures, of which it needs `fall` for a verdict, count as not observed.
+        A new agent's first failures, of which it needs `fall` for a verdict, count as not observed. So does the time in which a heartbeat
+        check is healthy only because its first call is not due yet.
         """
         subject = Subject("check", state.name)
         now_ms = self._now_ms()
         awaits_verdict = is_idle or state.verdict.failures > 0
-        if state.last is None or subject not in self.definitions or (awaits_verdict and state.status is Status.UNKNOWN):
+        is_unobserved = (awaits_verdict and state.status is Status.UNKNOWN) or (is_uncalled and state.status is Status.HEALTHY)
+        if state.last is None or subject not in self.definitions or is_unobserved:
             self._recorder.end(subject, now_ms)
             return
         interval_ms = round(1000 * (state.scheduled.every_s + state.scheduled.timeout_s))

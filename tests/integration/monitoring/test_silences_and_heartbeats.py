@@ -64,6 +64,10 @@ class Agents:
             return []
         return [sample.labels for family in families for sample in family.samples if sample.name == metric and sample.value]
 
+    async def available_s(self) -> dict[str, float]:
+        async with aiohttp.request("GET", f"http://{self._api['n2']}/api/v1/uptime") as response:
+            return {subject["name"]: subject["available_s"] for subject in (await response.json())["subjects"]}
+
     async def run(self, *args: str) -> int:
         process = await asyncio.create_subprocess_exec(*QUORATE, *args, "-c", str(self._config), "--node", "n1")
         return await process.wait()
@@ -107,3 +111,13 @@ async def test_failed_job_is_notified_only_after_its_silence_has_ended(agents: A
     assert await agents.run("silence", "export", "--end") == 0
     await eventually_async(lambda: ("export", "began") in agents.notified(), TIMEOUT_S, "the silenced check is notified")
     assert await agents.run("status", "--check") != 0
+
+
+async def test_job_is_not_available_before_its_first_call(agents: Agents) -> None:
+    assert await agents.call("export", "", TOKENS["export"]) == 200
+
+    async def has_run_for_a_second() -> bool:
+        return (await agents.available_s())["export"] > 1
+
+    await eventually_async(has_run_for_a_second, TIMEOUT_S, "the job that has called is available")
+    assert (await agents.available_s())["import"] == 0

@@ -14,7 +14,7 @@ from actions.postgres.archive_history import History
 from actions.postgres.instance import Upstream
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.rejoin import Copy
-from actions.postgres.replication import UPSTREAM_TIMEOUT_S, UpstreamFacts, has_wal_from, query_upstream
+from actions.postgres.replication import UpstreamFacts, has_wal_from, query_upstream
 from actions.postgres.restore_source import Search, find_source
 from actions.postgres.restore_target import Target
 from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
@@ -67,18 +67,14 @@ class Clone(Copy):
         This matters in a group that was created from another group's backup. The member would otherwise copy the original group's
         configuration, and archive into the original group's stanza.
         """
-        async with upstream_connection(
-            self.instance, self.upstream, self.instance.replication, UPSTREAM_TIMEOUT_S, replication=True
-        ) as connection:
-            ((mode,),) = await with_deadline(connection, fetch(connection, "SHOW archive_mode"), UPSTREAM_TIMEOUT_S)
+        async with upstream_connection(self.instance, self.upstream, self.instance.replication, replication=True) as connection:
+            ((mode,),) = await with_deadline(connection, fetch(connection, "SHOW archive_mode"), self.instance.query_timeout_s)
         if mode in ("off", b"off"):
             raise ActionError(f"{self.upstream.node} does not archive")
 
     async def _require_wal(self, facts: UpstreamFacts, lsn: int) -> None:
         timeline = next((number for number, switch_lsn in facts.history if lsn < switch_lsn), facts.timeline)
-        async with upstream_connection(
-            self.instance, self.upstream, self.instance.replication, UPSTREAM_TIMEOUT_S, replication=True
-        ) as connection:
+        async with upstream_connection(self.instance, self.upstream, self.instance.replication, replication=True) as connection:
             if not await has_wal_from(connection, timeline, lsn):
                 raise ActionError(f"{self.upstream.node} no longer has the WAL that follows the archive; raise wal_keep_size")
 

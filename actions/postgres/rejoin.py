@@ -40,7 +40,6 @@ from actions.postgres.offline import read_offline, read_setting
 from actions.postgres.own_files import MAIN_CONFIG
 from actions.postgres.process import current_postmaster, kill_leftovers
 from actions.postgres.replication import (
-    UPSTREAM_TIMEOUT_S,
     Follow,
     StopReceiving,
     UpstreamFacts,
@@ -107,9 +106,9 @@ class _Rejoin(PostgresAction[None]):
     async def _require_primary(self) -> None:
         """Raise ActionError unless the upstream accepts the replication login and is a primary."""
         login = self.instance.replication
-        async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_TIMEOUT_S, replication=True) as source:
+        async with upstream_connection(self.instance, self.upstream, login, replication=True) as source:
             setting = "in_hot_standby" if source.info.server_version >= 140000 else "transaction_read_only"
-            rows = await with_deadline(source, fetch(source, SQL("SHOW {}").format(Identifier(setting))), UPSTREAM_TIMEOUT_S)
+            rows = await with_deadline(source, fetch(source, SQL("SHOW {}").format(Identifier(setting))), self.instance.query_timeout_s)
         if rows[0][0] not in ("off", b"off"):
             raise ActionError(f"{self.upstream.node} is not a primary, so the data of this member is kept")
 
@@ -234,7 +233,7 @@ class Rewind(_Rejoin):
                 lsn = await asyncio.to_thread(files.first_missing_lsn, self.instance.data_dir)
                 timeline = next((number for number, switch_lsn in facts.history if lsn < switch_lsn), facts.timeline)
                 login = self.instance.replication
-                async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_TIMEOUT_S, replication=True) as connection:
+                async with upstream_connection(self.instance, self.upstream, login, replication=True) as connection:
                     has_wal = await has_wal_from(connection, timeline, lsn)
         if not has_wal:
             raise ReinitRequired(
@@ -328,8 +327,8 @@ class Copy(_Rejoin):
         data_dir = self.instance.data_dir
         wal = external_directories.link_target(data_dir, external_directories.WAL)
         try:
-            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_TIMEOUT_S) as source:
-                rows = await with_deadline(source, fetch(source, TABLESPACES_QUERY), UPSTREAM_TIMEOUT_S)
+            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication) as source:
+                rows = await with_deadline(source, fetch(source, TABLESPACES_QUERY), self.instance.query_timeout_s)
         except (ActionError, psycopg.Error) as error:
             if external_directories.has_tablespaces(data_dir):
                 raise ActionError(f"cannot read the tablespace locations of {self.upstream.node}: {error_summary(error)}") from None
@@ -387,16 +386,16 @@ class Copy(_Rejoin):
             is_ancestor = history == facts.history[: len(history)] and not divergence_reason(local_position, self.upstream, facts)
             if system_identifier != facts.system_identifier or not is_ancestor:
                 return False
-            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_TIMEOUT_S) as source:
+            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication) as source:
                 others = fetch(source, OTHER_STANDBYS_QUERY, (SLOT_PREFIX, slot_name(instance.node), format_lsn(local_position.lsn)))
-                return bool(await with_deadline(source, others, UPSTREAM_TIMEOUT_S))
+                return bool(await with_deadline(source, others, self.instance.query_timeout_s))
         return False
 
     async def _upstream_size_bytes(self) -> int:
         """Return the size of the upstream's databases, without other tablespaces, or 0 if it cannot be queried."""
         login = self.instance.rewind or self.instance.replication
         try:
-            async with upstream_connection(self.instance, self.upstream, login, self.instance.query_timeout_s) as source:
+            async with upstream_connection(self.instance, self.upstream, login) as source:
                 return int((await with_deadline(source, fetch(source, SIZE_QUERY), self.instance.follow_timeout_s))[0][0])
         except (ActionError, psycopg.Error):
             return 0

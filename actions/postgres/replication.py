@@ -41,7 +41,6 @@ from actions.postgres.settings import (
 from actions.postgres.slots import drop_slots
 from agent.toolkit.text import format_lsn
 
-UPSTREAM_TIMEOUT_S = 2.0
 RECEIVER_POLLS = 60
 """How many times `is_done` polls, POLL_S apart. A receiver that is writing or flushing is briefly not in its main loop's wait."""
 RETRY_DELAY_S = 0.1
@@ -168,11 +167,11 @@ class UpstreamFacts:
         return GroupHistory(frozenset({self.timeline, *(timeline for timeline, _ in self.history)}))
 
 
-async def query_upstream(instance: PostgresInstance, upstream: Upstream, timeout_s: float = UPSTREAM_TIMEOUT_S) -> UpstreamFacts:
+async def query_upstream(instance: PostgresInstance, upstream: Upstream) -> UpstreamFacts:
     """Read the upstream's identity, position and history, and create this node's slot there if possible. Raises ActionError."""
     try:
-        async with upstream_connection(instance, upstream, instance.replication, timeout_s, replication=True) as connection:
-            return await with_deadline(connection, _query_facts(connection, slot_name(instance.node)), timeout_s)
+        async with upstream_connection(instance, upstream, instance.replication, replication=True) as connection:
+            return await with_deadline(connection, _query_facts(connection, slot_name(instance.node)), instance.query_timeout_s)
     except psycopg.Error as error:
         raise ActionError(f"cannot read the replication position of {upstream.node}: {error_summary(error)}") from None
 
@@ -387,9 +386,7 @@ class Follow(PostgresAction[None]):
         """Raise ReinitRequired if the upstream has removed the next WAL segment. The caller has seen that the archive lacks it too."""
         local = await final_position(self.instance, self.session, self.extend_deadline)
         segment_bytes = int((await self.session.rows("SELECT setting FROM pg_settings WHERE name = 'wal_segment_size'"))[0][0])
-        async with upstream_connection(
-            self.instance, self.upstream, self.instance.replication, UPSTREAM_TIMEOUT_S, replication=True
-        ) as connection:
+        async with upstream_connection(self.instance, self.upstream, self.instance.replication, replication=True) as connection:
             if await has_wal_from(connection, local.timeline, local.lsn - local.lsn % segment_bytes):
                 return
         raise ReinitRequired(

@@ -108,9 +108,10 @@ async def _connect(conninfo: str, login: Login, **parameters: str) -> Connection
 
 @asynccontextmanager
 async def upstream_connection(
-    instance: PostgresInstance, upstream: Upstream, login: Login, timeout_s: float, *, replication: bool = False
+    instance: PostgresInstance, upstream: Upstream, login: Login, timeout_s: float | None = None, *, replication: bool = False
 ) -> AsyncIterator[Connection]:
     """Open a short-lived connection to `upstream`. Raises ActionTimeout or ActionError if it cannot connect."""
+    timeout_s = instance.query_timeout_s if timeout_s is None else timeout_s
     server = f"{upstream.node} at {upstream.host}:{upstream.port}"
     try:
         async with asyncio.timeout(timeout_s):

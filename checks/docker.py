@@ -101,6 +101,9 @@ MEASUREMENTS: tuple[Measurement[Facts], ...] = (
 )
 
 
+_Reading = tuple[Finding, Mapping[str, Container], Facts | None]
+
+
 class DockerCheck(TargetCheck[DockerOptions]):
     """Probes one container or service."""
 
@@ -130,29 +133,30 @@ shop-container:
 
     async def _probe_target(self, progress: Progress) -> Result:
         progress.enter(f"querying {self.options.host}", local_reason=Reason.LOCAL)
+        target = self.options.container
         try:
             async with asyncio.timeout(TIMEOUT_SHARE * progress.timeout_s):
-                if self.options.container is None:
-                    return await self._probe_service(progress)
-                container = await self._engine.inspect(self.options.container)
+                finding, containers, facts = await (self._read_service() if target is None else self._read_container(target))
         except TimeoutError:
             return alert_only(Cause.TIMEOUT, f"Docker did not respond within {progress.timeout_s:g} s").result()
         except DockerError as error:
             return _engine_failure(error).result()
-        previous_restarts = container.restarts if self._restarts is None else self._restarts
-        if container.state is ContainerState.RUNNING:  # restarts are reported only while it is running
-            self._restarts = container.restarts
-        finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
-        facts = DockerFacts(container.state.value, container.health, container.restarts, container.image)
-        return await self._conclude(progress, finding, {self.options.container: container}, facts)
-
-    async def _conclude(self, progress: Progress, finding: Finding, containers: Mapping[str, Container], facts: Facts) -> Result:
+        if facts is None:
+            return finding.result()
         counts = {name: container.restarts for name, container in containers.items()}
         crash_loops = await self._watch.findings(counts, SystemClock().wall_s(), progress)
         findings = (*crash_loops[:1], finding)
         return conclude(findings, joined(findings), facts)
 
-    async def _probe_service(self, progress: Progress) -> Result:
+    async def _read_container(self, name: str) -> _Reading:
+        container = await self._engine.inspect(name)
+        previous_restarts = container.restarts if self._restarts is None else self._restarts
+        if container.state is ContainerState.RUNNING:  # restarts are reported only while it is running
+            self._restarts = container.restarts
+        finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
+        return finding, {name: container}, DockerFacts(container.state.value, container.health, container.restarts, container.image)
+
+    async def _read_service(self) -> _Reading:
         options = self.options
         name = options.compose_service or options.swarm_service or ""
         containers: Mapping[str, Container] = {}
@@ -164,7 +168,7 @@ shop-container:
             ready = [container for container in running if container.health not in ("starting", "unhealthy")]
             replicas = Replicas(len(containers), len(running), len(ready)) if containers else None
         if replicas is None:
-            return unhealthy(Cause.NOT_FOUND, f"service {name} does not exist").result()
+            return unhealthy(Cause.NOT_FOUND, f"service {name} does not exist"), {}, None
         is_liveness = self.level is Level.LIVENESS
         facts = ServiceFacts(replicas.running if is_liveness else replicas.ready, options.replicas or replicas.expected)
         sentence = f"{facts.running} of {facts.expected} replicas of {name} are {'running' if is_liveness else 'ready'}"
@@ -174,7 +178,7 @@ shop-container:
             finding = healthy(sentence)
         else:
             finding = (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, sentence)
-        return await self._conclude(progress, finding, containers, facts)
+        return finding, containers, facts
 
 
 def _engine_failure(error: DockerError) -> Finding:

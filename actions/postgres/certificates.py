@@ -24,9 +24,9 @@ async def tls_files(instance: PostgresInstance, session: PostgresSession) -> dic
     return {str(name): instance.data_dir / file for name, file in await session.rows(_FILES, (list(_SETTINGS),)) if file}
 
 
-async def unreadable_tls_file(instance: PostgresInstance, session: PostgresSession) -> str:
-    """Return why the server cannot open one of its TLS files, or "". It tries that itself, because the agent may be another user."""
-    for name in await tls_files(instance, session):
+async def unreadable_tls_file(settings: Iterable[str], session: PostgresSession) -> str:
+    """Return why the server cannot open the file of one of these settings, or "". It tries itself, since the agent may be another user."""
+    for name in settings:
         try:
             await session.rows("SELECT pg_read_binary_file(current_setting(%s), 0, 0)", (name,))
         except (psycopg.errors.UndefinedFile, psycopg.errors.InsufficientPrivilege) as error:
@@ -36,9 +36,9 @@ async def unreadable_tls_file(instance: PostgresInstance, session: PostgresSessi
 
 async def unusable_certificate(instance: PostgresInstance, session: PostgresSession) -> str:
     """Return why a running server could not load its certificate and key if it were restarted, or "". An encrypted key is not tested."""
-    if problem := await unreadable_tls_file(instance, session):
-        return problem
     files = await tls_files(instance, session)
+    if problem := await unreadable_tls_file(files, session):
+        return problem
     if not files or (await session.rows("SHOW ssl_passphrase_command"))[0][0]:
         return ""
     try:

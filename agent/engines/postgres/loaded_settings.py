@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from pydantic import TypeAdapter
 
-from actions.postgres.certificates import unreadable_tls_file
+from actions.postgres.certificates import tls_files, unreadable_tls_file
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.managed_files import BEGIN, Contents
 from actions.postgres.server_log import tls_reload_error
@@ -82,7 +82,7 @@ async def require_loaded(
 async def _unreadable_tls_file(instance: PostgresInstance) -> str:
     session = PostgresSession(instance)
     try:
-        return await unreadable_tls_file(instance, session)
+        return await unreadable_tls_file(await tls_files(instance, session), session)
     finally:
         await session.disconnect()
 

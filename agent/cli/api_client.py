@@ -285,7 +285,7 @@ def read_known_agents(path: Path) -> KnownAgents | None:
     Return None if the full configuration model is needed: the file uses TLS, omits an address, or contains an error.
     """
     try:
-        document = read_document(path.read_text(encoding="utf-8-sig"), os.environ)
+        document = read_document(path.read_text(encoding="utf-8-sig"), os.environ, without="checks")
     except (OSError, UnicodeDecodeError, UnreadableDocument):
         return None
     nodes, groups, api = (document.values.get(key) or {} for key in ("nodes", "groups", "api"))

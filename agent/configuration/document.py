@@ -114,9 +114,12 @@ class Document:
         return 1
 
 
-def read_document(text: str, environment: Mapping[str, str]) -> Document:
-    """Parse `text`. Raises UnreadableDocument if it is not a YAML mapping; less severe errors are collected in `problems`."""
-    return _build_document(text, _Builder(environment))
+def read_document(text: str, environment: Mapping[str, str], *, without: str | None = None) -> Document:
+    """Parse `text`, except for the section `without`.
+
+    Raises UnreadableDocument if it is not a YAML mapping; less severe errors are collected in `problems`.
+    """
+    return _build_document(text, _Builder(environment), without)
 
 
 def read_foreign_document(text: str) -> dict[str, Tree]:
@@ -124,13 +127,14 @@ def read_foreign_document(text: str) -> dict[str, Tree]:
     return _build_document(text, _ForeignBuilder({})).values
 
 
-def _build_document(text: str, builder: _Builder) -> Document:
+def _build_document(text: str, builder: _Builder, without: str | None = None) -> Document:
     node = _compose(text)
     if not isinstance(node, MappingNode):
         line = 1 if node is None else node.start_mark.line + 1
         raise UnreadableDocument(
             line, "expected keys and values, such as `nodes:`" if node is not None else "the file is empty; expected keys and values"
         )
+    node.value = [(key, value) for key, value in node.value if key.value != without]
     builder.document.values = builder.mapping(node, ())
     return builder.document
 

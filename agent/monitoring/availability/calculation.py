@@ -8,11 +8,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
+from itertools import compress
 
 from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, Availability, Objective, ObjectiveState, Outage, UptimeReport
-from agent.monitoring.availability.spans import Span, clipped, reconcile, with_joined_outages
+from agent.monitoring.availability.spans import Span, reconcile, with_joined_outages
+from agent.monitoring.availability.timeline import Timeline
 
 _BAR_LETTERS = "-mhm?du"
 _SHORT_MAINTENANCE, _HEALTHY, _MAINTENANCE, _UNKNOWN, _DEGRADED, _UNHEALTHY = range(1, len(_BAR_LETTERS))
@@ -46,24 +48,27 @@ def is_selected(query: UptimeQuery, subject: Subject, definition: Definition) ->
 
 
 def node_part(
-    node: str, query: UptimeQuery, definitions: Mapping[Subject, Definition], recorded: Iterable[tuple[Subject, Sequence[Span]]]
+    node: str, query: UptimeQuery, definitions: Mapping[Subject, Definition], recorded: Iterable[tuple[Subject, Timeline]]
 ) -> NodePart:
-    """Return this node's part. `recorded` has each subject's spans that overlap the elapsed part of the period, in order."""
+    """Return this node's part. The timelines in `recorded` are changed."""
     checks = []
     groups = {}
     limit = min(query.outages, MAX_OUTAGES)
     newest: list[tuple[Span, Subject]] = []
     outage_count = 0
-    for subject, whole_spans in recorded:
-        spans = clipped(whole_spans, query.start_ms, query.elapsed_end_ms)
+    for subject, timeline in recorded:
+        timeline.clip(query.start_ms, query.elapsed_end_ms)
         if subject.kind == "group":
-            groups[subject.name] = tuple(spans)
+            groups[subject.name] = tuple(timeline.spans())
             continue
-        spans = with_joined_outages(spans)
-        checks.append(availability_of(subject, node, definitions[subject], spans, query))
-        down = [span for span in spans if span.unhealthy_ms]
+        timeline.join_outages()
+        checks.append(availability_of(subject, node, definitions[subject], timeline, query))
+        down = list(compress(range(len(timeline.starts_ms)), timeline.unhealthy_ms))
         outage_count += len(down)
-        for span in down[max(0, len(down) - limit) :]:
+        for index in down[::-1][:limit]:
+            if len(newest) == limit and timeline.starts_ms[index] < newest[0][0].start_ms:
+                break
+            (span,) = timeline.spans(slice(index, index + 1))
             (heapq.heappush if len(newest) < limit else heapq.heappushpop)(newest, (span, subject))
     outages = tuple(_outage(subject, node, span, query) for span, subject in sorted(newest, reverse=True))
     return NodePart(query.identity, tuple(checks), outages, outage_count - len(outages), groups)
@@ -80,7 +85,7 @@ def combine(query: UptimeQuery, parts: Mapping[str, NodePart], definitions: Mapp
     for name, spans_by_node in sorted(spans_by_group.items()):
         subject = Subject("group", name)
         spans = with_joined_outages(reconcile(spans_by_node))
-        groups.append(availability_of(subject, "", definitions.get(subject, Definition()), spans, query))
+        groups.append(availability_of(subject, "", definitions.get(subject, Definition()), Timeline.of(spans), query))
         outages += (_outage(subject, "", span, query) for span in spans if span.unhealthy_ms)
     checks = sorted((check for part in parts.values() for check in part.checks), key=lambda check: (check.name, check.node))
     listed = heapq.nlargest(query.outages, outages, key=lambda outage: outage.start_wall_s)
@@ -99,13 +104,12 @@ def shortened(part: NodePart) -> NodePart:
     return replace(part, checks=part.checks[: len(part.checks) // 2], groups=groups, problem=problem)
 
 
-def availability_of(subject: Subject, node: str, definition: Definition, spans: Sequence[Span], query: UptimeQuery) -> Availability:
+def availability_of(subject: Subject, node: str, definition: Definition, timeline: Timeline, query: UptimeQuery) -> Availability:
     """Return the figures for spans that lie within the elapsed part of the period."""
-    starts_ms, ends_ms, *counts = tuple(zip(*spans, strict=True))[:8] or ((),) * 8
-    healthy_ms, degraded_ms, down_ms, unknown_ms, maintenance_ms, outages = map(sum, counts)
+    healthy_ms, degraded_ms, down_ms, unknown_ms, maintenance_ms, outages = map(sum, timeline[2:8])
     available_ms = healthy_ms + degraded_ms
     observed_ms = available_ms + down_ms + unknown_ms
-    covered_ms = observed_ms + maintenance_ms - sum(_overlaps_ms(starts_ms, ends_ms))
+    covered_ms = observed_ms + maintenance_ms - sum(_overlaps_ms(timeline.starts_ms, timeline.ends_ms))
     unobserved_ms = max(0, query.elapsed_end_ms - query.start_ms - covered_ms)
     objective = None
     if (ratio := definition.objective_ratio) is not None:
@@ -123,7 +127,7 @@ def availability_of(subject: Subject, node: str, definition: Definition, spans: 
         outages=outages,
         objective=objective,
         labels=definition.labels,
-        bars=_bars(spans, query) if query.bars > 0 else "",
+        bars=_bars(timeline, query) if query.bars > 0 else "",
     )
 
 
@@ -149,14 +153,14 @@ def _objective(ratio: float, observed_ms: int, unavailable_ms: int, unobserved_m
     return Objective(ratio, state, budget_ms / 1000, (budget_ms - unavailable_ms) / 1000)
 
 
-def _bars(spans: Sequence[Span], query: UptimeQuery) -> str:
+def _bars(timeline: Timeline, query: UptimeQuery) -> str:
     """Return a letter for each bar: that of the worst state in it. Maintenance outranks health only if it fills half of a bar."""
     count = min(query.bars, MAX_BARS)
     origin_ms = query.start_ms
     bar_ms = math.ceil((query.end_ms - origin_ms) / count)
     bar_starts_ms = [origin_ms + index * bar_ms for index in range(count + 1)]
     ranks = [0] * count
-    for start_ms, end_ms, healthy, degraded, unhealthy, unknown, maintenance, _, _, _ in spans:
+    for start_ms, end_ms, healthy, degraded, unhealthy, unknown, maintenance in zip(*timeline[:7], strict=True):
         if unhealthy or degraded or unknown:
             rank = _UNHEALTHY if unhealthy else _DEGRADED if degraded else _UNKNOWN
         else:

@@ -21,6 +21,7 @@ from agent.monitoring.availability.recorder import Observation, Recorder, Subjec
 from agent.monitoring.availability.report import HALF_HOUR_MS, HALF_HOURS, Day
 from agent.monitoring.availability.spans import Span, State
 from agent.monitoring.availability.store import Changes, Latencies, Store
+from agent.monitoring.availability.timeline import Timeline
 from agent.monitoring.scheduler import CheckState
 from agent.toolkit.clock import Clock
 from agent.toolkit.files import StorageError
@@ -189,14 +190,14 @@ class AvailabilityHistory:
         if store is None:
             return NodePart(query.identity)
 
-        def calculate(stored: Iterable[tuple[Subject, list[Span]]]) -> NodePart:
-            return node_part(self._node, query, definitions, _with_unsaved(stored, in_memory, query))
+        def calculate(stored: Iterable[tuple[Subject, Timeline]]) -> NodePart:
+            return node_part(self._node, query, definitions, _with_unsaved(stored, in_memory))
 
         try:
             return await self._thread.run(lambda _: calculate(store.read(subjects, query.start_ms, query.elapsed_end_ms)), READ_TIMEOUT_S)
         except (StorageError, JobTimeout) as error:
             problem = f"its history cannot be read, and counts as not observed: {HUNG if isinstance(error, JobTimeout) else error}"
-            return replace(await asyncio.to_thread(calculate, ((subject, []) for subject in subjects)), problem=problem)
+            return replace(await asyncio.to_thread(calculate, ((subject, Timeline.of()) for subject in subjects)), problem=problem)
 
     async def days(self, *names: str) -> Mapping[str, Day]:
         """Return the last 24 hours of the named checks, or of all, without latencies."""
@@ -220,15 +221,14 @@ class AvailabilityHistory:
 
 
 def _with_unsaved(
-    stored: Iterable[tuple[Subject, list[Span]]], in_memory: Iterable[tuple[Subject, Span]], query: UptimeQuery
-) -> Iterator[tuple[Subject, list[Span]]]:
-    unsaved: dict[Subject, dict[int, Span]] = defaultdict(dict)
+    stored: Iterable[tuple[Subject, Timeline]], in_memory: Iterable[tuple[Subject, Span]]
+) -> Iterator[tuple[Subject, Timeline]]:
+    unsaved: dict[Subject, list[Span]] = defaultdict(list)
     for subject, span in in_memory:
-        if span.end_ms > query.start_ms and span.start_ms < query.elapsed_end_ms:
-            unsaved[subject][span.start_ms] = span
-    for subject, spans in stored:
-        newer = unsaved[subject]  # a save may have stored them meanwhile
-        yield subject, sorted([*(span for span in spans if span.start_ms not in newer), *newer.values()])
+        unsaved[subject].append(span)
+    for subject, timeline in stored:
+        timeline.add(unsaved[subject])  # a save may have stored them meanwhile
+        yield subject, timeline
 
 
 def _mean_s(key: tuple[str, int], sources: Sequence[Latencies]) -> float | None:

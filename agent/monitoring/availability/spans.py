@@ -7,7 +7,7 @@ of one day, has several. Time that no span accounts for was not observed.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from enum import IntEnum
 from itertools import groupby, pairwise
 from typing import NamedTuple
@@ -66,12 +66,8 @@ def span_of(state: State, start_ms: int, end_ms: int, cause: str = "", note: str
     return Span._make((start_ms, end_ms, *durations_ms, int(state is State.UNHEALTHY), cause, note))
 
 
-def clipped(spans: Iterable[Span], start_ms: int, end_ms: int) -> list[Span]:
-    """Return the parts of the spans that lie in a period which they overlap. A summary is divided in proportion."""
-    return [span if start_ms <= span.start_ms and span.end_ms <= end_ms else _clip(span, start_ms, end_ms) for span in spans]
-
-
-def _clip(span: Span, start_ms: int, end_ms: int) -> Span:
+def clip(span: Span, start_ms: int, end_ms: int) -> Span:
+    """Return the part of the span that lies in a period which it overlaps. A summary is divided in proportion."""
     start_ms = max(start_ms, span.start_ms)
     end_ms = min(end_ms, span.end_ms)
     durations_ms = (duration_ms * (end_ms - start_ms) // (span.end_ms - span.start_ms) for duration_ms in span.durations_ms)
@@ -136,7 +132,7 @@ def _best_pieces(spans_by_node: Mapping[str, Sequence[Span]]) -> Iterator[Span]:
             heapq.heappop(begun)
         if begun:
             span = begun[0][1]
-            piece = _clip(span, start_ms, end_ms)
+            piece = clip(span, start_ms, end_ms)
             yield piece._replace(outages=0) if span is previous else piece
             previous = span
 

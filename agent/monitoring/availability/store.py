@@ -1,15 +1,16 @@
 """Keeps spans and latencies in SQLite. Every method blocks, and all must be called from one thread.
 
 Spans that have ended are appended to `spans`. The current ones replace the small table `open_spans`, so that a save writes few pages.
+Once a subject has MAX_LOOSE_SPANS there, they are moved into its row of `packed_spans`, so that a report reads few rows.
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 import structlog
@@ -19,6 +20,7 @@ from agent.monitoring.availability import old_history
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import HALF_HOUR_MS, HALF_HOURS
 from agent.monitoring.availability.spans import MAX_SUMMARIES, Span, compact
+from agent.monitoring.availability.timeline import Timeline
 from agent.toolkit.files import StorageError, open_regular
 
 log = structlog.get_logger()
@@ -31,7 +33,7 @@ SHARED_SPANS = 125_000
 MIN_EXACT_SPANS = 250
 MAX_EXACT_SPANS = 2000
 """The subjects share SHARED_SPANS equally, within these bounds. Their older spans are summarised."""
-COMPACTION_SLACK = 30
+MAX_LOOSE_SPANS = 16
 MIN_KEPT_REMOVED_SUBJECTS = 20
 LOCK_TIMEOUT_S = 0.5
 
@@ -48,16 +50,18 @@ _SCHEMA = (
     ) WITHOUT ROWID""",
     f"PRAGMA user_version = {FORMAT}",
 )
+_PACKED_TABLE = "CREATE TABLE IF NOT EXISTS packed_spans (subject INTEGER PRIMARY KEY, end_ms INTEGER NOT NULL, spans BLOB NOT NULL)"
 _VALUES = f"VALUES (?{', ?' * len(Span._fields)})"
-# SQLite does not notice a damaged value, which the casts keep from having another type. The result is one row, because the driver
-# would compete with the event loop for the interpreter lock at each row.
-_SELECT = f"""SELECT json_group_array(json_array({", ".join(f"CAST({name} AS {kind})" for name, kind in _TYPES.items())})) FROM spans
-    WHERE subject = ? AND start_ms < ? AND end_ms > max(?, start_ms)"""  # noqa: S608 - constants
+# SQLite does not notice a damaged value, which the casts keep from having another type. The result has one row for each subject, because
+# the driver competes with the event loop for the interpreter lock at each row.
+_SELECT = f"""SELECT
+    (SELECT CAST(spans AS BLOB) FROM packed_spans WHERE subject = wanted.value AND end_ms > :start_ms),
+    (SELECT json_group_array(json_array({", ".join(f"CAST({name} AS {kind})" for name, kind in _TYPES.items())})) FROM spans
+        WHERE subject = wanted.value AND start_ms < :end_ms AND end_ms > max(:start_ms, start_ms))
+    FROM json_each(:subjects) AS wanted ORDER BY wanted.rowid"""  # noqa: S608 - constants
 _ADD_LATENCY = """INSERT INTO latencies VALUES (?, ?, ?, ?)
     ON CONFLICT (half_hour, subject) DO UPDATE SET runs = runs + excluded.runs, total_s = total_s + excluded.total_s"""
 _FOREVER_MS = 1 << 62
-_as_span = partial(tuple.__new__, Span)
-"""Like `Span._make`, which takes three times as long."""
 
 Latencies = Mapping[tuple[str, int], tuple[int, float]]
 """The number of runs and their total duration, by check and half hour."""
@@ -99,14 +103,13 @@ class Store:
             _forget_removed(database, [number for subject, number in ids.items() if subject not in changes.subjects], len(changes.subjects))
             max_exact = min(MAX_EXACT_SPANS, max(MIN_EXACT_SPANS, SHARED_SPANS // max(1, len(changes.subjects))))
             for subject in {subject for subject, _ in changes.ended}:
-                _compact(database, ids[subject], max_exact)
+                _pack(database, ids[subject], max_exact)
 
-    def read(self, subjects: Iterable[Subject], start_ms: int, end_ms: int) -> Iterator[tuple[Subject, list[Span]]]:
-        """Yield each subject with its ended spans that overlap the period, in order."""
+    def read(self, subjects: Sequence[Subject], start_ms: int, end_ms: int) -> Iterator[tuple[Subject, Timeline]]:
+        """Yield each subject with at least those of its ended spans that overlap the period."""
         with self._transaction() as database:
             ids = _ids(database, ())
-            for subject in subjects:
-                yield subject, _select(database, ids.get(subject), start_ms, end_ms)
+            yield from zip(subjects, _select(database, [ids.get(subject) for subject in subjects], start_ms, end_ms), strict=True)
 
     def latencies(self, check: str) -> Latencies:
         statement = """SELECT CAST(half_hour AS INTEGER), CAST(runs AS INTEGER), CAST(total_s AS REAL)
@@ -146,6 +149,7 @@ class Store:
                 self._import_old_history(database)
             elif (finding := database.execute("PRAGMA quick_check(1)").fetchone()[0]) != "ok":
                 raise _Damaged(finding)
+            database.execute(_PACKED_TABLE)
             database.execute("INSERT OR IGNORE INTO spans SELECT * FROM open_spans")
         self._is_prepared = True
 
@@ -173,7 +177,7 @@ class Store:
 
 
 class _Damaged(sqlite3.DatabaseError):
-    """SQLite's own check has found damage."""
+    """SQLite's own check, or the checksum of a value, has found damage."""
 
 
 _DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CONSTRAINT)
@@ -184,9 +188,14 @@ def _text(value: bytes) -> str:
     return value.decode(errors="replace")
 
 
-def _select(database: sqlite3.Connection, number: int | None, start_ms: int, end_ms: int) -> list[Span]:
-    (rows,) = database.execute(_SELECT, (number, end_ms, start_ms)).fetchone()
-    return sorted(map(_as_span, from_json(rows)))
+def _select(database: sqlite3.Connection, numbers: Sequence[int | None], start_ms: int, end_ms: int) -> Iterator[Timeline]:
+    for packed, loose in database.execute(_SELECT, {"subjects": json.dumps(numbers), "start_ms": start_ms, "end_ms": end_ms}):
+        try:
+            timeline = Timeline.of() if packed is None else Timeline.unpack(packed)
+            timeline.add(map(Span._make, from_json(loose)))
+        except ValueError as error:
+            raise _Damaged(str(error)) from None
+        yield timeline
 
 
 def _ids(database: sqlite3.Connection, new: Iterable[Subject]) -> dict[Subject, int]:
@@ -199,13 +208,18 @@ def _forget_removed(database: sqlite3.Connection, removed: Sequence[int], config
     """Keep the history of only the newest removed subjects. A check that was removed by mistake continues its history."""
     for number in sorted(removed)[: -max(MIN_KEPT_REMOVED_SUBJECTS, configured_count // 10)]:
         database.execute("DELETE FROM spans WHERE subject = ?", (number,))
+        database.execute("DELETE FROM packed_spans WHERE subject = ?", (number,))
         database.execute("DELETE FROM latencies WHERE subject = ?", (number,))
         database.execute("DELETE FROM subjects WHERE id = ?", (number,))
 
 
-def _compact(database: sqlite3.Connection, number: int, max_exact: int) -> None:
+def _pack(database: sqlite3.Connection, number: int, max_exact: int) -> None:
+    """Move the subject's loose spans into its packed row if there are enough of them, and summarise the oldest beyond the limit."""
     (count,) = database.execute("SELECT count(*) FROM spans WHERE subject = ?", (number,)).fetchone()
-    if count > max_exact + MAX_SUMMARIES + COMPACTION_SLACK:
-        spans = compact(_select(database, number, 0, _FOREVER_MS), max_exact)
-        database.execute("DELETE FROM spans WHERE subject = ?", (number,))
-        database.executemany(f"INSERT OR REPLACE INTO spans {_VALUES}", ((number, *span) for span in spans))
+    if count < MAX_LOOSE_SPANS:
+        return
+    (timeline,) = _select(database, [number], 0, _FOREVER_MS)
+    if len(timeline.starts_ms) > max_exact + MAX_SUMMARIES:
+        timeline = Timeline.of(compact(timeline.spans(), max_exact))
+    database.execute("DELETE FROM spans WHERE subject = ?", (number,))
+    database.execute("INSERT OR REPLACE INTO packed_spans VALUES (?, ?, ?)", (number, max(timeline.ends_ms, default=0), timeline.pack()))

@@ -19,6 +19,7 @@ from agent.monitoring.availability.period import parse_period
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import Outage, UptimeReport
 from agent.monitoring.availability.spans import Span, State, span_of
+from agent.monitoring.availability.timeline import Timeline
 
 BERLIN = ZoneInfo("Europe/Berlin")
 WALL_S = datetime(2027, 3, 28, 12, tzinfo=BERLIN).timestamp()
@@ -99,7 +100,7 @@ def test_any_period_is_refused_or_has_begun_and_has_a_length() -> None:
 )
 def test_time_that_was_not_observed_neither_earns_a_budget_nor_meets_an_objective(letters, future_s, ratio, state, left_s) -> None:
     query = UptimeQuery("", 0, 10_000 + 1000 * future_s, 10_000)
-    web = availability_of(Subject("check", "web"), "n1", Definition(0.9), spans_of(letters), query)
+    web = availability_of(Subject("check", "web"), "n1", Definition(0.9), Timeline.of(spans_of(letters)), query)
     assert (web.availability_ratio, web.objective.state, web.objective.budget_left_s) == (ratio, state, left_s)
 
 
@@ -124,7 +125,7 @@ def test_part_that_is_too_large_for_the_coordinator_loses_its_oldest_outages() -
     spans = [span_of(State.UNHEALTHY, 2000 * number, 2000 * number + 1000, "", random.randbytes(60).hex()) for number in range(4000)]
     spans = sorted([*spans, *(span_of(State.HEALTHY, span.end_ms, span.end_ms + 1000) for span in spans)])
     web = Subject("check", "web")
-    part = node_part("n1", UptimeQuery("q", 0, 10**7, 10**7, outages=3500), {web: Definition()}, [(web, spans)])
+    part = node_part("n1", UptimeQuery("q", 0, 10**7, 10**7, outages=3500), {web: Definition()}, [(web, Timeline.of(spans))])
     received = packing.unpack(NodePart, packing.pack(part, shortened))
     assert (len(part.outages), part.omitted_outages, part.outages[0].start_wall_s) == (3500, 500, 7998)
     assert (received.checks, received.outages, received.omitted_outages) == (part.checks, part.outages[:1750], 2250)

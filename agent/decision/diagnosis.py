@@ -34,7 +34,7 @@ def _is_primary(ctx: Context) -> bool:
 
 
 def _is_stepping_down(ctx: Context) -> bool:
-    return _is_leader(ctx) and (ctx.is_shutting_down or switchover_target(ctx) is not None)
+    return _is_leader(ctx) and (ctx.is_shutting_down or (ctx.is_holder_by_record and switchover_target(ctx) is not None))
 
 
 def _has_crashed(ctx: Context) -> bool:

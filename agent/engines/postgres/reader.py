@@ -23,7 +23,7 @@ from actions.base import ActionError
 from actions.instance_process import is_any_runnable, is_exiting, oldest_age_s, parent_of
 from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
-from actions.postgres.offline import ControlState, read_offline
+from actions.postgres.offline import ControlState, is_shut_down, read_offline
 from actions.postgres.process import is_stopping, was_started_by_agent
 from actions.postgres.saved_files import is_rewind_unfinished
 from actions.postgres.server_log import exit_cause
@@ -51,6 +51,8 @@ INCONCLUSIVE_REASONS = INCONCLUSIVE | {Reason.FULL}
 
 
 STARTUP_GRACE_S = 1.0
+EXIT_GRACE_S = 1.0
+"""How long processes may remain after a clean shutdown. The postmaster removes its lock file before it exits, and the logger exits last."""
 LOG_TIMEOUT_S = 0.1
 """Deadline for reading the log of a server that has exited. A failover waits for it."""
 WAL_STALL_S = 10.0
@@ -101,6 +103,7 @@ class PostgresReader:
         self._last_response = ServiceView(ServiceState.UNKNOWN)
         self._offline: OfflineStatus | None = None
         self._offline_version: tuple[int, int] | None = None
+        self._exiting_since: Instant | None = None
         self._last_commit: tuple[Position, float | None] | None = None
         self._last_primary_position: Position | None = None
         """Its last position as a primary, or None if it has been a standby since."""
@@ -159,7 +162,7 @@ class PostgresReader:
         pid = self._find_postmaster()
         if pid is None or is_killed_but_blocked(pid) or is_exiting(pid):
             return await self._read_stopped()
-        self._offline = None
+        self._offline = self._exiting_since = None
         process = (pid, process_start_time(pid) or 0)
         must_restart = ""
         effective_sync = self.effective_sync
@@ -240,6 +243,8 @@ class PostgresReader:
             # A server that has only just started has no lock file yet. Do not mistake it for the remains of a crash.
             if oldest_s < STARTUP_GRACE_S:
                 return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
+            if await self._is_exiting_cleanly():
+                return ServiceView(ServiceState.STARTING, sentence="Postgres is shutting down", is_stopping=True)
             return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
         version = await asyncio.to_thread(self._control_version)
         if self._offline is None or self._offline.position is None or version != self._offline_version:
@@ -259,6 +264,12 @@ class PostgresReader:
             unhealthy_reason=self._disk_space.shortage(),
             error=self._offline.exit_cause,
         )
+
+    async def _is_exiting_cleanly(self) -> bool:
+        """Return whether the remaining processes are those of a shutdown that has just completed. Fencing would cancel its command."""
+        self._exiting_since = self._exiting_since or self._clock.now()
+        is_recent = observer_elapsed_s(self._exiting_since, self._clock.now()) < EXIT_GRACE_S
+        return is_recent and not (self._data_dir / "postmaster.pid").exists() and await asyncio.to_thread(is_shut_down, self._data_dir)
 
     def _blocked_view(self) -> ServiceView:
         """Return the status of a killed server whose processes wait for the disk. Reading its files could hang too."""

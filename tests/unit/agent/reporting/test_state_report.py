@@ -60,3 +60,11 @@ def test_a_leader_reports_the_state_that_its_service_is_in(service: dict, situat
     decision = decide(Memory(last_primary_epoch=7), view.view, view.now)
     assert decision.situation.value == situation
     assert fragment in state_report(view.view, decision)
+
+
+def test_the_successor_is_not_stepping_down_before_it_has_read_its_own_lease() -> None:
+    lease = {"state": "vacated", "holder": "pg1", "heir": "pg3"}
+    held_lease = {"record": {"holder": "pg3", "epoch": 8, "state": "held"}}
+    given = {"node": "pg3", "lease": lease, "held_lease": held_lease, "service": {"state": "standby"}}
+    view = scene(given | {"intents": [{"kind": "switchover", "to": "pg3"}]})
+    assert decide(Memory(), view.view, view.now).situation.value == "promoting"

@@ -4,6 +4,7 @@ import asyncio
 import os
 import pwd
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -541,4 +542,17 @@ async def test_postmaster_that_is_killed_during_a_poll_has_crashed(server: FakeS
     server.start()
     server.oldest_process_age_s = 60.0
     server.reader._connect = connect_while_killed
+    assert (await server.reader.read(WAIT_LIMIT_S)).state is ServiceState.CRASHED
+
+
+@pytest.mark.parametrize(
+    ("control_state", "first"), [(1, ServiceState.STARTING), (6, ServiceState.CRASHED)], ids=["clean", "in production"]
+)
+async def test_processes_have_a_moment_to_exit_after_a_clean_shutdown(server: FakeServer, control_state: int, first: ServiceState) -> None:
+    (server.data_dir / "global").mkdir()
+    (server.data_dir / "global" / "pg_control").write_bytes(bytes(16) + control_state.to_bytes(4, sys.byteorder))
+    server.oldest_process_age_s = 60.0
+    view = await server.reader.read(WAIT_LIMIT_S)
+    assert (view.state, view.is_stopping) == (first, first is ServiceState.STARTING)
+    server.clock.instant = server.clock.instant.after(1.1)
     assert (await server.reader.read(WAIT_LIMIT_S)).state is ServiceState.CRASHED

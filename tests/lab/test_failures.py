@@ -153,7 +153,8 @@ def test_scenario_with_sites_meets_its_expectations(name: str, coordinator: str)
     [
         ("versions_mixed", "a0dbccb"),
         ("upgrade_during_a_job", "f9181e5"),
-        ("upgrade_from_the_last_release", "f9181e5"),
+        ("upgrade_with_traffic_weights", "f9181e5"),
+        ("upgrade_from_the_last_release", "d074b9e1"),
         ("upgrade_standbys_first", "d074b9e1"),
         ("upgrade_leader_first", "d074b9e1"),
     ],
@@ -162,7 +163,7 @@ def test_an_upgrade_from_a_release_keeps_the_data_and_the_state(name: str, relea
     find_release = ["git", "cat-file", "-e", release]
     if subprocess.run(find_release, check=False, capture_output=True, cwd=ROOT, timeout=WAIT_LIMIT_S).returncode:
         left_out("an earlier release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
-    if name == "upgrade_from_the_last_release":
+    if name == "upgrade_with_traffic_weights":
         require_part("Traefik")
     run(name)
 

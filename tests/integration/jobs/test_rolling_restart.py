@@ -165,7 +165,8 @@ async def test_bad_settings_change_nothing_or_stop_the_job_and_the_primary_keeps
         ({"log_statement_stats": "on", "log_parser_stats": "on"}, [], "parameters:"),
         ({"work_mem": "6MB", "ssl": "on"}, [], "ssl:"),
         ({"work_mem": "6MB"}, [RULE, "host all plain 192.0.2.0/33 md5"], "192.0.2.0/33"),
-        ({"work_mem": "6MB"}, ["local all postgres peer map=missing"], "pg_hba:"),
+        ({"work_mem": "5MB"}, ["local all postgres peer map=missing"], "pg_hba:"),
+        ({"work_mem": "6MB"}, ["local all postgres peer map=missing"], " postgres:"),  # either change may have caused the lockout
     ):
         operator.edit(parameters=parameters, pg_hba=rules)
         lines = group.cluster.config_file.read_text(encoding="utf-8").splitlines()

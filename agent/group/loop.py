@@ -247,7 +247,9 @@ class GroupLoop:
             self.on_view(view)
         started = [command for command in decision.commands if not self._stopping and self.executor.start(command)]
         if any(isinstance(command, FenceService) for command in started):
-            log.warning("service.fencing", group=view.group.name, epoch=self._runtime_state.highest_seen.epoch)
+            log.warning(
+                "service.fencing", sentence="fencing the service", group=view.group.name, epoch=self._runtime_state.highest_seen.epoch
+            )
         return decision.wake_at
 
     def _on_command_finished(self, finished: CommandResult) -> None:

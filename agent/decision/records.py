@@ -129,12 +129,18 @@ def _inherited_debts(ctx: Context) -> tuple[Debt, ...]:
 
 
 def released_record(ctx: Context, cause: str) -> LeaseRecord:
-    """Return the record that releases the lease. For a switchover, it names the target and the primary's final position."""
+    """Return the record that releases the lease. For a switchover, it names the target and the primary's final position.
+
+    After a forced stop that position is only a lower bound. It is left out in `async`, where no sync set has the remaining commits.
+    """
     assert ctx.held_lease is not None
     target = switchover_target(ctx)
     record = ctx.record_for_release(ctx.held_lease.record)
     if ctx.engine.has_data and not ctx.engine.survives_a_crash:  # the others must not wait for data that is known to be lost
         record = replace(record, wrote_to=candidate.last_leader_position(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now))
+    is_end_unknown = (
+        record.sync_set is None and ctx.engine.has_data and ctx.engine.survives_a_crash and not ctx.view.service.is_position_final
+    )
     return replace(
         record,
         incarnation=ctx.view.incarnation,
@@ -142,7 +148,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
         nonce="",
         state=LeaseState.VACATED,
         heir=target,
-        final_position=None if target is None else ctx.view.service.position,
+        final_position=None if target is None or is_end_unknown else ctx.view.service.position,
         forced_epochs=(*ctx.held_lease.record.forced_epochs, *((ctx.held_lease.epoch,) if must_yield_to_votes(ctx) else ()))[
             -MAX_FORCED_EPOCHS:
         ],

@@ -230,7 +230,7 @@ class ServiceView:
     is_append_only: bool = False
     """Whether it has an append-only file, so that a crash loses at most the last writes."""
     is_position_final: bool = False
-    """Whether `position` is exact although the data was reloaded, because it was a primary that stopped cleanly."""
+    """Whether `position` is exact although the server is down or has reloaded its data, because it was a primary that stopped cleanly."""
     was_primary_before_bootstrap: bool = False
     """Whether it was found accepting writes before the group had its first lease, so that it has what clients wrote last."""
     is_delayed: bool = False

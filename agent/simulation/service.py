@@ -85,6 +85,7 @@ class SimulatedService:
             state=state,
             is_waiting_for_disk=is_wal_stalled or (state is ServiceState.DOWN and database.stalled_since_s is not None),
             position=database.position if is_responding else self._position_offline(database),
+            is_position_final=state is ServiceState.DOWN and database.checkpoint == database.lsn,
             history=database.history,
             system_identifier=SYSTEM_IDENTIFIER,
             upstream=database.upstream if is_responding else None,

@@ -167,17 +167,19 @@ def takeover_due_at(ctx: Context) -> Instant | None:
     """Return when this node may take the free lease, or None if the lease is not free or this node is not a candidate.
 
     The first candidate may take it at once, and each lower rank waits longer. After a switchover, only the target may take it during the
-    first takeover_wait. After a power failure of all Redis hosts, the last leader comes first, because its file has the most data. The
-    other members give it restart_timeout to reacquire or release its lease.
+    first takeover_wait, and a member that would lose a write gives the old primary a further restart_timeout to take it back. After a power
+    failure of all Redis hosts, the last leader comes first, because its file has the most data. The other members give it restart_timeout
+    to reacquire or release its lease.
     """
     free_since = ctx.lease_free_since
     record = ctx.record
     if free_since is None or record is None or not ctx.is_lease_free or ctx.view.node not in ctx.ranking.order:
         return None
     if record.heir is not None and record.is_cleanly_released:
-        if _is_ready_switchover_target(ctx):
+        may_lose_writes = switchover_may_lose_writes(ctx)
+        if _is_ready_switchover_target(ctx) and not may_lose_writes:
             return free_since
-        earliest = free_since.after(record.terms.takeover_wait_s)
+        earliest = free_since.after(record.terms.takeover_wait_s + (ctx.group.restart_timeout_s if may_lose_writes else 0.0))
     elif ctx.view.service.is_reloaded and not ctx.was_released and not ctx.is_holder_by_record:
         earliest = free_since.after(ctx.group.restart_timeout_s)
     else:
@@ -204,6 +206,24 @@ def site_delay_s(ctx: Context, node: str) -> float:
         name != record.holder and not group.are_in_different_sites(name, record.holder) for name in ctx.ranking.eligible_soon
     )
     return group.terms.takeover_wait_s if has_candidate_in_leader_site else 0.0
+
+
+def switchover_may_lose_writes(ctx: Context) -> bool:
+    """Return whether this member may lack commits of a primary that stepped down in `async`, and that can still take the lease back.
+
+    After a forced stop, the end of that primary's WAL is known only once it has replayed all of it.
+    """
+    record = ctx.record
+    assert record is not None
+    if record.sync_set is not None or record.holder == ctx.view.node or not (ctx.engine.has_data and ctx.engine.survives_a_crash):
+        return False
+    former = ctx.view.members.get(record.holder)
+    if former is None or former.is_shutting_down or not is_fresh(former, ctx.group.renew_s, ctx.now):
+        return False
+    has_replayed_all = former.state is ServiceState.STANDBY and former.stopped_for_epoch == record.epoch
+    end = record.final_position or (former.position if has_replayed_all else None)
+    position = ctx.view.service.position
+    return end is None or position is None or position.lsn < end.lsn
 
 
 def _is_ready_switchover_target(ctx: Context) -> bool:

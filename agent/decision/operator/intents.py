@@ -139,6 +139,10 @@ def _evaluate_switchover_in_new_epoch(ctx: Context, intent: Intent) -> tuple[Int
     """Return the outcome of a switchover whose epoch has ended. It succeeded if the requested member is now the primary."""
     if ctx.state is not ServiceState.PRIMARY:
         return None
+    assert ctx.record is not None
+    has_led_before = any((promotion.epoch, promotion.node) == (intent.epoch, ctx.view.node) for promotion in ctx.record.promotions)
+    if has_led_before and intent.node != ctx.view.node:
+        return IntentOutcome.REFUSED, f"no standby took over, so {ctx.view.node} is the leader again. See: quorate status {ctx.group.name}"
     if intent.node in (None, ctx.view.node):
         return IntentOutcome.DONE, f"{ctx.view.node} is now the leader"
     return IntentOutcome.REFUSED, f"{ctx.view.node} became the leader instead of {intent.node}"

@@ -52,7 +52,7 @@ INCONCLUSIVE_REASONS = INCONCLUSIVE | {Reason.FULL}
 
 STARTUP_GRACE_S = 1.0
 EXIT_GRACE_S = 1.0
-"""How long processes may remain after a clean shutdown. The postmaster removes its lock file before it exits, and the logger exits last."""
+"""How long processes may outlast the postmaster's lock file after a clean shutdown, such as the logger or a hung archive_command."""
 LOG_TIMEOUT_S = 0.1
 """Deadline for reading the log of a server that has exited. A failover waits for it."""
 WAL_STALL_S = 10.0
@@ -74,6 +74,7 @@ class OfflineStatus:
     initialised: bool = True
     """Whether the server could be started at all. False after an interrupted rewind or base backup."""
     exit_cause: str = ""
+    is_position_final: bool = False
 
 
 class PostgresReader:
@@ -263,13 +264,14 @@ class PostgresReader:
             sealed=self._is_sealed(),
             unhealthy_reason=self._disk_space.shortage(),
             error=self._offline.exit_cause,
+            is_position_final=self._offline.is_position_final,
         )
 
     async def _is_exiting_cleanly(self) -> bool:
         """Return whether the remaining processes are those of a shutdown that has just completed. Fencing would cancel its command."""
         self._exiting_since = self._exiting_since or self._clock.now()
         is_recent = observer_elapsed_s(self._exiting_since, self._clock.now()) < EXIT_GRACE_S
-        return is_recent and not (self._data_dir / "postmaster.pid").exists() and await asyncio.to_thread(is_shut_down, self._data_dir)
+        return is_recent and await asyncio.to_thread(is_shut_down, self._data_dir)
 
     def _blocked_view(self) -> ServiceView:
         """Return the status of a killed server whose processes wait for the disk. Reading its files could hang too."""
@@ -435,7 +437,9 @@ class PostgresReader:
         # pg_control lags behind a promotion.
         timeline = await asyncio.to_thread(reachable_timeline, self._data_dir, facts.timeline, facts.at_least_lsn)
         history = await asyncio.to_thread(self._history, timeline)
-        return OfflineStatus(Position(timeline, facts.at_least_lsn), history, facts.system_identifier, exit_cause=await self._exit_cause())
+        position = Position(timeline, facts.at_least_lsn)
+        is_final = facts.state is ControlState.SHUT_DOWN
+        return OfflineStatus(position, history, facts.system_identifier, exit_cause=await self._exit_cause(), is_position_final=is_final)
 
     async def _exit_cause(self) -> str:
         with contextlib.suppress(TimeoutError):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.decision.group import Durability
-from agent.decision.view import ServiceState
+from agent.decision.view import IntentKind, ServiceState
 from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed
 
@@ -80,3 +80,32 @@ def reboot_all(scenario: Scenario) -> Script:
     yield from scenario.wait_until(lambda: not any(host.is_up for host in hosts), 25.0)
     if any(host.is_up for host in hosts):
         scenario.world.fail("progress-after-heal", "an agent delays the shutdown of its host")
+
+
+def _switch_over_without_the_last_writes(scenario: Scenario, *, freezes: bool) -> Script:
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
+    yield scenario.rng.uniform(1.0, 2.0)
+    scenario.partition(holder.name, [standby.name])
+    yield 0.15  # usually between two polls of the primary
+    acknowledged = set(scenario.world.invariants.writes.acknowledged)
+    scenario.submit_request(IntentKind.SWITCHOVER, standby.name)
+    holder.database.is_frozen = freezes
+    yield from scenario.wait_until(lambda: not holder.database.is_running)
+    holder.database.is_frozen = False
+    scenario.reconnect(holder.name, [standby.name])
+    yield from scenario.expect_primary("no member took the lease after the switchover")
+    primary = next(host for host in scenario.world.members if host.database.is_serving)
+    scenario.expect(acknowledged <= set(primary.database.log), "no-acknowledged-loss", f"the switchover to {primary.name} lost writes")
+
+
+@directed("switchover-target-lacks-wal", plan=TWO_ASYNC_MEMBERS)
+def target_misses_the_last_writes(scenario: Scenario) -> Script:
+    """The target of a switchover stops receiving just before the primary shuts down, in `async`."""
+    return _switch_over_without_the_last_writes(scenario, freezes=False)
+
+
+@directed("switchover-by-force", plan=TWO_ASYNC_MEMBERS)
+def primary_is_stopped_by_force(scenario: Scenario) -> Script:
+    """The primary has to be stopped by force for a switchover, so its final position is unknown, in `async`."""
+    return _switch_over_without_the_last_writes(scenario, freezes=True)

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from agent.decision import shutdown
+from dataclasses import replace
+
+from agent.decision import records, shutdown
+from agent.decision.context import Context
+from agent.decision.election import succession
+from agent.decision.lease import LeaseRecord
 from agent.decision.replication import durability
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere
@@ -24,3 +29,21 @@ def waits_for_no_candidate() -> Patch:
 def stays_in_the_sync_set() -> Patch:
     """Commits wait for a standby that has announced its shutdown."""
     return patch_everywhere(durability.plan_without, lambda _names, *rest: durability.plan(*rest))
+
+
+@mutant("switchover-accepts-lag", violates="no-acknowledged-loss", schedule="switchover-target-lacks-wal")
+def switchover_accepts_lag() -> Patch:
+    """After a switchover in `async`, a standby that lacks the last commits takes the lease before the old primary can."""
+    return patch_everywhere(succession.switchover_may_lose_writes, lambda _ctx: False)
+
+
+@mutant("switchover-trusts-a-lower-bound", violates="no-acknowledged-loss", schedule="switchover-by-force")
+def switchover_trusts_a_lower_bound() -> Patch:
+    """A primary that was stopped by force releases the lease with the last position that it was seen at."""
+    original = records.released_record
+
+    def released(ctx: Context, cause: str) -> LeaseRecord:
+        record = original(ctx, cause)
+        return replace(record, final_position=None if record.heir is None else ctx.view.service.position)
+
+    return patch_everywhere(original, released)

@@ -3,7 +3,7 @@ given: {node: pg1, shutdown: 0s ago}
 expect: {situation: stepping_down, rules: [shut-down], commands: [{StopService: {cause: shutdown, immediate: false}}]}
 then:
   - at: 0.3s
-    given: {service: {state: down, since: 0s ago, position: [3, 5128]}, outcomes: {StopService: {ended: 0s ago}}}
+    given: {service: {state: down, since: 0s ago, position: [3, 5128], is_position_final: true}, outcomes: {StopService: {ended: 0s ago}}}
     expect: {situation: stepping_down, rules: [fence-crashed], commands: [FenceService]}
   - at: 0.4s
     given: {outcomes: {FenceService: {ended: 0s ago}}}

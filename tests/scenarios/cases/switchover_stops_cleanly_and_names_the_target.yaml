@@ -8,7 +8,10 @@ then:
     given: {in_flight: [StopService]}
     expect: {situation: stepping_down, rules: [service-busy], commands: []}
   - at: 0.3s
-    given: {in_flight: [], service: {state: down, since: 0s ago, position: [3, 5128]}, outcomes: {StopService: {ended: 0s ago}}}
+    given:
+      in_flight: []
+      service: {state: down, since: 0s ago, position: [3, 5128], is_position_final: true}
+      outcomes: {StopService: {ended: 0s ago}}
     expect: {situation: stepping_down, rules: [fence-crashed], commands: [FenceService]}
   - at: 0.4s
     given: {outcomes: {FenceService: {ended: 0s ago}}}

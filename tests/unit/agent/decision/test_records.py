@@ -146,8 +146,10 @@ def test_release_names_a_target_and_final_position_only_for_a_switchover() -> No
         None,
         "it crashed",
     )
-    named = records.released_record(context({"node": "pg1", "intents": [{"kind": "switchover", "to": "pg3"}]}), "switchover")
-    assert (named.heir, named.final_position) == ("pg3", Position(3, 5000))
+    for is_final, position in ((True, Position(3, 5000)), (False, None)):
+        given = {"node": "pg1", "service": {"is_position_final": is_final}, "intents": [{"kind": "switchover", "to": "pg3"}]}
+        named = records.released_record(context(given), "switchover")
+        assert (named.heir, named.final_position) == ("pg3", position)
 
 
 def test_renewal_records_the_primarys_position_and_the_next_leader_keeps_it() -> None:

@@ -7,7 +7,15 @@ import pytest
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.severity import Severity
 from agent.decision.view import ServiceState
-from agent.notifications.conditions import AlertCondition, alert_conditions, channel_condition, event_notice, is_wanted
+from agent.notifications.conditions import (
+    AlertCondition,
+    alert_conditions,
+    channel_condition,
+    event_notice,
+    is_wanted,
+    unknown_backup_conditions,
+    withdrawn_conditions,
+)
 from agent.notifications.notices import Stage
 from agent.reporting.events import Event, Scalar
 from agent.reporting.status import GroupStatus, Level, OtherCheck, OtherNode, StatusDocument, WritesStatus
@@ -125,4 +133,13 @@ def test_unneeded_remediations_check_events_and_unsubscribed_events_are_not_noti
         True,
         True,
         False,
+    ]
+
+
+def test_only_a_check_that_is_gone_is_withdrawn() -> None:
+    """The status of the backups is missing until a starting agent has loaded its jobs."""
+    selected = {condition.key for condition in unknown_backup_conditions(document(), ["main"])}
+    notified = ("check.changed/main-backup", "check.changed/web", "group.no_writes/main")
+    assert [(condition.key, condition.is_failing) for condition in withdrawn_conditions(notified, selected)] == [
+        ("check.changed/web", False)
     ]

@@ -132,8 +132,11 @@ def takeover_due_s(change: Mapping[str, Any]) -> float | None:
         ({"lease": {"state": "held"}}, None),
         ({"lease": {"key": "absent"}}, None),
         ({"lease": {"heir": "pg2", "final_position": [3, 5000]}}, 0.0),
-        ({"lease": {"heir": "pg2"}}, 0.0),
-        ({"lease": {"heir": "pg2", "final_position": [3, 5001]}}, 5.611),
+        ({"lease": {"heir": "pg2"}}, 15.611),
+        ({"lease": {"heir": "pg2"}, "members": {"pg1": {**STOPPED, "state": "standby", "position": [3, 5000]}}}, 0.0),
+        ({"lease": {"heir": "pg2"}, "members": {"pg1": {"heard": "9s ago"}}}, 0.0),
+        ({"lease": {"heir": "pg2", "final_position": [3, 5001]}}, 15.611),
+        ({"lease": {"heir": "pg2", "final_position": [3, 5001]}, "members": {"pg1": {"is_shutting_down": True}}}, 5.611),
         ({"lease": {"heir": "pg3", "final_position": [3, 5000]}}, 5.611),
         ({"node": "pg3", "members": {"pg2": STOPPED}, "lease": {"heir": "pg2", "final_position": [3, 5000]}}, 6.111),
     ],
@@ -181,7 +184,7 @@ def test_waits_for_standby_positions_and_for_the_switchover_target_run_concurren
     """
     given = {
         "node": "pg3",
-        "members": {"pg2": {"upstream": "none"}},
+        "members": {"pg1": {"is_shutting_down": True}, "pg2": {"upstream": "none"}},
         "lease": {"moved": "5.7s ago", "heir": "pg2", "final_position": [3, 9000]},
     }
     assert takeover_due_s(given) == -0.089

@@ -1,4 +1,4 @@
-"""Directed schedules in which hosts shut down in order. A planned reboot must cost no write and no more time than a switchover."""
+"""Directed schedules of planned stops. A switchover or a reboot must lose no write, and a reboot must take no longer than a switchover."""
 
 from __future__ import annotations
 

@@ -161,7 +161,7 @@ async def test_waiting_for_an_unresponsive_leader_can_be_cancelled(oldest_group:
     before = files.read_role_settings(b.server.data_dir)
     async with hung() as port:
         guard = replace(b.guard, wait=CancellableWait())
-        action = Follow(b.instance, b.session, Upstream("a", "127.0.0.1", port))
+        action = Follow(replace(b.instance, query_timeout_s=0.2), b.session, Upstream("a", "127.0.0.1", port))
         following = asyncio.create_task(action.apply(guard))
         await eventually_async(lambda: "did not respond" in action.timeout_reason())
         assert files.read_role_settings(b.server.data_dir) == before, "the upstream's history is still unknown"

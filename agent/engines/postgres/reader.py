@@ -51,7 +51,7 @@ INCONCLUSIVE_REASONS = INCONCLUSIVE | {Reason.FULL}
 
 
 STARTUP_GRACE_S = 1.0
-EXIT_GRACE_S = 1.0
+LEFTOVER_GRACE_S = 1.0
 """How long processes may outlast the postmaster's lock file after a clean shutdown, such as the logger or a hung archive_command."""
 LOG_TIMEOUT_S = 0.1
 """Deadline for reading the log of a server that has exited. A failover waits for it."""
@@ -270,7 +270,7 @@ class PostgresReader:
     async def _is_exiting_cleanly(self) -> bool:
         """Return whether the remaining processes are those of a shutdown that has just completed. Fencing would cancel its command."""
         self._exiting_since = self._exiting_since or self._clock.now()
-        is_recent = observer_elapsed_s(self._exiting_since, self._clock.now()) < EXIT_GRACE_S
+        is_recent = observer_elapsed_s(self._exiting_since, self._clock.now()) < LEFTOVER_GRACE_S
         return is_recent and await asyncio.to_thread(is_shut_down, self._data_dir)
 
     def _blocked_view(self) -> ServiceView:

@@ -65,11 +65,15 @@ async def reserve_wal(instance: PostgresInstance, session: PostgresSession, upst
 async def create_member_slots(session: PostgresSession, members: Iterable[str]) -> None:
     """Before a promotion, create the missing slots of the other members. Best effort, because a missing slot costs only a base backup.
 
-    They retain the reserved WAL, and at least the WAL since the last restartpoint, which the old primary needs after a rewind.
+    They retain the reserved WAL, and at least the WAL since the last restartpoint, which the old primary needs after a rewind. A
+    standby that follows may create its own slot meanwhile, which aborts the statement. It is then repeated for the remaining members.
     """
+    names = [slot_name(node) for node in members]
     with contextlib.suppress(ActionError, psycopg.Error):
-        arguments = (RESERVE_SLOT, RESERVE_SLOT, [slot_name(node) for node in members])
-        await session.rows(_CREATE_MEMBER_SLOTS_QUERY, arguments, timeout_s=CREATE_TIMEOUT_S)
+        for _ in names:
+            with contextlib.suppress(psycopg.errors.DuplicateObject):
+                await session.rows(_CREATE_MEMBER_SLOTS_QUERY, (RESERVE_SLOT, RESERVE_SLOT, names), timeout_s=CREATE_TIMEOUT_S)
+                return
 
 
 async def drop_oversized_slots(session: PostgresSession, free_bytes: int, data_bytes: int) -> bool:

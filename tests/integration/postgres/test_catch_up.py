@@ -233,3 +233,11 @@ async def test_former_leader_keeps_logical_slots_unless_they_block_slot_sync(ver
         await a.do(Start(a.instance, a.session))
         await a.do(follow(a, b))
         assert primary.psql(slots) == "plain"
+
+
+async def test_slot_that_appears_during_a_promotion_does_not_cost_the_other_members_theirs():
+    """A standby that follows the candidate creates its own slot meanwhile. A repeated name makes that happen within the statement."""
+    async with AsyncExitStack() as stack:
+        _, (b,) = await start_replication(stack, VERSIONS[0], "b", settings={})
+        await create_member_slots(b.session, ["c", "c", "a"])
+        assert b.server.psql("SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots") == "quorate_a quorate_c"

@@ -125,9 +125,9 @@ class Promote(PostgresAction[PromotionResult]):
             )
             # Replaying a backlog takes time, so progress extends the deadline. If killed, it would restart from its last checkpoint.
             replay = ReplayProgress(self.session, self.extend_deadline)
-            while (await read_recovery_status(self.session)).in_recovery:
+            while (status := await read_recovery_status(self.session)).in_recovery:
                 await self._check_permission_or_kill(guard)
-                await replay.poll()
+                await replay.observe(status.replayed_lsn)
                 await asyncio.sleep(POLL_S)
             await self._check_permission_or_kill(guard)
         finally:

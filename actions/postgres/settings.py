@@ -177,7 +177,7 @@ async def wait_for_replay_end(instance: PostgresInstance, session: PostgresSessi
     progress = ReplayProgress(session, on_progress)
     end = ReplayEnd(instance, session)
     while not await end.is_reached() and not (await _pid_and_wait_event(session, "walreceiver"))[0]:
-        await progress.poll()
+        await progress.observe(await _read_replayed_lsn(session))
         await asyncio.sleep(POLL_S)
 
 
@@ -259,12 +259,11 @@ class ReplayProgress:
         self._replayed_lsn = -1
         self._stuck_polls = 0
 
-    async def poll(self) -> None:
+    async def observe(self, replayed_lsn: int) -> None:
         """Report progress, or terminate the sessions that block a stalled replay. Call this once per poll."""
         before = self._replayed_lsn
-        replayed = await _read_replayed_lsn(self._session)
-        if replayed > before:
-            self._replayed_lsn = replayed
+        if replayed_lsn > before:
+            self._replayed_lsn = replayed_lsn
             self._stuck_polls = 0
             if before >= 0:  # the first poll only sets the baseline
                 self._on_progress()

@@ -85,26 +85,35 @@ async def test_hanging_address_delays_only_the_first_request(make_client: MakeCl
 
 async def test_unresponsive_address_is_skipped_while_another_responds(make_client: MakeClient) -> None:
     """Regression test: after a Consul server's host died, every third read waited for it, which delayed noticing the new leader."""
-    async with scripted_server(HANG) as dead, scripted_server(NO_LEADER) as follower:
+    async with scripted_server(DISCONNECT) as dead, scripted_server(NO_LEADER) as follower:
         client = make_client(dead, follower)
-        with pytest.raises(CoordinationError, match="No cluster leader"):
-            await client.send(READ, 1.0)
+        with pytest.raises(CoordinationError):
+            await client.send(WRITE, WAIT_LIMIT_S)
         for request in (READ, WRITE, READ):
             with pytest.raises(CoordinationError, match="No cluster leader"):
-                await client.send(request, 5.0)
-        assert (len(dead.requests), len(follower.requests)) == (1, 4)
+                await client.send(request, WAIT_LIMIT_S)
+        assert (len(dead.requests), len(follower.requests)) == (1, 3)
+
+
+async def test_address_that_times_out_counts_as_unresponsive(make_client: MakeClient) -> None:
+    async with scripted_server(HANG) as dead, scripted_server(Reply()) as other:
+        client = make_client(dead, other)
+        with pytest.raises(CoordinationError):
+            await client.send_blocking(READ, 0.05)
+        assert client.addresses.unresponsive == {dead.url}
 
 
 async def test_unresponsive_address_is_used_again_after_any_response(make_client: MakeClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster_client, "PROBE_INTERVAL_S", 0.05)
-    async with scripted_server(HANG, Reply()) as recovered, scripted_server(Reply(), NO_LEADER) as other:
+    async with scripted_server(DISCONNECT, Reply()) as recovered, scripted_server(NO_LEADER) as other:
         client = make_client(recovered, other)
-        assert await client.send(READ, 1.0)
+        with pytest.raises(CoordinationError):
+            await client.send(WRITE, WAIT_LIMIT_S)
         with pytest.raises(CoordinationError, match="No cluster leader"):
-            await client.send(READ, 1.0)
+            await client.send(READ, WAIT_LIMIT_S)
         recovered.probe_reply = Reply(500, "No cluster leader")
         await eventually_async(lambda: not client.addresses.unresponsive)
-        assert await client.send(READ, 1.0)
+        assert await client.send(READ, WAIT_LIMIT_S)
 
 
 async def test_request_interrupted_by_close_starts_no_probe_task(make_client: MakeClient) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import time
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -40,6 +41,17 @@ async def reload(group: TestGroup, *nodes: str) -> list[int]:
 def interruptions(group: TestGroup) -> tuple[str, int]:
     """Return when the primary started, and how many writes it has rejected."""
     return group.cluster.servers[group.leader].psql("SELECT pg_postmaster_start_time()"), group.sampler.members[group.leader].rejections
+
+
+async def wait_for_renewal(group: TestGroup) -> None:
+    started_s = time.monotonic()
+
+    async def is_renewed() -> bool:
+        waited_s = time.monotonic() - started_s
+        status = await group.status(group.leader)
+        return status is not None and status.lease_moved_s is not None and status.lease_moved_s < waited_s
+
+    await eventually_async(is_renewed)
 
 
 async def rename(group: TestGroup, old: str, new: str) -> None:
@@ -129,7 +141,8 @@ async def test_urls_of_the_coordinator_are_reloaded_unless_one_leads_to_a_copy_o
                 edit(group, lambda tree, urls=urls: tree["coordination"]["etcd"].update(url=urls))
                 assert await reload(group, *MEMBERS) == [code] * 3
             etcd.servers[0].kill()
-            await asyncio.to_thread(etcd.etcdctl, "endpoint", "health", urls=etcd.urls[1:], check=False)
+            for _ in range(2):  # the first may have been under way; a leader that cannot renew restarts its server instead
+                await wait_for_renewal(group)
             assert interruptions(group) == before
             group.cluster.kill_service(group.leader)
             assert await group.new_leader(60) in group.others

@@ -220,6 +220,7 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             other = main.group.others[1]
             main.config(other).write_text(main.config(other).read_text().replace("/repo2\n", "/not-shared\n"))
             await main.run("backup", "setup", "main", "--node", other, code=1)
+            main.group.signal_agent(other, signal.SIGKILL)  # its next test of the repositories would otherwise be minutes away
             server = main.server(standby)
             main.config(standby).write_text(main.config(standby).read_text().replace(f"pg1-port={server.port}", ""))
             server.psql("ALTER SYSTEM SET archive_timeout = 0")

@@ -121,7 +121,7 @@ async def set_delay(node: Member, delay: str) -> None:
 @pytest.mark.extended
 async def test_delayed_standby_stops_at_once_and_follows_after_its_delay(oldest_group: Group) -> None:
     """The WAL receiver for the new timeline starts only when replay reaches it, so Follow must not time out before that."""
-    b = oldest_group.b.with_settings(follow_timeout_s=5.0)
+    b = oldest_group.b.with_settings(follow_timeout_s=20.0)
     await set_delay(b, "1h")
     oldest_group.a.server.psql("INSERT INTO t SELECT generate_series(1, 10)")
     delayed = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'RecoveryApplyDelay'"

@@ -146,8 +146,12 @@ class TestGroup:
         async def other_leader() -> str | None:
             return await self.current_leader(other_than=self.leader)
 
+        return str(await self.eventually(other_leader, f"a node other than {self.leader} leads", within_s))
+
+    async def eventually(self, condition: Callable[[], object], what: str, within_s: float = WAIT_LIMIT_S) -> object:
+        """Wait for a condition, and fail with the logs."""
         try:
-            return str(await eventually_async(other_leader, within_s, f"a node other than {self.leader} leads"))
+            return await eventually_async(condition, within_s, what)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
@@ -198,8 +202,12 @@ async def running_group(
         await group.wait_healthy()
         sampler = group.sampler
         sampler.start()
-        await eventually_async(lambda: sampler is not None and sampler.wrote() == (group.leader,), 10, "the sampler sees the leader")
+        await group.eventually(lambda: group.sampler.wrote() == (group.leader,), "the sampler sees the leader")
         yield group
+    except Exception as error:
+        if sampler is not None:  # a failover that the test did not expect explains many failures
+            error.add_note(f"the members that accepted writes, in order: {', '.join(sampler.wrote())}")
+        raise
     finally:
         if sampler is not None:
             await sampler.stop()

@@ -119,7 +119,8 @@ async def test_ignored_update_degrades_the_group_on_every_node_and_is_notified_o
                 typo.write_text(TYPO)
                 group.cluster.kill_service(group.leader)
                 leader = await group.new_leader()
-                await eventually_async(lambda: are_all(Level.FAIR, f"traefik_file db does not send clients to {leader}"), 30 + WAIT_LIMIT_S)
+                cause = f"traefik_file db does not send clients to {leader}"
+                await group.eventually(lambda: are_all(Level.FAIR, cause), "every node reports the route", 30 + WAIT_LIMIT_S)
                 await eventually_async(stages, 18 + WAIT_LIMIT_S)
                 typo.unlink()
                 await eventually_async(lambda: are_all(Level.GOOD))

@@ -120,7 +120,7 @@ class Store:
     @contextlib.contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         try:
-            with contextlib.closing(sqlite3.connect(self._path, LOCK_TIMEOUT_S, isolation_level=None)) as database:
+            with contextlib.closing(sqlite3.connect(self._path, timeout=LOCK_TIMEOUT_S, isolation_level=None)) as database:
                 database.text_factory = _text
                 database.execute("PRAGMA cache_size = -256")
                 self._prepare(database)

@@ -127,6 +127,9 @@ class KubernetesServer:
     def _is_ready(self) -> bool:
         try:
             return self.ask("GET", "/api/v1/namespaces/default")["kind"] == "Namespace"
+        except urllib.error.HTTPError as error:
+            error.close()
+            return False
         except OSError:
             return False
 

@@ -2,7 +2,8 @@
 
 A clean stop of a primary blocks writes and waits until its replicas have caught up. Redis then saves as configured, unless that would take
 too long. If no replica has the data, it always saves, and keeps running if it cannot. A stop that takes too long is forced, but never if
-this is the only copy: the server then exits when it has saved. Fencing is SIGKILL alone.
+this is the only copy: the server then exits when it has saved. A stop for a switchover fails unless the successor catches up. Fencing is
+SIGKILL alone.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import re
 import signal
 from collections.abc import Collection, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance_process import Process, last_lines, poll_until, signal_process
@@ -24,6 +26,7 @@ from actions.redis.process import find_server, processes_of
 from actions.redis.replication import read_published_timeline
 from actions.redis.session import RedisRefused, RedisSession, connected
 from agent.toolkit.program import Credentials, credentials_of_user
+from agent.toolkit.text import size_text
 
 KILL_BUDGET_S = 5.0
 CATCH_UP_TIMEOUT_S = 1.5
@@ -154,14 +157,28 @@ def _last_line(path: Path) -> str:
 # ------------------------------------------------------------------ stopping
 
 
+class Successor(NamedTuple):
+    """The target of a switchover."""
+
+    name: str
+    address: Address
+
+
+class SuccessorBehind(ActionError):
+    """The target of a switchover lacks some writes, so the primary was not stopped and accepts writes again."""
+
+
 class Stop(RedisAction[int | None]):
     """Shut the server down and return its final offset after a clean stop. No process is left afterwards, or ActionError explains why.
 
-    With `must_save`, its data is treated as the only copy.
+    With `must_save`, its data is treated as the only copy. With `successor`, a primary stops only if that member has every write.
     """
 
-    def __init__(self, instance: RedisInstance, members: Collection[Address] = (), *, must_save: bool = False) -> None:
+    def __init__(
+        self, instance: RedisInstance, members: Collection[Address] = (), *, must_save: bool = False, successor: Successor | None = None
+    ) -> None:
         super().__init__(instance)
+        self._successor = successor
         self._must_save = must_save
         self._members = members
         self.timeout_s = (
@@ -231,6 +248,8 @@ class Stop(RedisAction[int | None]):
                 except BaseException:
                     session.send(("CLIENT", "UNPAUSE"))
                     raise
+        except SuccessorBehind:
+            raise
         except (ActionError, TimeoutError, KeyError, ValueError) as error:
             reason = str(error) or "timed out"
             raise ActionError(
@@ -242,9 +261,22 @@ class Stop(RedisAction[int | None]):
         await session.execute("CLIENT", "PAUSE", PAUSE_MS, "WRITE")
         info = await session.info()
         offset = int(info["master_repl_offset"])
+        offsets = await _wait_for_members(self._members, info["master_replid"], offset)
+        if self._successor is not None:
+            _require_every_write(self._successor, offsets, offset)
         if not is_managed:
             return offset, False  # it predates the group's bootstrap, which may start from the data on its disk
-        return offset, await _have_caught_up(self._members, info["master_replid"], offset)
+        return offset, bool(offsets) and min(offsets.values()) >= offset  # any live member may be promoted
+
+
+def _require_every_write(successor: Successor, offsets: Mapping[Address, int], offset: int) -> None:
+    reached = offsets.get(successor.address)
+    if reached is None:
+        raise SuccessorBehind(f"{successor.name} may lack writes: its Redis does not respond to this node, or does not replicate from it")
+    if reached < offset:
+        raise SuccessorBehind(
+            f"{successor.name} did not receive the last {size_text(offset - reached)} of writes within {CATCH_UP_TIMEOUT_S:g} s"
+        )
 
 
 def is_save_too_slow(info: Mapping[str, str], stop_timeout_s: float) -> bool:
@@ -253,8 +285,8 @@ def is_save_too_slow(info: Mapping[str, str], stop_timeout_s: float) -> bool:
     return save_s + 1 >= stop_timeout_s
 
 
-async def _have_caught_up(members: Collection[Address], replication_id: str, offset: int) -> bool:
-    """Return whether at least one member has reached `offset` and no live member is behind it, since any of them may be promoted.
+async def _wait_for_members(members: Collection[Address], replication_id: str, offset: int) -> dict[Address, int]:
+    """Wait until the members have reached `offset`, and return the offsets of those that respond and have the same stream.
 
     Each member is queried directly, because other replicas, such as a manual copy or a backup, are never promoted, whatever their address.
     An unresponsive member is awaited for at most CATCH_UP_TIMEOUT_S.
@@ -276,7 +308,7 @@ async def _have_caught_up(members: Collection[Address], replication_id: str, off
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
             await asyncio.gather(*map(poll_member, members))
-    return bool(offsets) and min(offsets.values()) >= offset
+    return offsets
 
 
 class Fence(RedisAction[None]):

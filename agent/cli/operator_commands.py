@@ -93,8 +93,8 @@ def switchover(
 ) -> None:
     """Switch over to another member or site.
 
-    Shuts the primary down cleanly and promotes a standby. No committed write is lost, unless replication is asynchronous and fails during
-    the shutdown, or a Sentinel group has no login on Redis. The command succeeds once the new primary accepts writes and client routing
+    Shuts the primary down cleanly and promotes a standby. No committed write is lost, unless replication is asynchronous and a member fails
+    meanwhile, or a Sentinel group has no login on Redis. The command succeeds once the new primary accepts writes and client routing
     points to it. With --site, all groups that have `sites` move there at the same time. Use that for a planned move and for failback.
 
     Example: quorate switchover pg-main --to pg2 --reason "kernel update of pg1"

@@ -153,7 +153,7 @@ def has_outdated_data(ctx: Context) -> bool:
     return bool(ctx.outdated_data)
 
 
-def stop(cause: str, *, immediate: bool = False) -> Callable[[Context], tuple[Command, ...]]:
+def stop(cause: str, *, immediate: bool = False, successor: str = "") -> Callable[[Context], tuple[Command, ...]]:
     """Return a builder for a command that stops the service.
 
     The command carries the highest epoch seen, because a restored coordinator shows an old one that would make the command stale.
@@ -163,9 +163,19 @@ def stop(cause: str, *, immediate: bool = False) -> Callable[[Context], tuple[Co
         epoch = max(conditions.current_epoch(ctx), ctx.view.highest_epoch)
         is_routed_here = any(endpoint.epoch is not None for endpoint in ctx.view.endpoints)
         is_planned = not immediate and not ctx.view.service.unhealthy_reason
-        return (StopService(epoch, cause, immediate, pauses_clients=is_routed_here and is_planned),)
+        return (StopService(epoch, cause, immediate, pauses_clients=is_routed_here and is_planned, successor=successor),)
 
     return build
+
+
+def stop_for_switchover(ctx: Context) -> tuple[Command, ...]:
+    """Build the command that stops the primary for a switchover.
+
+    A service whose data may not survive a restart cannot take the lease back, so it stops only if the target has every write.
+    """
+    may_lose_data = ctx.engine.has_data and not ctx.engine.survives_a_crash
+    successor = safeguards.switchover_target(ctx) if may_lose_data else None
+    return stop("switchover", successor=successor or "")(ctx)
 
 
 def promote(ctx: Context) -> tuple[Command, ...]:

@@ -421,7 +421,7 @@ def must_switch_over(ctx: Context) -> bool:
     not gone back in time. Otherwise the group would be left without a primary.
     """
     is_primary = ctx.has_valid_lease and ctx.state is ServiceState.PRIMARY and not ctx.view.coordination.went_back
-    has_target = is_primary and safeguards.switchover_target(ctx) is not None
+    has_target = is_primary and safeguards.switchover_target(ctx) is not None and not safeguards.switchover_failure(ctx)
     return has_target and not must_relock(ctx) and not is_in_failsafe_mode(ctx) and ctx.may_try(StopService)
 
 

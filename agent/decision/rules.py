@@ -243,7 +243,7 @@ TABLE: tuple[Rule, ...] = (
         "switch-over",
         "A switchover was requested and the target is ready. Stop the primary cleanly.",
         conditions.must_switch_over,
-        command_builders.stop("switchover"),
+        command_builders.stop_for_switchover,
     ),
     _service(
         "step-down-for-better-member",

@@ -179,6 +179,18 @@ def switchover_target(ctx: Context) -> str | None:
     return targets[0] if targets and has_begun else None
 
 
+def switchover_failure(ctx: Context) -> str:
+    """Return why the primary did not hand over to the target of the pending switchover, or an empty string.
+
+    There is no second attempt, because each one blocks the clients' writes.
+    """
+    intent = ctx.view.intent(IntentKind.SWITCHOVER)
+    last_stop = ctx.view.outcomes.get(StopService.stored_as)
+    if intent is None or last_stop is None or last_stop.ok or not cast("StopService", last_stop.command).successor:
+        return ""
+    return last_stop.sentence if observer_elapsed_s(intent.seen_at, last_stop.ended_at) >= 0 else ""
+
+
 def release_cause(ctx: Context) -> str:
     """Return why this leader should release the lease, or an empty string if it should keep it.
 

@@ -94,6 +94,15 @@ class SupportsSavingStop(Protocol):
 
 
 @runtime_checkable
+class SupportsHandover(Protocol):
+    """Optional: a service that can block writes before it stops, and accept them again."""
+
+    async def hand_over(self, successor: str, guard: Guard) -> Position | None:
+        """Stop the primary once `successor` has every write. If it does not catch up, the primary keeps running and this fails."""
+        ...
+
+
+@runtime_checkable
 class SupportsKeepingFiles(Protocol):
     """Optional: a service that can set its files aside before a rejoin replaces them."""
 

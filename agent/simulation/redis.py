@@ -25,6 +25,7 @@ from agent.simulation.replication import Replication
 from agent.simulation.service import POLL_S, SimulatedService
 from agent.watchdog.deadline import TargetKind
 
+CATCH_UP_TIMEOUT_S = 1.5
 FULL_SYNC_TIMEOUT_S = 6.0
 FULL_SYNC_PROBABILITY = 0.3
 """The probability that a full synchronisation finishes in one step."""
@@ -71,6 +72,12 @@ class RedisServer(Database):
     """Whether the append-only file is damaged, so that it cannot start."""
     received_s: float | None = None
     """When this process last had a link to its primary, in world time."""
+    is_paused: bool = False
+    """Whether the writes of its clients are blocked."""
+
+    @property
+    def can_write_wal(self) -> bool:
+        return super(RedisServer, self).can_write_wal and not self.is_paused
 
     @property
     def seems_active(self) -> bool | None:
@@ -130,6 +137,7 @@ class RedisServer(Database):
             super(RedisServer, self).kill()
             self.recorded_role = None
             self.received_s = None
+            self.is_paused = False
             if self._is_append_only:
                 self._load(DataSet(tuple(self.log), self._new_id(), (0, 0), 0, (), self.origin))
                 self.is_reloaded = True
@@ -320,6 +328,25 @@ class SimulatedRedisAdapter(SimulatedService):
             self._last_primary_position = server.final_position
             self._record_position()
         return self._stopped_at
+
+    async def hand_over(self, successor: str, guard: Guard) -> Position | None:
+        """Block writes, and stop if the successor catches up."""
+        server = self._database
+        assert isinstance(server, RedisServer)
+        server.is_paused = server.is_serving
+        try:
+            deadline_s = self._cluster.now_s + CATCH_UP_TIMEOUT_S
+            while server.is_paused and not self._has_every_write(successor):
+                if self._cluster.now_s >= deadline_s:
+                    raise ActionError(f"{successor} did not receive the last writes")
+                await asyncio.sleep(POLL_S)
+            return await self.stop(guard)
+        finally:
+            server.is_paused = False
+
+    def _has_every_write(self, member: str) -> bool:
+        sender = self._database.senders.get(member)
+        return sender is not None and sender.flushed_lsn >= self._database.lsn
 
     async def keep_files(self) -> Path | None:
         server = self._database

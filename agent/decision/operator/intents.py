@@ -6,7 +6,7 @@ from agent.decision.command import IntentOutcome
 from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.election.candidate import ObjectionKind, has_replay_backlog, missing_logical_slots, needs_only_sync_set
-from agent.decision.safeguards import resume_refusal, switchover_target
+from agent.decision.safeguards import resume_refusal, switchover_failure, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.decision.wording import state_text
 from agent.toolkit.instant import observer_elapsed_s
@@ -109,6 +109,8 @@ def _evaluate_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, s
         return IntentOutcome.REFUSED, f"the group is paused. Run `quorate resume {ctx.group.name}` first"
     if intent.node == ctx.view.node:
         return IntentOutcome.REFUSED, f"{intent.node} is already the leader"
+    if ctx.state is ServiceState.PRIMARY and (failure := switchover_failure(ctx)):
+        return IntentOutcome.REFUSED, f"{failure}. {ctx.view.node} is still the primary. See: quorate status {ctx.group.name}"
     if ctx.state is ServiceState.PRIMARY and switchover_target(ctx) is None and ctx.target_awaiting_sync is None:
         if ctx.awaits_tests:
             return None

@@ -19,7 +19,7 @@ from actions.redis.certificates import CertificateRenewal
 from actions.redis.diverged_files import keep_files
 from actions.redis.files import HistoryEntry
 from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
-from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, StartFailed, Stop
+from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, StartFailed, Stop, Successor
 from actions.redis.process import find_server, recorded_process
 from actions.redis.replication import (
     Copy,
@@ -229,6 +229,10 @@ class RedisAdapter:
 
     async def save_and_stop(self, guard: Guard) -> Position | None:
         return await self._stop(Stop(self._instance, self._monitor_addresses.values(), must_save=True), guard)
+
+    async def hand_over(self, successor: str, guard: Guard) -> Position | None:
+        address = self._monitor_addresses[upstream_of(self._upstreams, successor)[1:]]
+        return await self._stop(Stop(self._instance, self._monitor_addresses.values(), successor=Successor(successor, address)), guard)
 
     async def _stop(self, action: Stop, guard: Guard) -> Position | None:
         view = await self.read(self._instance.query_timeout_s)

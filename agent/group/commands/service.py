@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import structlog
 
-from actions.base import ActionError, ReinitRequired
+from actions.base import ActionError, Guard, ReinitRequired
 from agent.decision.command import (
     Command,
     DisconnectClients,
@@ -25,7 +25,14 @@ from agent.decision.command import (
     StopService,
 )
 from agent.decision.lease import Position
-from agent.engines.contract import ServesReads, SupportsCheckpoint, SupportsIsolatedStart, SupportsKeepingFiles, SupportsSavingStop
+from agent.engines.contract import (
+    ServesReads,
+    SupportsCheckpoint,
+    SupportsHandover,
+    SupportsIsolatedStart,
+    SupportsKeepingFiles,
+    SupportsSavingStop,
+)
 from agent.group.context import ExecutorContext, ignorable_disk_errors
 from agent.group.disk.journal import JournalOutcome
 from agent.toolkit.errors import QuorateError
@@ -89,15 +96,23 @@ async def stop(context: ExecutorContext, command: StopService) -> str:
         service = context.require_service()
         if isinstance(service, SupportsCheckpoint) and not command.immediate:
             await service.flush()
-        stop_method = service.save_and_stop if command.saves_data and isinstance(service, SupportsSavingStop) else service.stop
         endpoints = context.endpoints if command.pauses_clients else None
         async with contextlib.nullcontext() if endpoints is None else endpoints.clients_paused():
-            position = await stop_method(context.unrestricted_guard(command, entry_id))
+            position = await _stop_service(context, command, context.unrestricted_guard(command, entry_id))
         await context.release_watchdog()
     if position is None:
         return "stopped the service by force"
     context.runtime_state.service = replace(context.runtime_state.service, position=position)
     return f"stopped the service cleanly{_position_suffix(context, position)}"
+
+
+async def _stop_service(context: ExecutorContext, command: StopService, guard: Guard) -> Position | None:
+    service = context.require_service()
+    if command.successor and isinstance(service, SupportsHandover):
+        return await service.hand_over(command.successor, guard)
+    if command.saves_data and isinstance(service, SupportsSavingStop):
+        return await service.save_and_stop(guard)
+    return await service.stop(guard)
 
 
 def _position_suffix(context: ExecutorContext, position: Position) -> str:

@@ -210,3 +210,21 @@ def primary_crashes_during_a_lossless_recovery(scenario: Scenario) -> Script:
     holder.kill_service("it crashed")
     scenario.reconnect(holder.name, [candidate.name, third.name])
     yield 15.0
+
+
+@directed("redis-switchover-stalls", plan=partial(_plan, appends=False, max_lag_bytes=1000))
+def replication_stalls_before_a_switchover(scenario: Scenario) -> Script:
+    """Both replicas stop receiving just before a switchover. It is refused, and a second one succeeds when they have caught up."""
+    yield from _cut_replication(scenario, 0.15)
+    holder = scenario.world.primary()
+    assert holder is not None
+    replicas = [host.name for host in scenario.world.members if host is not holder]
+    acknowledged = set(scenario.world.invariants.writes.acknowledged)
+    scenario.submit_request(IntentKind.SWITCHOVER, replicas[0])
+    yield from scenario.wait_until(lambda: not holder.database.is_running, 4.0)
+    scenario.reconnect(holder.name, replicas)
+    yield 5.0
+    yield from _expect_saved_writes(scenario, acknowledged)
+    scenario.expect(holder.database.is_serving, PROGRESS_AFTER_HEAL, "a switchover was carried out after it had failed")
+    scenario.submit_request(IntentKind.SWITCHOVER, replicas[0])
+    yield from scenario.expect_other_primary(holder, "the second switchover did not happen")

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import records, shutdown
+from agent.decision import records, safeguards, shutdown
 from agent.decision.context import Context
 from agent.decision.election import succession
 from agent.decision.lease import LeaseRecord
 from agent.decision.replication import durability
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, patch_everywhere
+from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_member
+from agent.simulation.redis import SimulatedRedisAdapter
 
 
 @mutant("shutdown-is-a-crash", violates="progress-after-heal", schedule="leader-reboots")
@@ -47,3 +48,15 @@ def switchover_trusts_a_lower_bound() -> Patch:
         return replace(record, final_position=None if record.heir is None else ctx.view.service.position)
 
     return patch_everywhere(original, released)
+
+
+@mutant("redis-switchover-accepts-lag", violates="no-acknowledged-loss", schedule="redis-switchover-stalls")
+def redis_switchover_accepts_lag() -> Patch:
+    """A Redis primary stops for a switchover whether or not the target has its last writes."""
+    return patch_member(SimulatedRedisAdapter, "hand_over", lambda adapter, _successor, guard: adapter.stop(guard))
+
+
+@mutant("failed-switchover-stays-pending", violates="progress-after-heal", schedule="redis-switchover-stalls")
+def failed_switchover_stays_pending() -> Patch:
+    """A switchover whose target lacks writes is attempted again instead of being refused."""
+    return patch_everywhere(safeguards.switchover_failure, lambda _ctx: "")

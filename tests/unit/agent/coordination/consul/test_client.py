@@ -30,6 +30,8 @@ CHECK_ONLY = transaction("quorate", (Operation(Verb.CHECK_INDEX, "pg/key", index
 COMMITTED = Reply(body='{"Results": [{"KV": {"ModifyIndex": 42}}], "Errors": null}')
 NO_LEADER = Reply(500, "No cluster leader")
 TOKEN = "0c6a8a1e-secret"
+SHARED_TIMEOUT_S = 6.0
+"""For a request that first waits for a hanging address. What is left for the next address must suffice on a busy machine."""
 
 MakeClient = Callable[..., ConsulClient]
 
@@ -71,7 +73,7 @@ async def elapsed_s(request: asyncio.Future[object] | object) -> float:
 async def test_read_is_retried_at_the_next_address_within_its_deadline(make_client: MakeClient, fault: Reply | str) -> None:
     async with scripted_server(fault) as bad, scripted_server(Reply()) as good:
         client = make_client(bad, good)
-        assert (await client.send(READ, 1.0)).index == 7
+        assert (await client.send(READ, SHARED_TIMEOUT_S)).index == 7
         assert client.addresses.in_order == (good.url, bad.url)
 
 
@@ -79,7 +81,7 @@ async def test_hanging_address_delays_only_the_first_request(make_client: MakeCl
     async with scripted_server(HANG) as hung, scripted_server(Reply()) as good, scripted_server(Reply()) as third:
         client = make_client(hung, good, third)
         for _ in range(4):
-            await client.send(READ, 6.0)
+            await client.send(READ, SHARED_TIMEOUT_S)
         assert (len(hung.requests), len(good.requests), len(third.requests)) == (1, 4, 0)
 
 
@@ -135,8 +137,8 @@ async def test_every_address_is_tried_when_all_are_unresponsive(make_client: Mak
     async with scripted_server(HANG) as first, scripted_server(HANG, Reply()) as other:
         client = make_client(first, other)
         with pytest.raises(CoordinationError, match="no response within"):
-            await client.send(READ, 1.0)
-        assert await client.send(READ, 1.0)
+            await client.send(READ, SHARED_TIMEOUT_S)
+        assert await client.send(READ, SHARED_TIMEOUT_S)
         assert (len(first.requests), len(other.requests)) == (2, 2)
 
 
@@ -149,20 +151,20 @@ async def test_transaction_with_unknown_outcome_is_not_retried_and_the_next_uses
     async with scripted_server(fault) as bad, scripted_server(COMMITTED) as good:
         client = make_client(bad, good)
         with pytest.raises(CoordinationError) as error:
-            await client.send(WRITE, 0.5)
+            await client.send(WRITE, SHARED_TIMEOUT_S)
         assert not isinstance(error.value, CoordinationRefused)
         assert bad.url in str(error.value)
         assert (len(bad.requests), len(good.requests)) == (1, 0)
-        assert await client.send(WRITE, 0.5) == Committed(42)
+        assert await client.send(WRITE, WAIT_LIMIT_S) == Committed(42)
         assert (len(bad.requests), len(good.requests)) == (1, 1)
 
 
 async def test_transaction_is_not_resent_when_a_reused_connection_closes(make_client: MakeClient) -> None:
     async with scripted_server(COMMITTED, DISCONNECT, COMMITTED) as server:
         client = make_client(server)
-        assert await client.send(WRITE, 1.0) == Committed(42)
+        assert await client.send(WRITE, WAIT_LIMIT_S) == Committed(42)
         with pytest.raises(CoordinationError):
-            await client.send(WRITE, 1.0)
+            await client.send(WRITE, WAIT_LIMIT_S)
         assert len(server.requests) == 2
 
 
@@ -171,7 +173,7 @@ async def test_writes_reuse_one_connection(make_client: MakeClient) -> None:
     async with scripted_server(COMMITTED) as server:
         client = make_client(server)
         for _ in range(3):
-            assert await client.send(WRITE, 1.0) == Committed(42)
+            assert await client.send(WRITE, WAIT_LIMIT_S) == Committed(42)
         assert server.connections == 1
 
 
@@ -210,7 +212,7 @@ async def test_a_dns_outage_does_not_cut_off_consul(make_client: MakeClient, mon
 )
 async def test_transaction_is_retried_when_consul_reports_that_it_was_not_applied(make_client: MakeClient, not_applied: Reply) -> None:
     async with scripted_server(not_applied) as bad, scripted_server(COMMITTED) as good:
-        assert await make_client(bad, good).send(WRITE, 1.0) == Committed(42)
+        assert await make_client(bad, good).send(WRITE, WAIT_LIMIT_S) == Committed(42)
 
 
 async def test_transaction_moves_to_the_next_address_when_the_connection_is_refused(make_client: MakeClient) -> None:
@@ -231,13 +233,13 @@ async def test_transaction_moves_to_the_next_address_when_connecting_times_out(m
                 waiting.settimeout(0)
                 waiting.connect_ex(("127.0.0.1", port))
             async with scripted_server(COMMITTED) as good:
-                assert await make_client(f"http://127.0.0.1:{port}", good).send(WRITE, 0.6) == Committed(42)
+                assert await make_client(f"http://127.0.0.1:{port}", good).send(WRITE, SHARED_TIMEOUT_S) == Committed(42)
 
 
 async def test_transaction_with_only_checks_is_retried_like_a_read(make_client: MakeClient) -> None:
     refused = Reply(409, '{"Results": null, "Errors": [{"OpIndex": 0, "What": "failed index check"}]}')
     async with scripted_server(DISCONNECT) as bad, scripted_server(refused) as good:
-        assert await make_client(bad, good).send(CHECK_ONLY, 1.0) == Refused(0, "failed index check")
+        assert await make_client(bad, good).send(CHECK_ONLY, WAIT_LIMIT_S) == Refused(0, "failed index check")
         assert "consistent=1" in good.requests[0]
 
 
@@ -245,7 +247,7 @@ async def test_last_error_is_raised_when_all_addresses_fail(make_client: MakeCli
     first = unused_url()
     last = unused_url()
     with pytest.raises(CoordinationError, match=rf"^Consul at {last}: cannot connect \(Connect"):
-        await make_client(first, last).send(READ, 1.0)
+        await make_client(first, last).send(READ, WAIT_LIMIT_S)
 
 
 async def test_request_times_out_at_its_deadline(make_client: MakeClient) -> None:
@@ -267,7 +269,7 @@ async def test_rejected_token_error_has_address_and_reason_but_not_the_token(mak
             with pytest.raises(CoordinationRefused, match=f"Consul at {server.url} denies access: ACL not found") as error:
                 await make_client(server, token=TOKEN).send(request, 1.0)
             assert TOKEN not in str(error.value)
-        assert await make_client(server, other).send(READ, 1.0)
+        assert await make_client(server, other).send(READ, WAIT_LIMIT_S)
 
 
 async def test_request_denied_at_one_address_is_tried_at_the_next(make_client: MakeClient) -> None:
@@ -277,7 +279,7 @@ async def test_request_denied_at_one_address_is_tried_at_the_next(make_client: M
     """
     async with scripted_server(Reply(403, "Permission denied")) as server, scripted_server(COMMITTED) as local:
         client = make_client(server, local)
-        assert await client.send(WRITE, 1.0) == Committed(42)
+        assert await client.send(WRITE, WAIT_LIMIT_S) == Committed(42)
         assert client.addresses.in_order == (local.url, server.url)
 
 
@@ -285,29 +287,29 @@ async def test_denied_request_is_also_tried_at_an_unresponsive_address(make_clie
     """Unlike "no leader", a denial applies to one address only. The address that was slow a moment ago may be the one that allows it."""
     async with scripted_server(HANG, COMMITTED) as slow, scripted_server(Reply(), Reply(403, "Permission denied")) as denying:
         client = make_client(slow, denying)
-        await client.send(READ, 1.0)
+        await client.send(READ, SHARED_TIMEOUT_S)
         assert client.addresses.unresponsive == {slow.url}
-        assert await client.send(WRITE, 1.0) == Committed(42)
+        assert await client.send(WRITE, WAIT_LIMIT_S) == Committed(42)
 
 
 async def test_denied_operation_raises_instead_of_returning_refused(make_client: MakeClient) -> None:
     denied = Reply(409, '{"Results": null, "Errors": [{"OpIndex": 0, "What": "Permission denied: key:write"}]}')
     async with scripted_server(denied) as server:
         with pytest.raises(CoordinationRefused, match="Permission denied: key:write"):
-            await make_client(server).send(WRITE, 1.0)
+            await make_client(server).send(WRITE, WAIT_LIMIT_S)
 
 
 async def test_listing_filtered_by_acls_raises_instead_of_omitting_keys(make_client: MakeClient) -> None:
     async with scripted_server(Reply(headers=("X-Consul-Index: 7", "X-Consul-Results-Filtered-By-Acls: true"))) as server:
         with pytest.raises(CoordinationRefused, match="cannot read all"):
-            await make_client(server).send(READ, 1.0)
+            await make_client(server).send(READ, WAIT_LIMIT_S)
 
 
 @pytest.mark.parametrize("status", [400, 413])
 async def test_invalid_or_oversized_request_is_refused(make_client: MakeClient, status: int) -> None:
     async with scripted_server(Reply(status, "Request body too large")) as server:
         with pytest.raises(CoordinationRefused, match="Request body too large"):
-            await make_client(server).send(WRITE, 1.0)
+            await make_client(server).send(WRITE, WAIT_LIMIT_S)
 
 
 @pytest.mark.parametrize(
@@ -322,7 +324,7 @@ async def test_invalid_or_oversized_request_is_refused(make_client: MakeClient, 
 async def test_malformed_response_is_an_error(make_client: MakeClient, reply: Reply) -> None:
     async with scripted_server(reply) as server:
         with pytest.raises(CoordinationError):
-            await make_client(server).send(READ, 1.0)
+            await make_client(server).send(READ, WAIT_LIMIT_S)
 
 
 @pytest.mark.parametrize(
@@ -332,7 +334,7 @@ async def test_oversized_response_is_an_error(make_client: MakeClient, monkeypat
     monkeypatch.setattr(cluster_client, "MAX_RESPONSE_BYTES", 1000)
     async with scripted_server(reply) as server:
         with pytest.raises(CoordinationError, match="larger than 1000 B"):
-            await make_client(server).send(READ, 1.0)
+            await make_client(server).send(READ, WAIT_LIMIT_S)
 
 
 # ---------------------------------------------------------------------------------------------------- requests
@@ -346,23 +348,23 @@ async def test_configured_token_is_always_sent_and_environment_variables_are_ign
     monkeypatch.setenv("http_proxy", unused_url())
     async with scripted_server(Reply(), COMMITTED, Reply(404, "")) as server:
         client = make_client(server, token=TOKEN)
-        await client.send(READ, 1.0)
-        await client.send(WRITE, 1.0)
+        await client.send(READ, WAIT_LIMIT_S)
+        await client.send(WRITE, WAIT_LIMIT_S)
         await client.send(get_key("quorate", "_identity"), 1.0)
         assert [f"X-Consul-Token: {TOKEN}" in head for head in server.request_headers] == [True] * 3
         assert "of-the-environment" not in "".join(server.request_headers)
     async with scripted_server(Reply()) as server:
-        await make_client(server).send(READ, 1.0)
+        await make_client(server).send(READ, WAIT_LIMIT_S)
         assert "X-Consul-Token" not in server.request_headers[0]
 
 
 async def test_hanging_blocking_query_does_not_delay_other_requests(make_client: MakeClient) -> None:
     async with scripted_server(HANG, Reply(), COMMITTED) as server:
         client = make_client(server)
-        waiting = asyncio.create_task(client.send_blocking(list_keys("quorate", "pg/", 7, 5.0), 5.0))
+        waiting = asyncio.create_task(client.send_blocking(list_keys("quorate", "pg/", 7, 5.0), 10 * WAIT_LIMIT_S))
         await eventually_async(lambda: server.requests)
-        await client.send(READ, 1.0)
-        await client.send(WRITE, 1.0)
+        await client.send(READ, WAIT_LIMIT_S)
+        await client.send(WRITE, WAIT_LIMIT_S)
         waiting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiting

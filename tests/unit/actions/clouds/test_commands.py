@@ -21,6 +21,7 @@ from tests.guards import GUARD
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.unit.actions.clouds.entries import PG1, REFUSING_GUARD, endpoint_of, group_with
 from tests.unit.actions.netns import ip, veth_pair
+from tests.unit.agent.watchdog.conftest import close_netlink_socket
 
 ADDRESS = "203.0.113.10/24"
 IN_A_CLOUD = {"up": "touch here", "check": "test -e here"}
@@ -119,6 +120,7 @@ async def test_address_that_every_member_has_is_left_alone_and_restored_after_a_
     await member.step_down()
     assert local_addresses() == FOREIGN
     assert remove_address(str(driver.address)) == ""
+    close_netlink_socket()
     member.calls()
     assert (await Member(tmp_path, IN_A_CLOUD | {"down": "true"}).lead()).is_current
     assert (local_addresses(), member.calls()) == (MANAGED, ["check", "check"])

@@ -95,6 +95,15 @@ def newest_promotion(record: LeaseRecord) -> Promotion | None:
     )
 
 
+def timelines_reserved_after(newest: Promotion, record: LeaseRecord) -> set[int]:
+    """Return the timelines to which a later leader may have promoted itself without recording it."""
+    return {
+        promotion.timeline
+        for promotion in record.promotions
+        if promotion.is_reserved and (promotion.epoch, promotion.timeline) > (newest.epoch, newest.timeline)
+    }
+
+
 def safe_beyond(record: LeaseRecord, node: str) -> dict[int, int]:
     """Return, for each timeline, the LSN at which the group's WAL on that timeline ends.
 
@@ -122,11 +131,7 @@ def _is_on_unrecorded_timeline(member: MemberView, record: LeaseRecord, newest: 
 
     This happens if it followed a leader that promoted itself, perhaps more than once, and died before it recorded the promotion.
     """
-    later = {
-        promotion.timeline
-        for promotion in record.promotions
-        if promotion.is_reserved and (promotion.epoch, promotion.timeline) > (newest.epoch, newest.timeline)
-    }
+    later = timelines_reserved_after(newest, record)
     if member.position is None or member.position.timeline not in later:
         return False
     branch = next((branch for branch in reversed(member.history) if branch.timeline not in later), None)

@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from agent.decision.engine_contract import Loss, RejoinStep
 from agent.decision.lease import LeaseRecord, Position
 from agent.decision.view import MemberView, ServiceState, ServiceView
-from agent.engines.postgres.rules import PostgresEngine, newest_promotion
+from agent.engines.postgres.rules import PostgresEngine, newest_promotion, timelines_reserved_after
 from agent.toolkit.instant import observer_elapsed_s
 
 EMPTY_POSITION = Position(0, 0)
@@ -75,6 +75,8 @@ class RedisEngine:
                 if _has_data_of_unknown_age(member)
                 else "it is empty: Redis started without its data, or has never replicated from a primary"
             )
+        if _has_file_of_unrecorded_timeline(member, record):
+            return ""
         return self._timeline_rules.divergence(member, record)
 
     def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
@@ -133,6 +135,17 @@ class RedisEngine:
             f"{restarted}, and {', '.join(uncertain)} may have more data (to continue without it, use `quorate recover`)",
             is_inconclusive=True,
         )
+
+
+def _has_file_of_unrecorded_timeline(member: MemberView, record: LeaseRecord) -> bool:
+    """Return whether the member has reloaded a file from a promotion that the lease record shows only as reserved.
+
+    Its switch point is unknown. But only a leader assigns a timeline to a replication ID, so that timeline continues the group's history.
+    """
+    newest = newest_promotion(record)
+    if newest is None or member.position is None or not member.is_reloaded:
+        return False
+    return member.position.timeline in timelines_reserved_after(newest, record)
 
 
 def _held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:

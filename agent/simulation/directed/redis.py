@@ -6,9 +6,11 @@ from dataclasses import replace
 from functools import partial
 
 from agent.decision.group import Durability
+from agent.decision.lease import LeaseState
 from agent.decision.operator.order import OrderKind, OrderRequest
 from agent.decision.view import IntentKind
-from agent.simulation.directed.scenario import Scenario, Script
+from agent.simulation.consul import Interception
+from agent.simulation.directed.scenario import Scenario, Script, writes_lease
 from agent.simulation.directed.schedule import default_plan, directed
 from agent.simulation.host import Host
 from agent.simulation.losses import NO_SILENT_LOSS as SILENT_LOSS
@@ -228,3 +230,30 @@ def replication_stalls_before_a_switchover(scenario: Scenario) -> Script:
     scenario.expect(holder.database.is_serving, PROGRESS_AFTER_HEAL, "a switchover was carried out after it had failed")
     scenario.submit_request(IntentKind.SWITCHOVER, replicas[0])
     yield from scenario.expect_other_primary(holder, "the second switchover did not happen")
+
+
+@directed("redis-promotion-unrecorded", plan=partial(_plan, appends=True, max_lag_bytes=10))
+def leader_releases_the_lease_before_it_records_its_promotion(scenario: Scenario) -> Script:
+    """A new primary crashes before the lease records its promotion. It reloads a file that is far ahead of the replicas."""
+    yield from scenario.wait_until_stable()
+    first, *replicas = scenario.hosts_by_role()
+    first.kill_service("it crashed")
+    yield from scenario.wait_until(lambda: any(host.database.promoting is not None for host in replicas))
+    holder = next(host for host in replicas if host.database.promoting is not None)
+    others = [host for host in scenario.world.members if host is not holder]
+    scenario.partition(holder.name, [host.name for host in others])
+    scenario.intercept(
+        lambda request: writes_lease(request, holder, lambda record: not record.promotions[-1].is_reserved),
+        Interception(is_dropped=True),
+        times=2,
+    )
+    yield 2.0
+    holder.kill_service("it crashed")
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.state is LeaseState.VACATED)
+    for host in others:
+        scenario.partition_from_consul(host)
+    yield from scenario.wait_until(lambda: holder.database.is_running)
+    yield 0.5
+    for host in scenario.world.members:
+        scenario.reconnect(host.name, scenario.world.hosts)
+    yield from _expect_saved_writes(scenario, set(holder.database.log))

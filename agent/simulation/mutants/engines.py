@@ -65,6 +65,12 @@ def redis_file_position_is_not_recorded() -> Patch:
     return patch_member(RedisServer, "recorded_position", property(lambda _: None))
 
 
+@mutant("redis-unrecorded-file-diverges", violates="progress-after-heal", schedule="redis-promotion-unrecorded")
+def redis_file_of_an_unrecorded_promotion_diverges() -> Patch:
+    """The file of a leader that crashed before it recorded its promotion does not count as part of the group's history."""
+    return patch_everywhere(redis._has_file_of_unrecorded_timeline, lambda _member, _record: False)
+
+
 @mutant("redis-by-the-newest-note", violates="no-acknowledged-loss", schedule="all-files-whole")
 def redis_newest_recorded_position_wins() -> Patch:
     """After a power cut, the leader hands its lease to the member whose recorded position is newer."""

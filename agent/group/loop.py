@@ -100,6 +100,7 @@ class GroupLoop:
         self._watched_processes: set[tuple[int, int | None]] = set()
         self._stopping = False
         self._guarded_path: str | None = self._real_data_dir()  # the path that the watchdog guards, or None to register it again
+        self._has_had_watchdog = False
         self.executor = Executor(context, self._clock, self._on_command_finished)
         self.decision: Decision | None = None
         self.on_view: Callable[[View], None] | None = None
@@ -659,6 +660,7 @@ class GroupLoop:
             runtime_state.fences = replace(runtime_state.fences, watchdog_refusal=str(error))
             self._guarded_path = None
             return
+        self._has_had_watchdog = True
         if armed is not None:
             runtime_state.fences = replace(runtime_state.fences, armed_epoch=armed.epoch, armed_deadline=armed.deadline)
         runtime_state.fences = replace(runtime_state.fences, suspended=armed is not None and armed.paused)
@@ -683,8 +685,12 @@ class GroupLoop:
         self._runtime_state.fences = armed_fences(self.context)
 
     async def on_watchdog_restart(self) -> None:
-        """Register with a restarted watchdog, and adopt its deadline. If it could not restore one, it fences a primary by itself."""
+        """Register with a restarted watchdog, and adopt its deadline. If it could not restore one, it fences a primary by itself.
+
+        A watchdog that has only started later than the agent does not count as restarted.
+        """
         was_suspended = self._runtime_state.fences.suspended
-        self._runtime_state.fences = FenceView(frozenset(), suspended=was_suspended, watchdog_restarted_at=self._clock.now())
+        restarted_at = self._clock.now() if self._has_had_watchdog else None
+        self._runtime_state.fences = FenceView(frozenset(), suspended=was_suspended, watchdog_restarted_at=restarted_at)
         await self._adopt_fences()
         self.wake()

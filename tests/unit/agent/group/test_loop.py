@@ -526,6 +526,17 @@ async def test_watchdog_restart_clears_the_armed_state_and_registers_again(group
     assert group.node.watchdog.calls == ["register pg-main data 0 0.3", "adopt pg-main"]
 
 
+async def test_late_first_connection_to_the_watchdog_is_not_a_restart(group: LoopHarness) -> None:
+    """Otherwise its first death within a minute of the boot would count as the second, and stop the primary."""
+    group.node.watchdog.error = "it has not started yet"
+    await group.loop._adopt_fences()
+    group.node.watchdog.error = ""
+    await group.loop.on_watchdog_restart()
+    assert group.node.runtime_state.fences.watchdog_restarted_at is None
+    await group.loop.on_watchdog_restart()
+    assert group.node.runtime_state.fences.watchdog_restarted_at is not None
+
+
 async def test_read_covers_the_whole_group_prefix(group: LoopHarness) -> None:
     await group.write_lease(first_record(holder="pg2"))
     snapshot = await group.node.coordinator.read(group_prefix(SPEC.name), TIMEOUT_S)

@@ -9,10 +9,9 @@ from agent.decision.command import StopService
 from agent.decision.context import Context
 from agent.decision.election.succession import can_adopt_running_primary, unreachable_members
 from agent.decision.engine_contract import RejoinStep
-from agent.decision.safeguards import switchover_target
+from agent.decision.safeguards import completed_stop, switchover_target
 from agent.decision.situation import Situation
 from agent.decision.view import ServiceState
-from agent.toolkit.instant import observer_elapsed_s
 
 __all__ = ["Situation", "diagnose"]
 
@@ -44,9 +43,7 @@ def _has_crashed(ctx: Context) -> bool:
     """
     if not _is_leader(ctx) or ctx.state not in (ServiceState.DOWN, ServiceState.CRASHED):
         return False
-    last_stop = ctx.view.outcomes.get(StopService.stored_as)
-    since = ctx.view.service.since
-    was_stopped = last_stop is not None and last_stop.ok and since is not None and observer_elapsed_s(since, last_stop.ended_at) >= 0
+    was_stopped = completed_stop(ctx) is not None
     return not ((was_stopped or ctx.in_flight(StopService)) and _is_stepping_down(ctx))
 
 

@@ -220,7 +220,21 @@ def release_cause(ctx: Context) -> str:
     fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command)
     if fence.releases_lease and fence.epoch == ctx.held_lease.epoch:
         return f"{CAUSE_KILLED} because {fence.cause}"
-    return step_down_cause(ctx) or promotion_failure_cause(ctx) or (CAUSE_CRASHED if fails_over_on_crash(ctx) else "")
+    return step_down_cause(ctx) or promotion_failure_cause(ctx) or (_downtime_cause(ctx) if fails_over_on_crash(ctx) else "")
+
+
+def _downtime_cause(ctx: Context) -> str:
+    stop = completed_stop(ctx)
+    return CAUSE_CRASHED if stop is None else f"its service was stopped ({stop.cause})"
+
+
+def completed_stop(ctx: Context) -> StopService | None:
+    """Return the command with which this agent stopped the service that is now down, or None if it went down by itself."""
+    last_stop = ctx.view.outcomes.get(StopService.stored_as)
+    since = ctx.view.service.since
+    if last_stop is None or not last_stop.ok or since is None or observer_elapsed_s(since, last_stop.ended_at) < 0:
+        return None
+    return cast("StopService", last_stop.command)
 
 
 def inability_cause(ctx: Context) -> str:

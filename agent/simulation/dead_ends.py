@@ -18,19 +18,25 @@ def check_needs_operator(world: World) -> bool:
     is_destroyed = any(host.was_restored for host in world.members) and not world.invariants.has_complete_candidate()
     is_key_missing = lease_key(GROUP) not in world.consul.store.entries
     is_data_only_on_ineligible = _is_only_in_the_standby_site(world) or _chosen_member_lost_data(world) or _is_only_beyond_the_fork(world)
-    is_destroyed = is_destroyed or _is_only_in_a_damaged_file(world)
+    is_destroyed = is_destroyed or _is_only_in_an_unusable_file(world)
     world.needs_operator = world.needs_operator or is_blank or is_destroyed or is_key_missing or is_data_only_on_ineligible
     return world.needs_operator
 
 
-def _is_only_in_a_damaged_file(world: World) -> bool:
-    """Return whether the last leader's append-only file is damaged, and every Redis that can start is more than max_lag behind it."""
+def _is_only_in_an_unusable_file(world: World) -> bool:
+    """Return whether the last leader's append-only file is unusable, and every other Redis has diverged or is more than max_lag behind."""
     record = world.lease()
     servers = {host.name: host.database for host in world.members if isinstance(host.database, RedisServer)}
-    if record is None or record.wrote_to is None or record.holder not in servers or not servers[record.holder].is_unloadable:
+    if record is None or record.wrote_to is None or record.holder not in servers or not _has_unusable_file(servers[record.holder]):
         return False
     required_lsn = record.wrote_to.lsn - world.plan.spec.max_lag_bytes
-    return all(server.is_unloadable or server.known_position.lsn < required_lsn for server in servers.values())
+    usable = (server for server in servers.values() if not _has_unusable_file(server))
+    return all(server.known_position.lsn < required_lsn or server.has_diverged_from(record.promotions) for server in usable)
+
+
+def _has_unusable_file(server: RedisServer) -> bool:
+    """Return whether the append-only file is damaged, or cannot be told from an old backup because no recorded position matches it."""
+    return server.is_unloadable or (server.is_reloaded and server.recorded_position is None)
 
 
 def _is_only_beyond_the_fork(world: World) -> bool:
@@ -58,7 +64,7 @@ def _chosen_member_lost_data(world: World) -> bool:
 
 
 def _is_only_in_the_standby_site(world: World) -> bool:
-    """Return whether every Redis in the active site has restarted with less data than a member of the other site has."""
-    servers = [host for host in world.members if isinstance(host.database, RedisServer)]
-    active = [host for host in servers if world.consuls.get(host.site, world.consul) is world.consul]
-    return bool(active) and max(host.database.position for host in active) < max(host.database.position for host in servers)
+    """Return whether every Redis in the active site has a damaged file, or has restarted with less data than a member of the other site."""
+    servers = [host.database for host in world.members if isinstance(host.database, RedisServer) and not host.database.is_unloadable]
+    active = [server for server in servers if world.consuls.get(server.host.site, world.consul) is world.consul]
+    return bool(servers) and all(server.position < max(other.position for other in servers) for server in active)

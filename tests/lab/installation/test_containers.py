@@ -73,7 +73,9 @@ def test_compose_stack_fails_over_without_losing_a_write(docker: DockerHost, com
     assert "postgres" in docker.shell("docker top quorate-pg1-1 -o pid,comm").split(), "Postgres runs in its own container"
     status = json.loads(docker.shell("docker compose exec -T quorate1 quorate status --output json"))
     assert status["groups"][0]["fences"]["standing"] == ["kernel", "seal", "watchdog"]
-    assert docker.shell("docker exec quorate-pg1-1 ps -o uid= -C quorate,python3").split() == ["999"] * 3, "agent, watchdog, check worker"
+    processes = docker.shell("docker exec quorate-pg1-1 ps -o uid=,args= -C quorate,python3")
+    owners = [line.split()[0] for line in processes.splitlines()]
+    assert owners == ["999"] * 4, f"expected the agent, the watchdog, the check worker and its supervisor:\n{processes}"
     docker.shell(manual_script("Fail over the example", "compose.md"))
     compose.write(not_on=first)
     compose.wait_until_healthy("quorate-quorate1-1")

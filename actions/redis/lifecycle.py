@@ -261,7 +261,8 @@ class Stop(RedisAction[int | None]):
         await session.execute("CLIENT", "PAUSE", PAUSE_MS, "WRITE")
         info = await session.info()
         offset = int(info["master_repl_offset"])
-        offsets = await _wait_for_members(self._members, info["master_replid"], offset)
+        awaited_members = self._members if is_managed or self._successor is not None else ()
+        offsets = await _wait_for_members(awaited_members, info["master_replid"], offset)
         if self._successor is not None:
             _require_every_write(self._successor, offsets, offset)
         if not is_managed:

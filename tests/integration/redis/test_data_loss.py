@@ -236,6 +236,19 @@ async def test_handover_fails_until_the_successor_has_every_write(redis1: RedisM
     assert await redis2.ask("MGET", "a", "b") == ["1", "2"]
 
 
+async def test_master_that_predates_the_group_is_saved_without_waiting_for_the_members(redis1: RedisMember, redis2: RedisMember) -> None:
+    await redis1.do(Start(redis1.instance))
+    await redis1.ask("REPLICAOF", "NO", "ONE")
+    await redis1.ask("SET", "a", "1")
+    await redis2.do(Start(redis2.instance))
+    async with connected(redis2.instance.local) as member:
+        connections = (await member.info())["total_connections_received"]
+        await redis1.do(Stop(redis1.instance, (redis2.instance.local,)))
+        assert (await member.info())["total_connections_received"] == connections
+    await redis1.do(Start(redis1.instance))
+    assert await redis1.ask("GET", "a") == "1"
+
+
 async def test_master_whose_only_replica_is_not_a_member_is_saved_before_a_stop(
     redis_binary: Path, redis1: RedisMember, redis2: RedisMember
 ) -> None:

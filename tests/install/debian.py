@@ -200,10 +200,11 @@ def extend_tree(tree: Path, target: Path, *packages: str, releases: Sequence[str
     try:
         run("cp", "-a", str(tree), str(partial))
         with _apt(sources) as apt:
-            _download(apt, packages, partial / "fetched", f"-oDir::State::status={partial}/var/lib/dpkg/status")
+            tree_status = f"-oDir::State::status={partial}/var/lib/dpkg/status"  # this machine's versions may not be in `releases`
+            _download(apt, packages, partial / "fetched", tree_status)
             if spare:
                 (partial / SPARE_PACKAGES).mkdir()
-                run(*apt, "download", *spare, directory=partial / SPARE_PACKAGES)
+                run(*apt, tree_status, "download", *spare, directory=partial / SPARE_PACKAGES)
         install = "mkdir -p /var/lib/apt/lists/partial /var/cache/apt/archives/partial && apt-get -y install /fetched/*.deb"
         run("chroot", str(partial), "sh", "-c", install, environment=QUIET)
         shutil.rmtree(partial / "fetched")

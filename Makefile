@@ -51,7 +51,7 @@ test-all: install  ## run all tests, including end-to-end; asks before installin
 	$(PYTEST) -m walk tests/lab || failed="$$failed walks"; \
 	test -z "$$failed" || { echo "test-all: these steps failed:$$failed" >&2; exit 1; }
 
-walks: install  ## run the end-to-end tests: installation, reboots, containers, pipx, uv, migration from other tools, sites; needs root, 50 minutes
+walks: install  ## run the end-to-end tests: installation, reboots, containers, pipx, uv, migration from other tools, sites; needs root, over two hours
 	@$(VENV)/python -m tests.install.needs
 	@$(VENV)/pytest -m walk tests/lab
 

@@ -52,7 +52,27 @@ def advice(ctx: Context, wall_s: float) -> Advice | None:
     if suggestion is None:
         return None
     when_to_run, request = suggestion
+    if when_to_run and (last_leader := _passed_over_leader(ctx, request)):
+        when_to_run = (
+            f"{last_leader} was the last leader and may have newer writes, so choose it instead unless its files were restored or "
+            f"replaced. {when_to_run}"
+        )
     return Advice(when_to_run, plan(ctx, request, wall_s), _site_command(ctx, request))
+
+
+def _passed_over_leader(ctx: Context, request: OrderRequest) -> str | None:
+    """Return the last leader if it has loaded an append-only file of unknown age, and the request would promote another member.
+
+    Only the operator can tell that file from an old backup.
+    """
+    if request.kind is OrderKind.REINIT or request.restored:
+        return None
+    for name, member in reachable_nodes(ctx).items():
+        is_age_unknown = member.is_reloaded and (member.position or EMPTY_POSITION).timeline == 0
+        was_last_leader = was_last_primary(ctx, member) or (ctx.record is not None and ctx.record.holder == name)
+        if name != request.node and is_age_unknown and was_last_leader:
+            return name
+    return None
 
 
 def best_in_site(ctx: Context, site: str) -> str | None:

@@ -1,6 +1,7 @@
 about: >-
   The primary's host returns with an append-only file that matches no recorded position, while both replicas lag by more than `max_lag`.
-  The file could be an old backup, so no member is promoted until the operator chooses one.
+  The file could be an old backup, so no member is promoted until the operator chooses one. The advice names a replica, whose loss is
+  known, and points out the last primary.
 engine: redis
 start: {leader: h1, coordinator_leader: h2}
 settings: {appendonly: "yes"}
@@ -20,7 +21,8 @@ steps:
     host: h1
     shell: |
       redis INFO replication | grep role:slave
-      eventually advises 'quorate failover main --to h*'
+      eventually advises 'quorate failover main --to h[23]'
+      status "verdict['step']['words']" | grep -w h1
       quorate failover main --to h1 --yes --accept-data-loss
       eventually prints 20000 redis LLEN orders
 until: 3s

@@ -233,6 +233,14 @@ def test_recovery_advice_names_the_last_primary_while_its_append_only_file_is_no
     assert advised.plan.request == replace(RECOVER, node="pg1")
 
 
+@pytest.mark.parametrize(("position", "is_reloaded", "is_named"), [([0, 1], True, True), ([2, 1], True, False), ([0, 0], False, False)])
+def test_advice_points_out_a_last_primary_with_a_file_of_unknown_age(position: list[int], is_reloaded: bool, is_named: bool) -> None:
+    restarted = {"state": "standby", "position": position, "is_reloaded": is_reloaded}
+    advised = advice(context({"group": {"engine": "redis"}, "lease": {"key": "unreadable"}, "members": {"pg1": restarted}}), WALL_S)
+    assert advised is not None
+    assert (advised.plan.request, "pg1" in advised.when_to_run) == (RECOVER, is_named)
+
+
 @pytest.mark.parametrize(
     ("is_strict", "pg3", "warnings"),
     [(False, {"is_delayed": True}, 0), (True, {}, 0), (True, {"is_delayed": True}, 1), (True, {"position": [3, 6000]}, 1)],

@@ -166,7 +166,7 @@ def _run(contender: Contender, fault: Fault) -> tuple[Run | None, str]:
 
 def _summary(result: Run) -> str:
     figures = (
-        f"downtime {table.outage_cell([result], ' s')}",
+        f"downtime {table.outage_cell([result])} s",
         "failover" if result.failed_over else "no failover",
         f"split brain {table.overlap_cell([result])}",
         *([] if result.lost is None else [f"lost {result.lost} of {result.acknowledged}"]),

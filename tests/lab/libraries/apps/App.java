@@ -49,7 +49,8 @@ public class App {
         connection.sadd("Jedis with Sentinel", "" + number);
       }
     });
-    var uri = "redis-sentinel://" + String.join(",", sentinels) + "?timeout=3s&sentinelMasterId=" + arguments[2];
+    var login = System.getenv("REDIS_PASSWORD") == null ? "" : System.getenv("REDIS_PASSWORD") + "@";
+    var uri = "redis-sentinel://" + login + String.join(",", sentinels) + "?timeout=3s&sentinelMasterId=" + arguments[2];
     var lettuce = io.lettuce.core.RedisClient.create(uri);
     repeat("Lettuce with Sentinel", number -> {
       try (var connection = lettuce.connect()) { // it asks the Sentinels each time, like an application that starts

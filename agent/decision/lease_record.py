@@ -205,6 +205,12 @@ class LeaseRecord:
         return max((promotion.timeline for promotion in self.promotions), default=0)
 
     @property
+    def newest_promotion(self) -> Promotion | None:
+        """Return the last promotion that is known to have happened, as opposed to being only reserved."""
+        completed = (promotion for promotion in self.promotions if not promotion.is_reserved)
+        return max(completed, key=lambda promotion: (promotion.epoch, promotion.timeline), default=None)
+
+    @property
     def last_recovery(self) -> Override | None:
         return next((override for override in reversed(self.overrides) if override.is_recovery), None)
 

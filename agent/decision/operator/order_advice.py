@@ -54,8 +54,8 @@ def advice(ctx: Context, wall_s: float) -> Advice | None:
     when_to_run, request = suggestion
     if when_to_run and (last_leader := _passed_over_leader(ctx, request)):
         when_to_run = (
-            f"{last_leader} was the last leader and may have newer writes, so choose it instead unless its files were restored or "
-            f"replaced. {when_to_run}"
+            f"{last_leader} was the last leader and may have newer writes than {request.node}. Unless its files were restored or replaced, "
+            f"name {last_leader} in the following command. {when_to_run}"
         )
     return Advice(when_to_run, plan(ctx, request, wall_s), _site_command(ctx, request))
 
@@ -69,10 +69,18 @@ def _passed_over_leader(ctx: Context, request: OrderRequest) -> str | None:
         return None
     for name, member in reachable_nodes(ctx).items():
         is_age_unknown = member.is_reloaded and (member.position or EMPTY_POSITION).timeline == 0
-        was_last_leader = was_last_primary(ctx, member) or (ctx.record is not None and ctx.record.holder == name)
-        if name != request.node and is_age_unknown and was_last_leader:
+        if name != request.node and is_age_unknown and _was_promoted_last(ctx, member):
             return name
     return None
+
+
+def _was_promoted_last(ctx: Context, member: MemberView) -> bool:
+    """Return whether the member was the last primary, by its own report or by the lease record.
+
+    A Redis member reports that only for the epoch of its promotion. It begins another if it reacquires the lease after a restart.
+    """
+    promotion = None if ctx.record is None or order_checks.is_untrusted(ctx) else ctx.record.newest_promotion
+    return was_last_primary(ctx, member) or (promotion is not None and promotion.node == member.name)
 
 
 def best_in_site(ctx: Context, site: str) -> str | None:
@@ -226,7 +234,7 @@ def _best_member(ctx: Context, candidacies: Mapping[str, Candidacy]) -> str | No
 
 def _has_the_newest_file(ctx: Context, member: MemberView) -> bool:
     """Return whether the member was the last primary, and has an append-only file that it has not loaded yet."""
-    return member.is_append_only and member.position is None and was_last_primary(ctx, member)
+    return member.is_append_only and member.position is None and _was_promoted_last(ctx, member)
 
 
 def _restored_member(ctx: Context, record: LeaseRecord) -> str | None:

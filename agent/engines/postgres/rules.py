@@ -65,7 +65,7 @@ class PostgresEngine:
             return f"its system identifier {member.system_identifier} differs from the group's ({record.system_identifier})"
         if member.position is None:
             return "its replication position is unknown"
-        newest = newest_promotion(record)
+        newest = record.newest_promotion
         if newest is None:
             return ""
         if member.position.timeline == newest.timeline:
@@ -84,15 +84,6 @@ class PostgresEngine:
 
         A disk that was restored to an earlier state is detected by decision/replication/acknowledged.py.
         """
-
-
-def newest_promotion(record: LeaseRecord) -> Promotion | None:
-    """Return the last promotion in the lease record that is known to have happened, as opposed to being only reserved."""
-    return max(
-        (promotion for promotion in record.promotions if not promotion.is_reserved),
-        key=lambda promotion: (promotion.epoch, promotion.timeline),
-        default=None,
-    )
 
 
 def timelines_reserved_after(newest: Promotion, record: LeaseRecord) -> set[int]:
@@ -148,7 +139,7 @@ def _switch_lsn_of(timeline: int, record: LeaseRecord) -> int | None:
         for promotion in sorted(record.promotions, key=lambda promotion: promotion.epoch)
         if not promotion.is_reserved
     }
-    newest = newest_promotion(record)
+    newest = record.newest_promotion
     seen: set[int] = set()
     end: int | None = None
     while newest is not None and newest.timeline not in seen:

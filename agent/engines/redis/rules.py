@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from agent.decision.engine_contract import Loss, RejoinStep
 from agent.decision.lease import LeaseRecord, Position
 from agent.decision.view import MemberView, ServiceState, ServiceView
-from agent.engines.postgres.rules import PostgresEngine, newest_promotion, timelines_reserved_after
+from agent.engines.postgres.rules import PostgresEngine, timelines_reserved_after
 from agent.toolkit.instant import observer_elapsed_s
 
 EMPTY_POSITION = Position(0, 0)
@@ -69,7 +69,7 @@ class RedisEngine:
 
         It is in the history if it has the newest replication ID, or an ancestor and is not past the switch point.
         """
-        if member.position is not None and member.position.timeline == 0 and newest_promotion(record) is not None:
+        if member.position is not None and member.position.timeline == 0 and record.newest_promotion is not None:
             return (
                 UNKNOWN_POSITION
                 if _has_data_of_unknown_age(member)
@@ -86,7 +86,7 @@ class RedisEngine:
         A restarted leader waits half the ttl for the other members to report: every running agent does so within that time, because a
         renewal takes less.
         """
-        newest = newest_promotion(record)
+        newest = record.newest_promotion
         was_last_leader = any(
             epoch == record.epoch or (newest is not None and epoch == newest.epoch) for epoch, _ in service.promoted_timelines
         )
@@ -142,7 +142,7 @@ def _has_file_of_unrecorded_timeline(member: MemberView, record: LeaseRecord) ->
 
     Its switch point is unknown. But only a leader assigns a timeline to a replication ID, so that timeline continues the group's history.
     """
-    newest = newest_promotion(record)
+    newest = record.newest_promotion
     if newest is None or member.position is None or not member.is_reloaded:
         return False
     return member.position.timeline in timelines_reserved_after(newest, record)

@@ -241,6 +241,17 @@ def test_advice_points_out_a_last_primary_with_a_file_of_unknown_age(position: l
     assert (advised.plan.request, "pg1" in advised.when_to_run) == (RECOVER, is_named)
 
 
+@pytest.mark.parametrize(("promoted", "is_named"), [("pg1", True), ("pg3", False)])
+def test_advice_finds_the_last_redis_primary_after_an_epoch_without_a_promotion(promoted: str, is_named: bool) -> None:
+    restarted = {"state": "standby", "position": [0, 1], "is_reloaded": True, "knows_epoch": 6}
+    lease = {"state": "vacated", "holder": "pg3" if is_named else "pg1", "wrote_to": [3, 90_000_000]}
+    lease["promotions"] = [[6, promoted, 3, 2, 3000], [7, lease["holder"], 4, 3, 0]]
+    members = {"pg1": restarted, "pg3": STOPPED}
+    advised = advice(context({"group": {"engine": "redis"}, "lease": lease, "service": STOPPED, "members": members}), WALL_S)
+    assert advised is not None
+    assert ("pg1" in advised.when_to_run) is is_named
+
+
 @pytest.mark.parametrize(
     ("is_strict", "pg3", "warnings"),
     [(False, {"is_delayed": True}, 0), (True, {}, 0), (True, {"is_delayed": True}, 1), (True, {"position": [3, 6000]}, 1)],

@@ -16,7 +16,8 @@ PRODUCT_PARTS = {Product.PATRONI: "Patroni", Product.KEEPALIVED: "keepalived"}
 
 def parts_of(contender: Contender) -> list[str]:
     tool = [PRODUCT_PARTS[contender.product]] if contender.product in PRODUCT_PARTS else []
-    return ["Consul", "nftables", "iproute2", contender.service.part, *tool]
+    coordinator = "etcd" if contender.coordinator == "etcd" else "Consul"
+    return [coordinator, "nftables", "iproute2", contender.service.part, *tool]
 
 
 def prepare(contenders: Sequence[Contender], log: LogFunction) -> dict[str, Missing]:

@@ -9,6 +9,7 @@ from pathlib import Path
 from tests.bench.contenders import Contender, Product
 from tests.install import needs
 from tests.install.parts import LogFunction, Missing
+from tests.lab.coordinators import COORDINATORS
 
 POSTGRES_BIN = Path("/", needs.POSTGRES_BIN)
 PRODUCT_PARTS = {Product.PATRONI: "Patroni", Product.KEEPALIVED: "keepalived"}
@@ -16,8 +17,7 @@ PRODUCT_PARTS = {Product.PATRONI: "Patroni", Product.KEEPALIVED: "keepalived"}
 
 def parts_of(contender: Contender) -> list[str]:
     tool = [PRODUCT_PARTS[contender.product]] if contender.product in PRODUCT_PARTS else []
-    coordinator = "etcd" if contender.coordinator == "etcd" else "Consul"
-    return [coordinator, "nftables", "iproute2", contender.service.part, *tool]
+    return [COORDINATORS[contender.coordinator].part, "nftables", "iproute2", contender.service.part, *tool]
 
 
 def prepare(contenders: Sequence[Contender], log: LogFunction) -> dict[str, Missing]:

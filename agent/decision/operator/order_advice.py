@@ -52,12 +52,14 @@ def advice(ctx: Context, wall_s: float) -> Advice | None:
     if suggestion is None:
         return None
     when_to_run, request = suggestion
+    site_command = _site_command(ctx, request)
     if when_to_run and (last_leader := _passed_over_leader(ctx, request)):
+        remedy = f"recover this group on {last_leader} first" if site_command else f"name {last_leader} in the following command"
         when_to_run = (
             f"{last_leader} was the last leader and may have newer writes than {request.node}. Unless its files were restored or replaced, "
-            f"name {last_leader} in the following command. {when_to_run}"
+            f"{remedy}. {when_to_run}"
         )
-    return Advice(when_to_run, plan(ctx, request, wall_s), _site_command(ctx, request))
+    return Advice(when_to_run, plan(ctx, request, wall_s), site_command)
 
 
 def _passed_over_leader(ctx: Context, request: OrderRequest) -> str | None:
@@ -234,7 +236,7 @@ def _best_member(ctx: Context, candidacies: Mapping[str, Candidacy]) -> str | No
 
 def _has_the_newest_file(ctx: Context, member: MemberView) -> bool:
     """Return whether the member was the last primary, and has an append-only file that it has not loaded yet."""
-    return member.is_append_only and member.position is None and _was_promoted_last(ctx, member)
+    return member.is_append_only and member.position is None and was_last_primary(ctx, member)
 
 
 def _restored_member(ctx: Context, record: LeaseRecord) -> str | None:

@@ -233,6 +233,16 @@ def test_recovery_advice_names_the_last_primary_while_its_append_only_file_is_no
     assert advised.plan.request == replace(RECOVER, node="pg1")
 
 
+def test_advice_does_not_prefer_the_unloaded_file_of_a_primary_whose_successor_is_only_reserved() -> None:
+    replaced = {"state": "down", "position": "none", "is_append_only": True, "knows_epoch": 6}
+    lease = {"state": "vacated", "holder": "pg3", "wrote_to": [4, 90_000_000], "promotions": [[6, "pg1", 3, 2, 3000], [7, "pg3", 4, 3, 0]]}
+    followed_pg3 = STOPPED | {"position": [4, 6000]}
+    given = {"group": {"engine": "redis"}, "lease": lease, "service": followed_pg3, "members": {"pg1": replaced, "pg3": STOPPED}}
+    advised = advice(context(given), WALL_S)
+    assert advised is not None
+    assert advised.plan.request.node == "pg2"
+
+
 @pytest.mark.parametrize(("position", "is_reloaded", "is_named"), [([0, 1], True, True), ([2, 1], True, False), ([0, 0], False, False)])
 def test_advice_points_out_a_last_primary_with_a_file_of_unknown_age(position: list[int], is_reloaded: bool, is_named: bool) -> None:
     restarted = {"state": "standby", "position": position, "is_reloaded": is_reloaded}

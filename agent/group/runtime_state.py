@@ -200,10 +200,19 @@ class GroupRuntimeState:
     def _update_trust(self, record: LeaseRecord | None, *, is_behind: bool = False) -> None:
         self.went_back = self.is_foreign_store or is_behind
         if record is not None:
-            self.went_back = self.went_back or self.highest_seen > HighWaterMark(record.epoch, record.sequence)
+            self.went_back = self.went_back or self.is_outdated(record)
             if not self.went_back:
                 self.highest_seen = max(self.highest_seen, HighWaterMark(record.epoch, record.sequence))
                 self.last_record = record
+
+    def is_outdated(self, record: LeaseRecord) -> bool:
+        """Return whether this node has already seen a lease that replaces `record`."""
+        return self.highest_seen > HighWaterMark(record.epoch, record.sequence) or self._is_lost_takeover(record)
+
+    def _is_lost_takeover(self, record: LeaseRecord) -> bool:
+        """Return whether `record` gives this node an epoch that it saw another node win. Only a restored coordinator commits both."""
+        seen = self.last_record
+        return record.holder == self.node and seen is not None and seen.epoch == record.epoch and seen.holder != self.node
 
     def _expire_consent(self) -> None:
         if self.consent and not any(pending.order.identity == self.consent for pending in self.orders):

@@ -272,7 +272,7 @@ async def _apply_commit(context: ExecutorContext, record: LeaseRecord, index: in
     """Apply a committed lease write: count the lease from `sent_at`, save the high-water mark, and arm the fences."""
     runtime_state = context.runtime_state
     runtime_state.committed_index = max(runtime_state.committed_index, index)
-    if runtime_state.highest_seen > HighWaterMark(record.epoch, record.sequence):
+    if runtime_state.is_outdated(record):
         raise CoordinationRefused("ignored a late reply because the lease has changed since")
     now = context.clock.now()
     held_lease = runtime_state.held_lease

@@ -157,6 +157,25 @@ def heartbeat_of_previous_run_reaches_restored_consul(scenario: Scenario) -> Scr
     deliver_duplicate()
 
 
+@directed("takeover-after-a-restore", plan=default_plan(25.0, durability=Durability.ASYNC))
+def losing_takeover_reaches_restored_consul(scenario: Scenario) -> Script:
+    """A delayed takeover commits in a restored Consul, after its sender has seen another member win the same epoch."""
+    yield from scenario.wait_until_stable()
+    former_leader, _, _ = scenario.hosts_by_role()
+    loser = scenario.world.hosts["h2"]
+    winner = scenario.world.hosts["h3"]
+    scenario.intercept(lambda request: writes_lease(request, loser), Interception(delay_s=1.0))
+    scenario.intercept(lambda request: writes_lease(request, winner, lambda record: record.sequence > 1), Interception(is_dropped=True))
+    former_leader.kill_service("it crashed")
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.is_cleanly_released)
+    scenario.isolate(former_leader)
+    backup = scenario.world.consul.store.take_backup()
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.holder == winner.name)
+    yield 0.05
+    scenario.isolate(winner)
+    scenario.restore_consul(backup)
+
+
 @directed("veto-lifted", plan=default_plan(50.0, durability=Durability.ASYNC, patience_s=3.0))
 def old_heartbeat_hides_veto(scenario: Scenario) -> Script:
     """A voter's old heartbeat arrives after the voter has reported a veto.

@@ -179,6 +179,12 @@ def restored_lease_is_trusted() -> Patch:
     return patch_member(GroupRuntimeState, "apply_snapshot", take_snapshot)
 
 
+@mutant("lost-takeover-is-accepted", violates="single-writer", schedule="takeover-after-a-restore")
+def lost_takeover_is_accepted() -> Patch:
+    """A node accepts an epoch that it saw another node win, because its own takeover committed in a restored coordinator."""
+    return patch_member(GroupRuntimeState, "_is_lost_takeover", lambda _state, _record: False)
+
+
 @mutant("height-forgotten-on-restart", violates="no-acknowledged-loss", schedule="snapshot-restored-under-a-restart")
 def high_water_mark_forgotten_on_restart() -> Patch:
     """A restarted agent forgets the highest epoch and sequence that it has seen."""

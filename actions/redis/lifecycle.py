@@ -181,6 +181,7 @@ class Stop(RedisAction[int | None]):
         self._successor = successor
         self._must_save = must_save
         self._members = members
+        self._kill_after_s = instance.stop_timeout_s if successor is None else instance.handover_timeout_s
         self.timeout_s = (
             CATCH_UP_TIMEOUT_S + 2 * instance.query_timeout_s + max(instance.start_timeout_s, instance.stop_timeout_s) + KILL_BUDGET_S
         )
@@ -191,7 +192,7 @@ class Stop(RedisAction[int | None]):
         if server is not None:
             offset, is_replicated = await self._prepare_shutdown()
             is_replicated = is_replicated and not self._must_save
-            limit_s = self.instance.stop_timeout_s if is_replicated else max(self.instance.start_timeout_s, self.instance.stop_timeout_s)
+            limit_s = self._kill_after_s if is_replicated else max(self.instance.start_timeout_s, self.instance.stop_timeout_s)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(limit_s):
                     if is_replicated:
@@ -214,7 +215,7 @@ class Stop(RedisAction[int | None]):
         try:
             async with connected(self.instance.local) as session:
                 info = await session.info()
-                is_slow = info["role"] == "master" and is_save_too_slow(info, self.instance.stop_timeout_s)
+                is_slow = info["role"] == "master" and is_save_too_slow(info, self._kill_after_s)
                 await session.execute("SHUTDOWN", *(["NOSAVE"] if is_slow else []), "NOW")
         except ActionError:  # it has exited and closed the connection, or it accepts no connections
             signal_process(server, signal.SIGTERM)
@@ -280,10 +281,10 @@ def _require_every_write(successor: Successor, offsets: Mapping[Address, int], o
         )
 
 
-def is_save_too_slow(info: Mapping[str, str], stop_timeout_s: float) -> bool:
+def is_save_too_slow(info: Mapping[str, str], limit_s: float) -> bool:
     """Return whether the server would be killed while it saves at shutdown, judging by its last or current background save."""
     save_s = max(int(info["rdb_last_bgsave_time_sec"]), int(info["rdb_current_bgsave_time_sec"]))
-    return save_s + 1 >= stop_timeout_s
+    return save_s + 1 >= limit_s
 
 
 async def _wait_for_members(members: Collection[Address], replication_id: str, offset: int) -> dict[Address, int]:

@@ -397,6 +397,7 @@ def redis_instance(configuration: Configuration, group: str, node: str) -> Redis
         start_timeout_s=settings.start_timeout,
         stop_timeout_s=settings.stop_timeout,
         rejoin_timeout_s=settings.rejoin_timeout,
+        patience_s=section.quorum.patience,
     )
 
 

@@ -39,7 +39,7 @@ class ResyncForecast:
             async with asyncio.timeout(TIMEOUT_S), connected(self._instance.local) as session:
                 info = await session.info()
             write_bytes_per_s = self._measure_write_rate(info["master_replid"], int(info["master_repl_offset"]))
-            return resync_warning(info, write_bytes_per_s, self._instance.stop_timeout_s) if info["role"] == "master" else ""
+            return resync_warning(info, write_bytes_per_s, self._instance.handover_timeout_s) if info["role"] == "master" else ""
         except (ActionError, TimeoutError, KeyError, ValueError):
             return ""
 
@@ -52,7 +52,7 @@ class ResyncForecast:
         return (offset - previous[1]) / max(1.0, observer_elapsed_s(previous[2], now))
 
 
-def resync_warning(info: Mapping[str, str], write_bytes_per_s: float, stop_timeout_s: float) -> str:
+def resync_warning(info: Mapping[str, str], write_bytes_per_s: float, handover_timeout_s: float) -> str:
     """Return the warning for a primary with this INFO, or "". The suggested size is a power of two, so that the text seldom changes."""
     data_bytes = int(info["used_memory"])
     if data_bytes < LARGE_DATA_BYTES:
@@ -65,6 +65,7 @@ def resync_warning(info: Mapping[str, str], write_bytes_per_s: float, stop_timeo
         causes.append(
             f"repl-backlog-size ({size_text(backlog_bytes)}) is too small for the write rate; set it to {suggested} on every member"
         )
-    if is_save_too_slow(info, stop_timeout_s):
-        causes.append(f"a save takes too long for redis.stop_timeout ({stop_timeout_s:g} s), and raising that lengthens the downtime")
+    if is_save_too_slow(info, handover_timeout_s):
+        limit = f"the lower of redis.stop_timeout and quorum.patience ({handover_timeout_s:g} s)"
+        causes.append(f"a save takes too long for {limit}, and raising that lengthens the downtime")
     return f"a switchover would cause a full synchronisation, because {', and because '.join(causes)}" if causes else ""

@@ -4,7 +4,7 @@ about: >-
 busy: {}
 engine: redis
 start: {leader: h1, coordinator_leader: h2}
-group: {redis: {stop_timeout: 30s}}
+group: {quorum: {patience: 90s}, redis: {stop_timeout: 90s}}
 steps:
   - {at: 1s, host: h1, shell: fill 900}
   - {wait: 25s, after: whole, host: h1, shell: "eventually replicas_have_all; quorate status | grep 'warning.*repl-backlog-size'"}

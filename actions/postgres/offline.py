@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -20,11 +19,9 @@ from actions.postgres.files import is_initialised, segment_suffix
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from actions.postgres.saved_files import is_rewind_unfinished
+from agent.watchdog.evidence import DbState, control_state
 
 CONTROLDATA_TIMEOUT_S = 10.0
-STATE_OFFSET = 16
-"""The offset of the state field in pg_control, after the first four fields. It is the same in every version so far."""
-SHUT_DOWN = frozenset({1, 2})
 WAL_SETTINGS = ("wal_level", "wal_log_hints", "track_commit_timestamp")
 
 
@@ -108,12 +105,11 @@ async def settings_to_raise(instance: PostgresInstance) -> dict[str, int]:
 
 
 def is_shut_down(data_dir: Path) -> bool:
-    """Return whether the server has completed a clean shutdown, so that killing its remaining processes loses nothing."""
-    try:
-        with (data_dir / "global" / "pg_control").open("rb") as file:
-            return int.from_bytes(file.read(STATE_OFFSET + 4)[STATE_OFFSET:], sys.byteorder) in SHUT_DOWN
-    except OSError:
-        return False
+    """Return whether the server has completed a clean shutdown, so that killing its remaining processes loses nothing.
+
+    Only the page cache is read, because the disk may hang. A shutdown has just written the file.
+    """
+    return control_state(str(data_dir)) in (DbState.SHUTDOWNED, DbState.SHUTDOWNED_IN_RECOVERY)
 
 
 def parse_controldata(text: str, data_dir: Path) -> OfflineFacts:

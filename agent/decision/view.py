@@ -254,7 +254,7 @@ class ServiceView:
     is_busy: bool = False
     """Whether a hung service is still working: it reports that it is busy, or it is using the CPU."""
     is_waiting_for_disk: bool = False
-    """Whether its disk hangs. A primary then cannot flush WAL. A server that is down has killed processes that cannot exit yet."""
+    """Whether its disk hangs. A primary then cannot flush WAL. A server that is down cannot exit yet, or its files cannot be read."""
     pending_restore: str = ""
     """Describes an unfinished point-in-time restore in its data directory and what to do about it. Empty if there is none."""
     archived_timeline: int = 0

@@ -36,6 +36,7 @@ IN_MAKE_TEST_ALL = (
     *("point_in_time_restore", "standbys_stuck_after_power_cut", "singleton_recovered", "watchdog_killed", "remote_standby_is_rebuilt"),
     *("paused_leader_cut_off_and_restored", "leader_restored_and_standby_diverged", "switchover_with_stuck_wal_senders"),
     *("redis_coordinator_lost", "redis_primary_file_damaged", "redis_switchover_with_stalled_replicas", "settings_lock_out"),
+    "redis_switchover_with_a_long_save",
     *("redis_primary_file_of_unknown_age", "two_sites_redis_file_damaged"),
     *("dns_name_was_a_cname", "vip_link_lost", "switchover_to_an_unfit_member"),
     *("floating_ip", "floating_ip_api_down"),
@@ -121,7 +122,9 @@ def test_further_scenario_meets_its_expectations(name: str) -> None:
 
 @pytest.mark.extended
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
-@pytest.mark.parametrize("name", ["data_disk_hangs", "system_disks_stall"])
+@pytest.mark.parametrize(
+    "name", ["data_disk_hangs", "crash_while_the_disk_hangs", "redis_crash_while_the_disk_hangs", "system_disks_stall"]
+)
 def test_further_scenario_with_stalled_disks(name: str) -> None:
     if not cgroups.can_throttle_disks():
         left_out("disks that stall", "mount the blkio controller of cgroup version 1")

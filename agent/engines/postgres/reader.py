@@ -37,6 +37,7 @@ from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.process_watch import process_start_time
 from agent.toolkit.text import size_text
+from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
 from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
 from checks.base import RunLog
 from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
@@ -55,11 +56,14 @@ LEFTOVER_GRACE_S = 1.0
 """How long processes may outlast the postmaster's lock file after a clean shutdown, such as the logger or a hung archive_command."""
 LOG_TIMEOUT_S = 0.1
 """Deadline for reading the log of a server that has exited. A failover waits for it."""
+FILES_TIMEOUT_S = 2.0
+"""How long a failover waits for the files of a primary that has crashed or was fenced."""
 WAL_STALL_S = 10.0
 """How long no WAL may be flushed while a session waits for it, before the disk counts as hung. A merely slow disk takes less."""
 WAL_HUNG = f"WAL writes have been stalled for {WAL_STALL_S:g} s while sessions are waiting for them"
 WAL_STALLED = "commits are waiting for the WAL disk"
 KILLED_BUT_BLOCKED = "Postgres was killed, and its processes are waiting for the disk before they can exit"
+FILES_BLOCKED = "Postgres is not running, and its disk does not respond"
 UNKNOWN_UPSTREAM = "an unknown server"
 PAUSED = "WAL replay is paused, but a failover with no other candidate would resume it. To resume it, run SELECT pg_wal_replay_resume()"
 
@@ -104,6 +108,8 @@ class PostgresReader:
         self._last_response = ServiceView(ServiceState.UNKNOWN)
         self._offline: OfflineStatus | None = None
         self._offline_version: tuple[int, int] | None = None
+        self._offline_read: tuple[asyncio.Task[OfflineStatus], Instant] | None = None
+        """The last read of the stopped server's files, and when it began. On a hung disk it outlasts many polls."""
         self._exiting_since: Instant | None = None
         self._last_commit: tuple[Position, float | None] | None = None
         self._last_primary_position: Position | None = None
@@ -163,6 +169,7 @@ class PostgresReader:
         pid = self._find_postmaster()
         if pid is None or is_killed_but_blocked(pid) or is_exiting(pid):
             return await self._read_stopped()
+        await self._cancel_offline_read()
         self._offline = self._exiting_since = None
         process = (pid, process_start_time(pid) or 0)
         must_restart = ""
@@ -239,47 +246,69 @@ class PostgresReader:
             return ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
         oldest_s = await asyncio.to_thread(self._oldest_process_age_s)
         if oldest_s is not None and await asyncio.to_thread(is_service_blocked, str(self._data_dir), self._instance.owner_uid):
-            return self._blocked_view()
+            return self._blocked_view(KILLED_BUT_BLOCKED)
         if oldest_s is not None:
             # A server that has only just started has no lock file yet. Do not mistake it for the remains of a crash.
             if oldest_s < STARTUP_GRACE_S:
                 return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
-            if await self._is_exiting_cleanly():
+            if self._is_exiting_cleanly():
                 return ServiceView(ServiceState.STARTING, sentence="Postgres is shutting down", is_stopping=True)
             return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
-        version = await asyncio.to_thread(self._control_version)
-        if self._offline is None or self._offline.position is None or version != self._offline_version:
-            self._offline = await self._read_files()
-            self._offline_version = version
-        if not self._offline.initialised:
+        offline = await self._wait_for_offline_status()
+        if offline is None:
+            return self._blocked_view(FILES_BLOCKED)
+        if not offline.initialised:
             return ServiceView(
                 ServiceState.DOWN, sentence="the data directory is incomplete and needs a new base backup", initialised=False
             )
         return ServiceView(
             ServiceState.DOWN,
             sentence="Postgres is not running",
-            position=self._raise_to_last_seen(self._offline.position),
-            history=self._offline.history,
-            system_identifier=self._offline.system_identifier,
+            position=self._raise_to_last_seen(offline.position),
+            history=offline.history,
+            system_identifier=offline.system_identifier,
             sealed=self._is_sealed(),
             unhealthy_reason=self._disk_space.shortage(),
-            error=self._offline.exit_cause,
-            is_position_final=self._offline.is_position_final,
+            error=offline.exit_cause,
+            is_position_final=offline.is_position_final,
         )
 
-    async def _is_exiting_cleanly(self) -> bool:
+    async def _wait_for_offline_status(self) -> OfflineStatus | None:
+        """Return the stopped server's status, or None if it was a primary that did not shut down, and its disk does not respond."""
+        now = self._clock.now()
+        if self._offline_read is None or self._offline_read[0].done():
+            self._offline_read = asyncio.create_task(self._offline_status()), now
+            self._offline_read[0].add_done_callback(discard_error)
+        task, started_at = self._offline_read
+        is_urgent = self._last_primary_position is not None and not is_shut_down(self._data_dir)
+        await wait_for_future(task, FILES_TIMEOUT_S - observer_elapsed_s(started_at, now) if is_urgent else None)
+        return task.result() if task.done() else None
+
+    async def _offline_status(self) -> OfflineStatus:
+        version = await asyncio.to_thread(self._control_version)
+        if self._offline is None or self._offline.position is None or version != self._offline_version:
+            self._offline = await self._read_files()
+            self._offline_version = version
+        return self._offline
+
+    async def _cancel_offline_read(self) -> None:
+        if self._offline_read is not None:
+            await cancel_and_wait(self._offline_read[0])
+            self._offline_read = None
+
+    def _is_exiting_cleanly(self) -> bool:
         """Return whether the remaining processes are those of a shutdown that has just completed. Fencing would cancel its command."""
         self._exiting_since = self._exiting_since or self._clock.now()
         is_recent = observer_elapsed_s(self._exiting_since, self._clock.now()) < LEFTOVER_GRACE_S
-        return is_recent and await asyncio.to_thread(is_shut_down, self._data_dir)
+        return is_recent and is_shut_down(self._data_dir)
 
-    def _blocked_view(self) -> ServiceView:
-        """Return the status of a killed server whose processes wait for the disk. Reading its files could hang too."""
+    def _blocked_view(self, sentence: str) -> ServiceView:
+        """Return the status of a dead server whose disk hangs, from its last response."""
         last = self._last_response
         return ServiceView(
             ServiceState.DOWN,
-            sentence=KILLED_BUT_BLOCKED,
-            error=KILLED_BUT_BLOCKED,
+            sentence=sentence,
+            error=sentence,
             position=last.position,
             history=last.history,
             system_identifier=last.system_identifier,
@@ -447,6 +476,7 @@ class PostgresReader:
         return ""
 
     async def close(self) -> None:
+        await self._cancel_offline_read()
         if self._connection is not None:
             await self._connection.close()
 

@@ -89,7 +89,7 @@ class RedisReader:
         """Return the current status of the server."""
         await load_redis()  # even if the server is down, so that its start and promotion do not wait for the import
         view = await self._read(timeout_s)
-        if self._is_append_only is None or view.state is ServiceState.DOWN:
+        if self._is_append_only is None or (view.state is ServiceState.DOWN and not view.is_waiting_for_disk):
             self._is_append_only = await asyncio.to_thread(self._is_configured_append_only)
         return replace(view, is_append_only=self._is_append_only)
 

@@ -1,14 +1,17 @@
-"""Tests of what the Postgres reader reports for a real server that is busy, frozen or being restored."""
+"""Tests of what the Postgres reader reports for a real server that is busy, frozen, on a hung disk or being restored."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import fcntl
 import os
 import signal
 
 import pytest
 
 from actions.postgres.lifecycle import Start
+from actions.postgres.process import find_leftovers
 from agent.decision.view import ServiceState
 from agent.engines.postgres.reader import PostgresReader
 from tests.polling import eventually_async
@@ -65,3 +68,31 @@ async def test_restore_counts_as_pending_while_a_recovery_target_is_set_and_quor
         await reader.close()
         server.stop()
         assert (await wait_for_state(reader, ServiceState.DOWN)).pending_restore == ""
+
+
+@contextlib.contextmanager
+def blocked(path):
+    """Make every attempt to open the file wait, as on a hung disk."""
+    with path.open("r+b") as file:
+        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # which is ignored
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        yield
+
+
+async def test_killed_primary_keeps_its_last_position_while_its_control_file_cannot_be_read():
+    with new_server(oldest_and_newest()[0]) as server:
+        server.start()
+        reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
+        primary = await wait_for_state(reader, ServiceState.PRIMARY)
+        server.kill()
+        with blocked(server.data_dir / "global" / "pg_control"):
+            views = [await wait_for_state(reader, ServiceState.DOWN) for _ in range(3)]
+            assert {(view.is_waiting_for_disk, view.position) for view in views} == {(True, primary.position)}
+            assert len(find_leftovers("pg_controldata", server.data_dir)) == 1
+
+        async def is_read():
+            view = await reader.read(1.0)
+            return not view.is_waiting_for_disk and view.position == primary.position
+
+        await eventually_async(is_read)
+        await reader.close()

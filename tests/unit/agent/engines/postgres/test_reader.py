@@ -3,8 +3,8 @@ from __future__ import annotations
 import asyncio
 import os
 import pwd
+import struct
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -550,7 +550,7 @@ async def test_postmaster_that_is_killed_during_a_poll_has_crashed(server: FakeS
 )
 async def test_processes_have_a_moment_to_exit_after_a_clean_shutdown(server: FakeServer, control_state: int, first: ServiceState) -> None:
     (server.data_dir / "global").mkdir()
-    (server.data_dir / "global" / "pg_control").write_bytes(bytes(16) + control_state.to_bytes(4, sys.byteorder))
+    (server.data_dir / "global" / "pg_control").write_bytes(struct.pack("=QIIi", 1, 1300, 0, control_state))
     (server.data_dir / "postmaster.pid").write_text("0\n")  # it was killed because the archiver hung
     server.oldest_process_age_s = 60.0
     view = await server.reader.read(WAIT_LIMIT_S)

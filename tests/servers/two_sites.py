@@ -34,12 +34,18 @@ class TwoSites:
 
     async def until(self, node: str, condition: Callable[[GroupStatus], object]) -> GroupStatus:
         """Wait until the group, as this node reports it, meets the condition."""
+        document = None
 
         async def status() -> GroupStatus | None:
+            nonlocal document
             document = await client.fetch_status(self.cluster.api[node])
             return document.groups[0] if document is not None and document.groups and condition(document.groups[0]) else None
 
-        return await eventually_async(status)
+        try:
+            return await eventually_async(status)
+        except AssertionError as error:
+            error.add_note(f"the last verdict of {node}: {document and [group.verdict for group in document.groups]}")
+            raise
 
     async def post(self, node: str, path: str, body: dict) -> dict:
         url = f"http://{self.cluster.api[node]}/api/v1/groups/{GROUP}/{path}"

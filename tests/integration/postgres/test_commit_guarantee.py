@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from functools import partial
 from pathlib import Path
 
 import aiohttp
@@ -93,7 +94,8 @@ async def test_changed_names_empty_the_sync_set_until_a_standby_has_caught_up(po
     async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"sync_timeout": "60s"})) as group:
         servers = group.cluster.servers
         await status_when(group, group.others[0], lambda s: s.sync_set and s.heirs, "a standby could take over")
-        receivers = [int(servers[name].psql("SELECT pid FROM pg_stat_wal_receiver")) for name in group.others]
+        find_receiver = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'"
+        receivers = [int(await eventually_async(partial(servers[name].psql, find_receiver))) for name in group.others]
         for receiver in receivers:
             freeze(receiver)
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import pwd
 from collections.abc import Callable
@@ -42,4 +43,10 @@ class Instance:
     @property
     def owner_uid(self) -> int:
         """The user id that the server runs as."""
-        return os.geteuid() if self.os_user is None else pwd.getpwnam(self.os_user).pw_uid
+        return os.geteuid() if self.os_user is None else _uid_of(self.os_user)
+
+
+@functools.cache
+def _uid_of(user: str) -> int:
+    """Look a user up once, so that no poll or fence waits for a directory service."""
+    return pwd.getpwnam(user).pw_uid

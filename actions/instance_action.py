@@ -14,6 +14,7 @@ from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance import Instance
 from actions.instance_process import identify_process
 from agent.watchdog.process import is_killed_but_blocked, kill_tree
+from agent.watchdog.process_access import NoProcessAccess, require_access
 
 ResultT = TypeVar("ResultT")
 
@@ -53,7 +54,11 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
 
     @abc.abstractmethod
     def _processes(self) -> tuple[int, ...]:
-        """Return the pids of all processes of the instance. Blocks."""
+        """Return the pids of all processes of the instance. Blocks, and raises NoProcessAccess if one may be hidden."""
+
+    def _remaining(self) -> tuple[int, ...]:
+        require_access(self.instance.owner_uid)
+        return self._processes()
 
     def _kill_processes(self, budget_s: float) -> None:
         """Kill every process of the instance as the watchdog does, without querying the server or running a program. Blocks."""
@@ -61,12 +66,16 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
 
     async def _is_stopped(self) -> bool:
         """Return whether no process of the instance is left."""
-        return not await asyncio.to_thread(self._processes)
+        return not await asyncio.to_thread(self._remaining)
 
     async def _kill(self, budget_s: float) -> None:
         """Kill the instance and verify that no process is left. Raises ActionError if any remains after `budget_s`."""
         await asyncio.to_thread(self._kill_processes, budget_s)
-        remaining = await asyncio.to_thread(self._processes)
+        try:
+            remaining = await asyncio.to_thread(self._remaining)
+        except NoProcessAccess:
+            await asyncio.sleep(budget_s)  # as for a process that survives, because a failed fence is retried at once
+            raise
         if self.ignores_blocked:
             remaining = tuple(pid for pid in remaining if not is_killed_but_blocked(pid) and identify_process(pid) is not None)
         if remaining:
@@ -85,6 +94,8 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
         except TimeoutError:
             reason = self.timeout_reason()
             raise ActionTimeout(f"{self.name} timed out after {self.timeout_s:g} s{': ' if reason else ''}{reason}") from None
+        except NoProcessAccess as error:
+            raise ActionError(str(error)) from None
         except OSError as error:
             raise ActionError(f"{self.name} failed: {error.strerror or error} ({error.filename})") from None
         finally:

@@ -17,6 +17,7 @@ from typing import NamedTuple
 from agent.toolkit.processes import START_TIME_FIELD, stat_fields
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
 from agent.watchdog.process import age_s
+from agent.watchdog.process_access import inspect
 
 POLL_S = 0.005
 LOG_TAIL_BYTES = 16 * 1024
@@ -86,34 +87,29 @@ def has_working_directory(pid: int, directory: Path) -> bool:
     The main thread may have exited while another thread still holds the port.
     """
     with contextlib.suppress(OSError):
-        return _is_same_file(f"/proc/{pid}/cwd", directory)
+        return _is_same_file(pid, "cwd", directory)
     with contextlib.suppress(OSError):
         threads = os.listdir(f"/proc/{pid}/task")  # noqa: PTH208
-        return any(_is_same_file(f"/proc/{pid}/task/{thread}/cwd", directory) for thread in threads if thread != str(pid))
+        return any(_is_same_file(pid, f"task/{thread}/cwd", directory) for thread in threads if thread != str(pid))
     return False
 
 
-def _is_same_file(path: str, directory: Path) -> bool:
-    return os.path.samefile(path, directory)  # noqa: PTH121 - compares inodes, so links and mounts do not matter
+def _is_same_file(pid: int, entry: str, path: Path) -> bool:
+    """Compare inodes, so that links and mounts do not matter."""
+    return os.path.samestat(inspect(pid, entry, os.stat), path.stat())
 
 
 def runs_old_binary(pid: int | None, program: str | Path) -> bool:
     """Return whether the process's executable has been replaced, or is not the one that `program` now names. False if it is unknown."""
+    if pid is None:
+        return False
     with contextlib.suppress(OSError):
-        executable = Path(f"/proc/{pid}/exe")
-        if str(executable.readlink()).endswith(" (deleted)"):
+        if inspect(pid, "exe", os.readlink).endswith(" (deleted)"):
             return True
         path = Path(shutil.which(program) or program)
         with path.open("rb") as file:
             is_script = file.read(2) == b"#!"
-        return not is_script and not executable.samefile(path)
-    return False
-
-
-def runs_as_owner(pid: int, directory: Path) -> bool:
-    """Return whether the process runs as the owner of `directory`."""
-    with contextlib.suppress(OSError):
-        return Path(f"/proc/{pid}").stat().st_uid == directory.stat().st_uid
+        return not is_script and not _is_same_file(pid, "exe", path)
     return False
 
 

@@ -23,13 +23,13 @@ from pathlib import Path
 import structlog
 
 from actions.base import ActionError
-from actions.instance_process import runs_as_owner
 from actions.ownership import create_file
 from actions.postgres import files
 from actions.postgres.archive_gaps import wake_archiver
 from actions.postgres.pgbackrest import PROGRAM, Stanza
 from actions.postgres.pgbackrest_config import Config
 from actions.postgres.process import find_leftovers, signal_server_process
+from agent.watchdog.process import runs_as_owner
 
 log = structlog.get_logger()
 

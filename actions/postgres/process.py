@@ -20,12 +20,13 @@ from actions.instance_process import (
     identify_process,
     parent_of,
     poll_until,
-    runs_as_owner,
     signal_process,
 )
 from actions.postgres.files import read_bytes
 from actions.postgres.instance import STARTED_AS, stream_name
-from agent.watchdog.evidence import STATUS_LINE
+from agent.watchdog.evidence import STATUS_LINE, require_no_hidden_postgres
+from agent.watchdog.process import runs_as_owner
+from agent.watchdog.process_access import inspect
 
 
 def current_postmaster(data_dir: Path) -> Process | None:
@@ -46,8 +47,10 @@ def is_stopping(data_dir: Path) -> bool:
 
 
 def processes_of(data_dir: Path) -> tuple[int, ...]:
-    """Return the pids of the owner's processes whose working directory is the data directory."""
-    return tuple(pid for pid in all_pids() if _belongs_to(pid, data_dir))
+    """Return the pids of the owner's processes whose working directory is the data directory. Raises NoProcessAccess."""
+    if not (pids := tuple(pid for pid in all_pids() if _belongs_to(pid, data_dir))):
+        require_no_hidden_postgres(str(data_dir))
+    return pids
 
 
 def unrelated_processes(postmaster: Process, data_dir: Path) -> frozenset[int]:
@@ -164,7 +167,7 @@ def was_started_by_agent(pid: int, node: str) -> bool | None:
     Agents up to version 0.3.0 set only PGAPPNAME.
     """
     try:
-        environment = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+        environment = inspect(pid, "environ", lambda path: Path(path).read_bytes()).split(b"\0")
     except OSError:
         return None
     return any(f"{name}={stream_name(node)}".encode() in environment for name in (STARTED_AS, "PGAPPNAME"))

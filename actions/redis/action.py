@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from actions.instance_action import InstanceAction, ResultT
 from actions.redis.instance import RedisInstance
-from actions.redis.process import processes_of, recorded_process
+from actions.redis.process import processes_of, recorded_process, require_no_hidden_redis
 from agent.watchdog.process import is_alive, kill_tree
 
 
@@ -14,7 +14,9 @@ class RedisAction(InstanceAction[ResultT]):
     instance: RedisInstance
 
     def _processes(self) -> tuple[int, ...]:
-        return processes_of(self.instance.data_dir)
+        if not (pids := processes_of(self.instance.data_dir)):
+            require_no_hidden_redis(self.instance)
+        return pids
 
     def _kill_processes(self, budget_s: float) -> None:
         """Kill the processes in the data directory, and then the server process that is named in the role file.

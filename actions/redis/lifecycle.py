@@ -56,7 +56,7 @@ class Start(RedisAction[Process]):
     async def _apply(self, guard: Guard) -> Process:
         instance = self.instance
         if find_server(instance.data_dir) is None:
-            if remaining := processes_of(instance.data_dir):
+            if remaining := await asyncio.to_thread(self._processes):
                 raise ActionError(
                     f"cannot start Redis: processes of an earlier run remain ({', '.join(map(str, remaining))}) and must be fenced first"
                 )

@@ -8,12 +8,17 @@ accepts no connections and exits by itself, but is still a process of the servic
 from __future__ import annotations
 
 import contextlib
+import re
 from pathlib import Path
 
-from actions.instance_process import Process, all_pids, has_working_directory, identify_process, runs_as_owner
+from actions.instance_process import Process, all_pids, has_working_directory, identify_process
+from actions.redis.instance import RedisInstance
 from agent.toolkit.redis_programs import SERVER_PROGRAMS
+from agent.watchdog.process import hidden_pids, runs_as_owner, title_of
+from agent.watchdog.process_access import cannot_inspect
 
 ROLE_FILE = "quorate.role"
+WILDCARD_ADDRESSES = ("*", "0.0.0.0", "::", "::*")  # noqa: S104 - read, not bound
 CHILD_TITLES = (b"redis-rdb", b"redis-aof", b"redis-module", b"valkey-rdb", b"valkey-aof", b"valkey-module")
 """The prefixes of the process titles of its forked children."""
 
@@ -35,6 +40,14 @@ def processes_of(data_dir: Path) -> tuple[int, ...]:
         for pid in all_pids()
         if _belongs_to(pid, data_dir) or (recorded is not None and pid == recorded.pid and identify_process(pid) == recorded)
     )
+
+
+def require_no_hidden_redis(instance: RedisInstance) -> None:
+    """Raise NoProcessAccess if a hidden server has the instance's port in its title, and also its address or its user."""
+    for pid in hidden_pids(SERVER_PROGRAMS):
+        address = re.search(rf" -?(\S+):{instance.local.port}\b", title_of(pid))
+        if address and (address[1] in (*WILDCARD_ADDRESSES, instance.local.host) or runs_as_owner(pid, instance.data_dir)):
+            raise cannot_inspect("Redis", pid)
 
 
 def find_server(data_dir: Path) -> Process | None:

@@ -491,6 +491,9 @@ class GroupLoop:
             observed = await service.read(timeout_s=max(0.5, self._runtime_state.group.renew_s))
             if observed.state is ServiceState.PRIMARY and self._runtime_state.held_lease is not None:
                 self._runtime_state.note_active(self._runtime_state.node, started_at)
+            reason = observed.unhealthy_reason
+            if observed.state is ServiceState.UNKNOWN and reason and reason != self._runtime_state.service.unhealthy_reason:
+                log.error("service.unknown", group=self._runtime_state.group.name, reason=reason)
             if self._runtime_state.apply_service_poll(observed, self._clock.now()):
                 self._publish_soon()
             self._watch_processes(service)

@@ -17,6 +17,7 @@ from agent.configuration.section import NAME_PATTERN
 from agent.setup.import_result import ImportResult, Keys, name_for_host
 from agent.setup.postgres_safety import put_synchronous
 from agent.toolkit.errors import QuorateError
+from agent.watchdog.process_access import inspect
 
 PROC = Path("/proc")
 QUERY_TIMEOUT_S = 5
@@ -47,10 +48,10 @@ def running_postgres() -> tuple[RunningPostgres, ...]:
     for process in PROC.iterdir():
         if process.name.isdecimal():
             with contextlib.suppress(OSError, ValueError, IndexError):
-                data_dir = Path(os.readlink(process / "cwd"))  # noqa: PTH115 - readlink also works for a deleted directory
+                data_dir = Path(inspect(int(process.name), "cwd", os.readlink))  # readlink also works for a deleted directory
                 lines = (data_dir / "postmaster.pid").read_text().splitlines()
                 if lines[0] == process.name:
-                    program = Path(os.readlink(process / "exe"))  # noqa: PTH115
+                    program = Path(inspect(int(process.name), "exe", os.readlink))
                     sockets = str(data_dir / lines[4]) if lines[4] else "localhost"
                     servers[data_dir] = RunningPostgres(data_dir, program.parent, int(lines[3]), sockets, process.stat().st_uid)
     return tuple(servers[data_dir] for data_dir in sorted(servers))

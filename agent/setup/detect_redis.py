@@ -19,7 +19,8 @@ from agent.setup import sentinel
 from agent.setup.detect_postgres import QUERY_TIMEOUT_S, ServerUnavailable, local_address_towards
 from agent.setup.import_result import ImportResult, Keys, ThisHost
 from agent.toolkit.redis_client import info_subfields
-from agent.watchdog.process import title_of
+from agent.watchdog.process import is_hidden, title_of
+from agent.watchdog.process_access import inspect
 
 GROUP = "redis-main"
 PASSWORD_VARIABLE = "REDISCLI_AUTH"  # noqa: S105 - the variable that redis-cli reads
@@ -48,8 +49,7 @@ def running_redis() -> tuple[RunningRedis, ...]:
                 if _network_inode(pid) != _network_inode("self"):
                     continue
                 owner = Path(f"/proc/{pid}").stat().st_uid
-                directory = Path(f"/proc/{pid}/cwd")
-                data_dir = directory.readlink() if os.access(directory, os.X_OK) else None
+                data_dir = None if is_hidden(pid) else Path(inspect(pid, "cwd", os.readlink))
                 servers.append(RunningRedis(LOOPBACK_FOR_WILDCARD.get(title[1], title[1]), int(title[2]), bool(title[3]), owner, data_dir))
     return tuple(sorted(servers, key=lambda server: server.port))
 

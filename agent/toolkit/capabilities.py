@@ -19,10 +19,11 @@ CAP_CHOWN = 0
 CAP_KILL = 5
 CAP_NET_ADMIN = 12
 CAP_IPC_LOCK = 14
+CAP_SYS_PTRACE = 19
 CAP_SYS_NICE = 23
 CAP_SYS_RESOURCE = 24
-WATCHDOG_CAPABILITIES = (CAP_KILL, CAP_NET_ADMIN, CAP_IPC_LOCK, CAP_SYS_NICE, CAP_SYS_RESOURCE)
-"""Needed to kill another user's unit, remove a VIP, lock memory, run with real-time priority and avoid the OOM killer."""
+WATCHDOG_CAPABILITIES = (CAP_SYS_PTRACE, CAP_KILL, CAP_NET_ADMIN, CAP_IPC_LOCK, CAP_SYS_NICE, CAP_SYS_RESOURCE)
+"""Needed to find and kill another user's processes, remove a VIP, lock memory, run with real-time priority and avoid the OOM killer."""
 CAP_DAC_OVERRIDE = 1
 CAP_DAC_READ_SEARCH = 2
 CAP_SETGID = 6

@@ -19,7 +19,8 @@ import struct
 from enum import IntEnum
 
 from agent.watchdog.linux import read_without_waiting
-from agent.watchdog.process import age_s, is_service_process, service_pids, title_of
+from agent.watchdog.process import age_s, hidden_pids, is_service_process, runs_as_owner, service_pids, title_of
+from agent.watchdog.process_access import cannot_inspect
 
 STARTUP_GRACE_S = 10.0
 """How long a new server may run without a startup process, while it sets up shared memory, before pg_control is trusted."""
@@ -49,8 +50,24 @@ def is_writable(data_dir: str, uid: int) -> bool | None:
         return False
     pids = service_pids(data_dir, uid)
     if not pids:
+        try:
+            require_no_hidden_postgres(data_dir)
+        except OSError:
+            return None
         return False
     return _is_running_as_primary(data_dir, pids) if state is DbState.IN_PRODUCTION else None
+
+
+def require_no_hidden_postgres(data_dir: str) -> None:
+    """Raise NoProcessAccess if a hidden process may belong to this server: the one in its lock file, or one that has lost its postmaster.
+
+    Any other belongs to another server on this host. Without a lock file, this server has shut down, and has left no process.
+    """
+    hidden = hidden_pids(("postgres", "postmaster"))
+    postmaster = abs(_lock_file(data_dir)[0]) if hidden else 0
+    for pid, parent in hidden.items() if postmaster else ():
+        if pid == postmaster or (parent not in hidden and title_of(pid).startswith("postgres: ") and runs_as_owner(pid, data_dir)):
+            raise cannot_inspect("Postgres", pid)
 
 
 def is_in_production(data_dir: str) -> bool:

@@ -14,7 +14,7 @@ from typing import Protocol
 from agent.watchdog import deadline as rules
 from agent.watchdog.address import remove_address
 from agent.watchdog.deadline import NANOSECONDS, Deadline, GroupState, Moment, Refusal, Target, TargetKind
-from agent.watchdog.evidence import is_in_production, is_postmaster_alive, is_writable
+from agent.watchdog.evidence import is_in_production, is_postmaster_alive, is_writable, require_no_hidden_postgres
 from agent.watchdog.guarded_group import Fence, GuardedGroup, keepalive_objection, longest_lease_and_budget_ns
 from agent.watchdog.host import read_clocks
 from agent.watchdog.process import kill_once
@@ -316,7 +316,7 @@ class Guard:
             pids = _kill_once(target)
             completed_scans = 1
         except (OSError, MemoryError):
-            # /proc could not be read, for lack of memory or descriptors. Nothing is proven, so try again.
+            # /proc could not be read, for lack of memory, descriptors or permission. Nothing is proven, so try again.
             pids = ()
             completed_scans = 0
         is_over_budget = now.raw_ns - fence.began.raw_ns > target.fence_budget_s * NANOSECONDS
@@ -462,7 +462,11 @@ def _location(target: Target) -> tuple[str, str, int]:
 
 
 def _kill_once(target: Target) -> tuple[int, ...]:
-    return kill_once(target.data_dir, target.uid) if target.kind == TargetKind.POSTGRES else kill_target(target)
+    if target.kind != TargetKind.POSTGRES:
+        return kill_target(target)
+    if not (pids := kill_once(target.data_dir, target.uid)):
+        require_no_hidden_postgres(target.data_dir)
+    return pids
 
 
 def _is_proven_not_writable(target: Target) -> bool:

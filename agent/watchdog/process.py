@@ -5,7 +5,7 @@ identifies by pid and start time, wherever it runs. Directories are compared by 
 containers do not matter. A pid alone is never trusted, because it may have been reused. Parents are killed before their children, so the
 postmaster, the only one that forks, goes first. Only /proc is read, never the service's files, because its disk may hang. Zombies have no
 working directory or open files and do not count. A process that the kernel cannot kill (state D, or a frozen cgroup v1) counts as
-remaining.
+remaining. A hidden process, which cannot be inspected, is neither found nor killed, so an empty scan proves nothing without `hidden_pids`.
 
 Working directories are compared by the kernel's cached data first, because another process's may be on a hung network file system, and the
 service's own on a failed disk.
@@ -15,6 +15,7 @@ service's own on a failed disk.
 
 from __future__ import annotations
 
+import _thread
 import errno
 import functools
 import os
@@ -24,6 +25,7 @@ from typing import NamedTuple
 
 from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
+from agent.watchdog.process_access import inspect
 
 KILL_INTERVAL_S = 0.001
 """The interval between kill attempts. A killed process takes about a millisecond to exit."""
@@ -32,6 +34,8 @@ REQUIRED_EMPTY_SCANS = 3
 
 It can miss a child that was forked after /proc was listed, by a parent that exited before it was examined.
 """
+_LISTING = _thread.allocate_lock()
+"""The agent's threads share the descriptor of /proc and its position, so each of two concurrent listings would miss processes."""
 
 
 PidAndStartTime = tuple[int, int]
@@ -60,6 +64,31 @@ class KillResult(NamedTuple):
 def service_pids(data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> tuple[int, ...]:
     """Return the pids of the service in `data_dir`, parents first. They belong to `uid` or, when run as root, to the directory's owner."""
     return _parents_first(_scan(_build_filter(data_dir, uid, main_process)))
+
+
+def hidden_pids(programs: tuple[str, ...]) -> dict[int, int]:
+    """Return the pid and the parent of each hidden process of these programs, except those in other containers. Raises OSError."""
+    return {pid: _parent(pid) for pid in _all_pids() if _runs_one_of(pid, programs) and is_hidden(pid)}
+
+
+def _runs_one_of(pid: int, programs: tuple[str, ...]) -> bool:
+    try:
+        name = os.fsdecode(_read_proc(f"/proc/{pid}/comm")).removesuffix("\n")
+        return name in programs and len(_status_field(f"/proc/{pid}", b"NSpid").split()) <= 1
+    except (FileNotFoundError, ProcessLookupError, PermissionError):  # with hidepid, `may_inspect` answers for other users
+        return False
+
+
+def is_hidden(pid: int) -> bool:
+    """Return whether the process is running, and its working directory may not be read. Raises OSError."""
+    try:
+        try:
+            inspect(pid, "cwd", os.readlink)
+        except PermissionError:  # also the error for a process that has just been reaped
+            return _stat_fields(pid)[0] not in {b"Z", b"X"}
+    except (FileNotFoundError, ProcessLookupError):
+        pass
+    return False
 
 
 def kill_once(data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> tuple[int, ...]:
@@ -144,6 +173,14 @@ def title_of(pid: int) -> str:
         return ""
 
 
+def runs_as_owner(pid: int, directory: str | os.PathLike[str]) -> bool:
+    """Return whether the process runs as the owner of `directory`."""
+    try:
+        return os.stat(f"/proc/{pid}").st_uid == os.stat(directory).st_uid
+    except OSError:
+        return False
+
+
 def is_service_process(pid: int, data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> bool:
     """Return whether this pid is currently a live process of the service."""
     return _matches(pid, _build_filter(data_dir, uid, main_process))
@@ -172,9 +209,14 @@ def _proc_fd() -> int:
     return os.open("/proc", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
 
 
+def _all_pids() -> list[int]:
+    with _LISTING:
+        return [int(name) for name in os.listdir(_proc_fd()) if name.isdigit()]
+
+
 def _scan(process_filter: ProcessFilter) -> list[int]:
     own_pid = os.getpid()
-    return [pid for name in os.listdir(_proc_fd()) if name.isdigit() and (pid := int(name)) != own_pid and _matches(pid, process_filter)]
+    return [pid for pid in _all_pids() if pid != own_pid and _matches(pid, process_filter)]
 
 
 def _matches(pid: int, process_filter: ProcessFilter) -> bool:
@@ -183,9 +225,9 @@ def _matches(pid: int, process_filter: ProcessFilter) -> bool:
             return False
         if process_filter.noted is not None and pid == process_filter.noted[0] and is_alive(process_filter.noted):
             return True
-        return _has_working_directory(f"/proc/{pid}/cwd", process_filter)
+        return inspect(pid, "cwd", lambda cwd: _has_working_directory(cwd, process_filter))
     except OSError:
-        return False  # it has exited, is a zombie, or cannot be inspected (and then cannot be killed either)
+        return False  # it has exited, or is hidden
 
 
 def _has_working_directory(cwd: str, process_filter: ProcessFilter) -> bool:

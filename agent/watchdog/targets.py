@@ -18,12 +18,11 @@ from agent.watchdog.address import is_assigned
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.evidence import read_cached
 from agent.watchdog.process import PidAndStartTime, is_alive, is_service_process, kill_once, service_pids
+from agent.watchdog.process_access import may_inspect, may_signal
 
 ROLE_FILE = "quorate.role"
 """Contains `leader` or `standby`, a pid, and that process's start time in clock ticks, so that it applies to exactly one process."""
 MAX_PID_LIST_BYTES = 1 << 20
-CAP_KILL = 5
-CAP_SYS_PTRACE = 19
 
 
 def kill_target(target: Target) -> tuple[int, ...]:
@@ -83,20 +82,13 @@ def _read_role_file(target: Target) -> tuple[str, PidAndStartTime | None]:
 def can_kill(target: Target) -> bool:
     """Return whether this process can kill the target: as its user, by capabilities (which root may lack), or through cgroup.kill.
 
-    Without CAP_SYS_PTRACE it cannot see the working directories of another user's processes. It would find none, and take that as proof
-    that the service is fenced.
+    If it could not inspect the processes, it would find none in their directory, and take that as proof that the service is fenced.
     """
-    if target.kind == TargetKind.ADDRESSES or os.geteuid() == target.uid:
+    if target.kind == TargetKind.ADDRESSES:
         return True
-    if target.kind == TargetKind.CGROUP and os.access(os.path.join(target.data_dir, "cgroup.kill"), os.W_OK, effective_ids=True):
-        return True
-    needed = {CAP_KILL} if target.kind == TargetKind.CGROUP else {CAP_KILL, CAP_SYS_PTRACE}
-    return all(_capabilities() >> capability & 1 for capability in needed)
-
-
-def _capabilities() -> int:
-    status = read_cached("/proc/self/status", 4096) or b""
-    return next((int(line.split()[1], 16) for line in status.splitlines() if line.startswith(b"CapEff:")), 0)
+    if target.kind == TargetKind.CGROUP:
+        return may_signal(target.uid) or os.access(os.path.join(target.data_dir, "cgroup.kill"), os.W_OK, effective_ids=True)
+    return may_signal(target.uid) and may_inspect(target.uid)
 
 
 def _kill_cgroup(path: str) -> tuple[int, ...]:

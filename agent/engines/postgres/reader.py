@@ -20,7 +20,7 @@ import psycopg
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import is_any_runnable, is_exiting, oldest_age_s, parent_of
+from actions.instance_process import has_working_directory, is_any_runnable, is_exiting, oldest_age_s, parent_of
 from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import ControlState, is_shut_down, read_offline
@@ -38,7 +38,9 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.process_watch import process_start_time
 from agent.toolkit.text import size_text
 from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
+from agent.watchdog.evidence import require_no_hidden_postgres
 from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
+from agent.watchdog.process_access import NoProcessAccess, require_access
 from checks.base import RunLog
 from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, Target, connect, parse_target
@@ -136,22 +138,14 @@ class PostgresReader:
         return pid if parent_of(pid) == self._responded_process[0] else None
 
     def _find_postmaster(self) -> int | None:
-        """Return the postmaster's pid, or None if it is not running. Raises PermissionError if the lock file is not readable.
-
-        A process that the agent may not inspect is assumed to be the postmaster that the lock file names.
-        """
+        """Return the postmaster's pid, or None if it is not running or hidden. Raises PermissionError for an unreadable lock file."""
         try:
             pid = int((self._data_dir / "postmaster.pid").read_text(encoding="ascii").split("\n", 1)[0])
         except PermissionError:
             raise
         except (OSError, ValueError):
             return None
-        try:
-            return pid if Path(f"/proc/{pid}/cwd").samefile(self._data_dir) else None
-        except PermissionError:
-            return pid
-        except OSError:
-            return None
+        return pid if has_working_directory(pid, self._data_dir) else None
 
     async def read(self, timeout_s: float) -> ServiceView:
         """Return the current status of the server."""
@@ -161,12 +155,16 @@ class PostgresReader:
                 view = replace(view, is_busy=await asyncio.to_thread(self._is_busy))
             elif view.state is not ServiceState.PRIMARY and (restore := await self._restore.describe(self.main_pid)):
                 view = replace(view, pending_restore=restore)
+        except NoProcessAccess as error:
+            view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
         except PermissionError as error:
-            view = ServiceView(ServiceState.UNKNOWN, sentence=f"the agent's user has no permission to read {error.filename}")
+            sentence = f"the agent's user has no permission to read {error.filename}. Run the agent as the owner of the data directory"
+            view = ServiceView(ServiceState.UNKNOWN, sentence=sentence, unhealthy_reason=sentence)
         return replace(view, replication_name=stream_name(self._instance.node))
 
     async def _read(self, timeout_s: float) -> ServiceView:
         pid = self._find_postmaster()
+        require_access(self._instance.owner_uid)
         if pid is None or is_killed_but_blocked(pid) or is_exiting(pid):
             return await self._read_stopped()
         await self._cancel_offline_read()
@@ -440,6 +438,7 @@ class PostgresReader:
 
     def _oldest_process_age_s(self) -> float | None:
         """Return the age of the service's oldest process, or None if it has none. Processes are found by the data directory."""
+        require_no_hidden_postgres(str(self._data_dir))
         return oldest_age_s(service_pids(str(self._data_dir), self._instance.owner_uid))
 
     def _is_busy(self) -> bool:

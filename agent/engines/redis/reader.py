@@ -22,7 +22,7 @@ from actions.redis.aof_position import last_position, record_position
 from actions.redis.files import HistoryEntry, is_sealed
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.persistence import read_persistence
-from actions.redis.process import find_server
+from actions.redis.process import find_server, require_no_hidden_redis
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.redis.aof_position import AofTracker
@@ -31,6 +31,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.redis_client import load_redis
 from agent.toolkit.resolver import UnresolvedName, is_address
 from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
+from agent.watchdog.process_access import NoProcessAccess, require_access
 from checks.network import INCONCLUSIVE, LAST_KNOWN, ProbeFailed, Reason
 from checks.redis import client as redis_client
 from checks.redis.client import Refused, Target, network_target
@@ -88,7 +89,10 @@ class RedisReader:
     async def read(self, timeout_s: float) -> ServiceView:
         """Return the current status of the server."""
         await load_redis()  # even if the server is down, so that its start and promotion do not wait for the import
-        view = await self._read(timeout_s)
+        try:
+            view = await self._read(timeout_s)
+        except NoProcessAccess as error:
+            view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
         if self._is_append_only is None or (view.state is ServiceState.DOWN and not view.is_waiting_for_disk):
             self._is_append_only = await asyncio.to_thread(self._is_configured_append_only)
         return replace(view, is_append_only=self._is_append_only)
@@ -206,9 +210,11 @@ class RedisReader:
         return await self._connection.execute(timeout_s, "INFO")
 
     def _find_server(self) -> Process | None:
+        require_access(self._instance.owner_uid)
         return find_server(self._instance.data_dir)
 
     def _oldest_process_age_s(self) -> float | None:
+        require_no_hidden_redis(self._instance)
         return oldest_age_s(service_pids(str(self._instance.data_dir), self._instance.owner_uid))
 
     def _is_sealed(self) -> bool:

@@ -45,7 +45,8 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.machine import boot_id
 from agent.toolkit.program import Credentials
 from agent.watchdog.deadline import Target, TargetKind
-from agent.watchdog.process import start_ticks
+from agent.watchdog.process import is_hidden, start_ticks
+from agent.watchdog.process_access import NoProcessAccess, inspect, require_access
 from agent.watchdog.targets import kill_target, pids_of
 from checks.base import Status
 
@@ -113,6 +114,10 @@ class ServiceAdapter:
     async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - the service is not queried
         if self._container is not None:
             await self._container.poll()
+        try:
+            self._require_access()
+        except NoProcessAccess as error:
+            return ServiceView(ServiceState.UNKNOWN, position=FIXED_POSITION, sealed=True, unhealthy_reason=str(error))
         is_running = self._is_running()
         if self._container is not None and not self._container.is_known and not is_running:
             return ServiceView(ServiceState.UNKNOWN, position=FIXED_POSITION, sealed=True, unhealthy_reason=self._container.start_error)
@@ -151,6 +156,11 @@ class ServiceAdapter:
     def main_pid(self) -> int | None:
         return next(iter(self._pids()), None)
 
+    def _require_access(self) -> None:
+        """A unit or container is found by its cgroup, which needs no access to its processes."""
+        if self.guarded_as is TargetKind.FOLDER:
+            require_access(self.owner_uid)
+
     def _is_running(self) -> bool:
         return self._target is None or bool(self._pids()) or (self._container is not None and self._container.is_running_invisibly)
 
@@ -163,14 +173,16 @@ class ServiceAdapter:
             has_daemonised = self._has_just_started() and any(child.returncode == 0 for child in exited)  # it went into the background
             if has_daemonised or any(map(is_running_elsewhere, known)):
                 self._mark_unfenceable()
+        if not pids and self._is_everywhere:  # it is never fenced, so its parent need not inspect it
+            pids = tuple(child.pid for child in self._children if is_hidden(child.pid))
         self._known_processes = () if self._started_at is None else tuple(with_start_times(pids))
         return pids
 
     def _mark_unfenceable(self) -> None:
         where = self._section.unit or self._section.directory
         self._unfenceable_reason = (
-            f"the service is running outside {where}, where fencing cannot find it. Stop it manually, correct the configuration, "
-            "then restart this agent"
+            f"the service is running outside {where}, or the agent may not inspect it, so fencing cannot find it. Stop it manually, "
+            "correct the configuration or grant CAP_SYS_PTRACE, then restart this agent"
         )
 
     def _has_just_started(self) -> bool:
@@ -388,6 +400,7 @@ class ServiceAdapter:
             return
         empty_scans = attempts = 0
         try:
+            self._require_access()
             async with asyncio.timeout(timeout_s):
                 while empty_scans < EMPTY_SCANS_REQUIRED:
                     empty_scans = 0 if kill_target(self._target) else empty_scans + 1
@@ -435,10 +448,10 @@ def with_start_times(pids: tuple[int, ...]) -> Iterator[tuple[int, int]]:
 
 
 def is_running_elsewhere(process: tuple[int, int]) -> bool:
-    """Return whether this process, which has left the service's directory, is still running. An exiting process is not."""
+    """Return whether this process, which is hidden or has left the service's directory, is still running. An exiting process is not."""
     pid, ticks = process
     try:
-        return bool(Path(f"/proc/{pid}/cwd").readlink()) and start_ticks(pid) == ticks
+        return (is_hidden(pid) or bool(inspect(pid, "cwd", os.readlink))) and start_ticks(pid) == ticks
     except OSError:
         return False
 

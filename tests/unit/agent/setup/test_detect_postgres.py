@@ -3,26 +3,22 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
 
-from agent.setup import detect_postgres
 from agent.setup.detect_postgres import RunningPostgres, ServerUnavailable, local_address_towards, running_postgres, session
 
 
-def test_postgres_is_detected_by_the_working_directory_of_its_postmaster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    data = tmp_path / "data"
-    proc = tmp_path / "proc"
-    data.mkdir()
-    (data / "postmaster.pid").write_text(f"41\n{data}\n1700000000\n5433\n/run/postgresql\nlocalhost\n")
-    for pid in ("41", "42", "self"):  # 42 is one of its children
-        (proc / pid).mkdir(parents=True)
-        (proc / pid / "cwd").symlink_to(data)
-        (proc / pid / "exe").symlink_to("/usr/lib/postgresql/15/bin/postgres")
-    monkeypatch.setattr(detect_postgres, "PROC", proc)
-    expected = RunningPostgres(data, Path("/usr/lib/postgresql/15/bin"), 5433, "/run/postgresql", os.geteuid())
-    assert running_postgres() == (expected,)
+def test_postgres_is_detected_by_the_working_directory_of_its_postmaster(tmp_path: Path) -> None:
+    program = Path("/bin/cat")
+    with subprocess.Popen([program], stdin=subprocess.PIPE, cwd=tmp_path) as postmaster:
+        lock_file = tmp_path / "postmaster.pid"
+        server = RunningPostgres(tmp_path, program.resolve().parent, 5433, "/run/postgresql", os.geteuid())
+        for pid, expected in ((postmaster.pid, [server]), (1, [])):
+            lock_file.write_text(f"{pid}\n{tmp_path}\n1700000000\n5433\n/run/postgresql\nlocalhost\n")
+            assert [found for found in running_postgres() if found.data_dir == tmp_path] == expected
 
 
 def test_refused_connection_gives_a_one_line_error(tmp_path: Path) -> None:

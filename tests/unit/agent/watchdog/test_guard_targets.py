@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.toolkit.capabilities import CAP_KILL, CAP_NET_ADMIN
 from agent.watchdog import guard, host, targets
 from agent.watchdog.deadline import NANOSECONDS, Moment, TargetKind
 from agent.watchdog.guard import Guard
@@ -155,12 +156,12 @@ def test_addresses_only_group_is_fenced_by_removing_its_addresses(
     assert store.groups["g"].kind == TargetKind.ADDRESSES
 
 
-@pytest.mark.parametrize(("capabilities", "is_accepted"), [(b"0000000000001000", False), (b"0000000000001020", True)])
+@pytest.mark.parametrize(("capabilities", "is_accepted"), [({CAP_NET_ADMIN}, False), ({CAP_NET_ADMIN, CAP_KILL}, True)])
 def test_cgroup_is_refused_without_the_capability_to_kill_it(
-    enforcer: Guard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capabilities: bytes, is_accepted: bool
+    enforcer: Guard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capabilities: set[int], is_accepted: bool
 ) -> None:
     """The shipped unit runs the watchdog as postgres, without CAP_KILL, so it could not enforce a deadline on another user's unit."""
     monkeypatch.setattr(os, "geteuid", lambda: 4242)
-    monkeypatch.setattr(targets, "read_cached", lambda *_: b"Uid:\t4242\nCapEff:\t" + capabilities + b"\n")
+    monkeypatch.setattr("agent.watchdog.process_access._has", lambda *needed: capabilities.issuperset(needed))
     reply = enforcer.register(registration(tmp_path)._replace(kind=TargetKind.CGROUP.value, uid=0))
     assert (reply == Done(), isinstance(reply, Refused)) == (is_accepted, not is_accepted)

@@ -12,7 +12,7 @@ import pytest
 from agent.watchdog import targets
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.process import start_ticks
-from agent.watchdog.targets import ROLE_FILE, can_kill, is_active, kill_target, pids_of
+from agent.watchdog.targets import ROLE_FILE, is_active, kill_target, pids_of
 from tests.lab.faults.cgroups import _own_cgroup
 from tests.plugins.left_out import left_out
 from tests.polling import eventually
@@ -90,15 +90,6 @@ def test_cgroup_is_killed_including_its_children(cgroup: Path, sleeper: subproce
     assert is_active(target)
     assert kill_target(target) == (sleeper.pid,)
     assert sleeper.wait(5) == -9
-
-
-@pytest.mark.parametrize(("capabilities", "expected"), [(0, False), (1 << 5, False), (1 << 19, False), (1 << 5 | 1 << 19, True)])
-def test_killing_another_users_service_needs_both_capabilities(monkeypatch: pytest.MonkeyPatch, capabilities: int, expected: bool) -> None:
-    """Regression test: a CapabilityBoundingSet hid processes from a root watchdog, which then reported the service as fenced."""
-    monkeypatch.setattr(targets, "_capabilities", lambda: capabilities)
-    assert can_kill(Target("/srv/pg", UID + 1, 0.5)) is expected
-    assert can_kill(Target("/srv/pg", UID, 0.5))
-    assert can_kill(Target("", UID + 1, 0.5, kind=TargetKind.ADDRESSES.value))
 
 
 def test_permission_error_for_one_process_does_not_spare_the_others(

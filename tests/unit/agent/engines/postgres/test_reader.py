@@ -5,7 +5,6 @@ import os
 import pwd
 import struct
 import subprocess
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -228,18 +227,6 @@ async def test_state_is_unknown_if_the_data_directory_is_unreadable(tmp_path: Pa
         assert fake_server.reader.main_pid() is None
     unreadable_dir.chmod(0o700)
     assert (status.state, "no permission" in status.sentence) == (ServiceState.UNKNOWN, True)
-
-
-async def test_postmaster_that_cannot_be_inspected_is_not_reported_as_down() -> None:
-    """`down` counts as proof that the server accepts no writes, and there is no such proof here."""
-    with tempfile.TemporaryDirectory() as directory:
-        Path(directory).chmod(0o755)
-        (Path(directory) / "PG_VERSION").write_text("16\n")
-        (Path(directory) / "postmaster.pid").write_text("1\n")
-        fake_server = FakeServer(Path(directory), ProbeFailed(Reason.REFUSED, "it refuses"))
-        with as_unprivileged_user():
-            status = await fake_server.reader.read(WAIT_LIMIT_S)
-    assert status.state not in (ServiceState.DOWN, ServiceState.STANDBY)
 
 
 # ---------------------------------------------------------------------------------------------------- running

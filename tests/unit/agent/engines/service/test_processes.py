@@ -68,7 +68,7 @@ async def test_unit_that_cannot_be_fenced_never_becomes_a_standby(
     systemctl.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     monkeypatch.setattr(os, "geteuid", lambda: euid)
-    monkeypatch.setattr("agent.watchdog.targets.read_cached", lambda *_: b"CapEff:\t%x\n" % (0x1000 if euid else 0x1020))
+    monkeypatch.setattr("agent.watchdog.process_access._has", lambda *_: euid == 0)
     section = ServiceSection.model_validate({"runs": "leader", "unit": "job.service"})
     target = target_of(section, 0.5)
     assert target is not None
